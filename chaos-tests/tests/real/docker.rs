@@ -216,6 +216,11 @@ async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
     for (target, expected, word) in [
         ("/v1.51/info", StatusCode::BAD_REQUEST, "too new"),
         ("/v1.41/services/none", StatusCode::NOT_FOUND, "none"),
+        ("/v1.41/tasks/none", StatusCode::NOT_FOUND, "none"),
+        ("/v1.41/nodes/none", StatusCode::NOT_FOUND, "none"),
+        ("/v1.41/tasks?filters=%7B%22service%22:%22none%22%7D", StatusCode::NOT_FOUND, "none"),
+        ("/v1.41/nodes?filters=%7B%22size%22:%221%22%7D", StatusCode::BAD_REQUEST, "size"),
+        ("/v1.41/services?filters=%7B%22mode%22:%22odd%22%7D", StatusCode::BAD_REQUEST, "odd"),
         ("/v1.41/plugins", StatusCode::NOT_IMPLEMENTED, "not supported by swarm"),
     ] {
         let (status, body, _) = send(Method::GET, target, &Value::Null).await?;
@@ -230,6 +235,8 @@ async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
         |web: &Value| format!("/v1.41/services/web/update?version={}", web["Version"]["Index"]);
     let (status, body, _) = send(Method::POST, &update(&web), &web["Spec"]).await?;
     ensure!(status == StatusCode::OK, "{body}");
+    let (_, after, _) = send(Method::GET, "/v1.41/services/web", &Value::Null).await?;
+    ensure!(after["Spec"]["Mode"] == web["Spec"]["Mode"], "a read misses a write: {after}");
     let (_, body, _) = send(Method::POST, &update(&web), &web["Spec"]).await?;
     let message = body["message"].as_str().unwrap_or_default();
     ensure!(message.contains("update out of sequence"), "{body}");

@@ -1,9 +1,8 @@
-//! The addresses of services and tasks in their networks. Proxies like Traefik find their backends by them.
+//! The IPv6 addresses of containers in their networks.
 
 use serde_json::{Value, json};
-use swarm_model::service::Service;
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::{ContainerEntry, TaskEntry};
+use swarm_node::api::types::ContainerEntry;
 
 use super::error::Error;
 use super::networks;
@@ -31,22 +30,6 @@ impl Addresses {
         })
     }
 
-    fn joined<'a>(&'a self, template: &'a TaskTemplate) -> impl Iterator<Item = &'a Object> {
-        let ids = template.runtime.program().networks.iter().map(|it| it.network.to_string());
-        ids.filter_map(|id| self.0.iter().find(|network| network.id == id))
-    }
-
-    /// The `VirtualIPs` of a service.
-    pub(crate) fn of_service(&self, service: &Service) -> Vec<Value> {
-        let shown = |network: &Object| {
-            let addresses = network.addresses.as_ref()?;
-            let (address, prefix) =
-                (addresses.services.get(&service.id)?, addresses.subnet.prefix());
-            Some(json!({ "NetworkID": network.id, "Addr": format!("{address}/{prefix}") }))
-        };
-        self.joined(&service.template).filter_map(shown).collect()
-    }
-
     /// Adds the IPv6 addresses of a container to its `NetworkSettings`.
     pub(crate) fn add_ipv6(&self, entry: &ContainerEntry, settings: &mut Value) {
         let set = |shown: &mut Value, name: &str| {
@@ -64,31 +47,5 @@ impl Addresses {
         if settings.is_object() {
             set(settings, networks::BRIDGE);
         }
-    }
-
-    /// The `NetworksAttachments` of a task.
-    pub(crate) fn of_task(&self, entry: &TaskEntry) -> Vec<Value> {
-        let shown = |network: &Object| {
-            let subnet = network.subnet()?;
-            let address = entry.addresses.iter().find(|address| subnet.contains(**address))?;
-            let shown = networks::to_docker(network);
-            Some(json!({
-                "Network": {
-                    "ID": network.id,
-                    "Version": { "Index": network.meta.version },
-                    "CreatedAt": network.meta.created_at,
-                    "UpdatedAt": network.meta.updated_at,
-                    "Spec": {
-                        "Name": shown["Name"],
-                        "Labels": shown["Labels"],
-                        "Ingress": shown["Ingress"],
-                        "Scope": shown["Scope"],
-                    },
-                    "DriverState": { "Name": shown["Driver"] },
-                },
-                "Addresses": [format!("{address}/{}", subnet.prefix())],
-            }))
-        };
-        self.joined(&entry.task.template).filter_map(shown).collect()
     }
 }

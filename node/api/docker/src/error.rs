@@ -1,6 +1,7 @@
 //! Errors, with the status codes and messages of Docker's API.
 
 use http::StatusCode;
+use swarm_node::api::Refusal;
 use swarm_node::api::types::ErrorBody;
 
 /// A failed request.
@@ -66,5 +67,11 @@ impl Error {
     /// Whether the object does not exist.
     pub(crate) fn is_not_found(&self) -> bool {
         self.status == StatusCode::NOT_FOUND
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(Refusal { status, body }: Refusal) -> Self {
+        Self::native(status, body)
     }
 }

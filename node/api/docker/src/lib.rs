@@ -5,6 +5,8 @@
 //! file.
 
 mod addresses;
+mod answers;
+mod attachments;
 mod body;
 mod build;
 mod call;
@@ -30,6 +32,7 @@ mod routes;
 mod services;
 mod session;
 mod spec;
+mod stamp;
 mod system;
 mod tasks;
 mod transfers;

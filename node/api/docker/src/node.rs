@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use swarm_model::percent::encode;
 use swarm_node::api::json;
 use swarm_node::api::types::ErrorBody;
-use swarm_node::api::{Body, Native};
+use swarm_node::api::{Body, Native, Reading};
 
 use super::error::Error;
 
@@ -25,6 +25,12 @@ pub(crate) fn path(kind: &str, reference: &str) -> String {
 }
 
 impl Node {
+    /// The state, as new as that of a GET request. It gives the same answers without the cost of JSON, for the
+    /// routes that clients poll.
+    pub(crate) async fn reading(&self) -> Reading {
+        self.0.replica().read().await
+    }
+
     /// Sends a GET request, and parses the JSON response.
     ///
     /// # Errors

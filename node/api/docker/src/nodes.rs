@@ -3,19 +3,22 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Reachability, Role};
 use swarm_node::api::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate, Written};
 
+use super::answers::{self, Volatile};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
 use super::node::path;
 use super::reply::{self, Reply};
+use super::stamp::Stamp;
 
 /// The settings of a node.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct NodeSpec {
     #[serde(default)]
@@ -24,76 +27,149 @@ struct NodeSpec {
     availability: Availability,
 }
 
-/// A node in Docker's form. `ca` is the cluster's CA: `docker swarm ca --rotate` waits until all nodes show it.
-fn to_docker(entry: &NodeEntry, ca: &CaStatus) -> Value {
+/// A node in Docker's form.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Shown<'a> {
+    #[serde(rename = "ID")]
+    id: NodeId,
+    #[serde(flatten)]
+    stamp: Stamp,
+    spec: NodeSpec,
+    description: Description<'a>,
+    status: Status<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    manager_status: Option<Manager<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Description<'a> {
+    hostname: &'a str,
+    platform: Platform<'a>,
+    resources: Resources,
+    engine: Engine<'a>,
+    #[serde(rename = "TLSInfo")]
+    tls_info: TlsInfo<'a>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Platform<'a> {
+    architecture: &'a str,
+    #[serde(rename = "OS")]
+    os: &'a str,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Resources {
+    #[serde(rename = "NanoCPUs")]
+    nano_cpus: u64,
+    memory_bytes: u64,
+    generic_resources: Vec<Value>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Engine<'a> {
+    engine_version: &'a str,
+    labels: &'a BTreeMap<String, String>,
+    plugins: [(); 0],
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TlsInfo<'a> {
+    trust_root: &'a str,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Status<'a> {
+    state: &'a str,
+    message: &'a str,
+    addr: &'a str,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Manager<'a> {
+    leader: bool,
+    reachability: &'a str,
+    addr: &'a str,
+}
+
+/// Translates a node. `ca` is the cluster's CA: `docker swarm ca --rotate` waits until all nodes show it.
+fn to_docker<'a>(entry: &'a NodeEntry, ca: &'a CaStatus) -> Shown<'a> {
     let is_outdated = ca.outdated.iter().any(|it| it.node_id == entry.node.id);
-    let (node, status) = (&entry.node, &entry.node.status);
-    let resources = &node.description.resources;
+    let (node, status, description) = (&entry.node, &entry.node.status, &entry.node.description);
+    let resources = &description.resources;
     let generic = resources
         .generic
         .iter()
         .map(|(kind, count)| json!({ "DiscreteResourceSpec": { "Kind": kind, "Value": count } }));
     let address = status.addr.rsplit_once(':').map_or("", |(address, _port)| address);
-    let mut shown = json!({
-        "ID": node.id,
-        "Version": { "Index": node.meta.version },
-        "CreatedAt": node.meta.created_at,
-        "UpdatedAt": node.meta.updated_at,
-        "Spec": {
-            "Labels": node.spec.labels,
-            "Role": node.spec.role,
-            "Availability": node.spec.availability,
+    Shown {
+        id: node.id,
+        stamp: node.meta.into(),
+        spec: NodeSpec {
+            labels: node.spec.labels.clone(),
+            role: node.spec.role,
+            availability: node.spec.availability,
         },
-        "Description": {
-            "Hostname": node.description.hostname,
-            "Platform": { "Architecture": node.description.arch, "OS": node.description.os },
-            "Resources": {
-                "NanoCPUs": resources.cpu.0.saturating_mul(1_000_000),
-                "MemoryBytes": resources.memory.0,
-                "GenericResources": generic.collect::<Vec<_>>(),
+        description: Description {
+            hostname: &description.hostname,
+            platform: Platform { architecture: &description.arch, os: &description.os },
+            resources: Resources {
+                nano_cpus: resources.cpu.0.saturating_mul(1_000_000),
+                memory_bytes: resources.memory.0,
+                generic_resources: generic.collect(),
             },
-            "Engine": {
-                "EngineVersion": node.description.version,
-                "Labels": node.description.labels,
-                "Plugins": [],
+            engine: Engine {
+                engine_version: &description.version,
+                labels: &description.labels,
+                plugins: [],
             },
-            "TLSInfo": { "TrustRoot": if is_outdated { "" } else { &ca.certificate } },
+            tls_info: TlsInfo { trust_root: if is_outdated { "" } else { &ca.certificate } },
         },
-        "Status": {
-            "State": match status.reachability {
+        status: Status {
+            state: match status.reachability {
                 Reachability::Ready => "ready",
                 Reachability::Down => "down",
                 Reachability::Unknown => "unknown",
             },
-            "Message": status.message,
-            "Addr": address.trim_matches(['[', ']']),
+            message: &status.message,
+            addr: address.trim_matches(['[', ']']),
         },
-    });
-    if let Some(manager) = entry.manager_status {
-        shown["ManagerStatus"] = json!({
-            "Leader": manager == ManagerStatus::Leader,
-            "Reachability": match manager {
-                ManagerStatus::Leader | ManagerStatus::Reachable | ManagerStatus::Standby => "reachable",
+        manager_status: entry.manager_status.map(|manager| Manager {
+            leader: manager == ManagerStatus::Leader,
+            reachability: match manager {
+                ManagerStatus::Leader | ManagerStatus::Reachable | ManagerStatus::Standby => {
+                    "reachable"
+                }
                 ManagerStatus::Unreachable => "unreachable",
             },
-            "Addr": status.addr,
-        });
+            addr: &status.addr,
+        }),
     }
-    shown
 }
 
 /// Lists nodes.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
-    let nodes: Vec<NodeEntry> = call.node.get("/v1/nodes", &[("filters", &filters)]).await?;
-    let ca: CaStatus = call.node.get("/v1/ca", &[("stale", "true")]).await?;
-    reply::ok(&nodes.iter().map(|entry| to_docker(entry, &ca)).collect::<Vec<_>>())
+    let reading = call.node.reading().await;
+    let (nodes, ca) = (reading.nodes_matching(&filters)?, reading.ca()?);
+    let volatile = Volatile::Managers(nodes.iter().map(|entry| entry.manager_status).collect());
+    answers::reuse(call, reading.view(), volatile, || {
+        Ok(nodes.iter().map(|entry| to_docker(entry, &ca)).collect::<Vec<_>>())
+    })
 }
 
 /// Shows one node.
 pub(crate) async fn inspect(call: &Call, node: &str) -> Result<Reply, Error> {
-    let entry: NodeEntry = call.node.get(&path("nodes", node), &[]).await?;
-    reply::ok(&to_docker(&entry, &call.node.get("/v1/ca", &[("stale", "true")]).await?))
+    let reading = call.node.reading().await;
+    reply::ok(&to_docker(&reading.node(node)?, &reading.ca()?))
 }
 
 /// Changes role, availability and labels.

@@ -1,5 +1,7 @@
 //! Responses: JSON documents, streams, and errors in Docker's form.
 
+use std::rc::Rc;
+
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use http::{HeaderValue, Response, StatusCode, header};
@@ -7,6 +9,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
 use serde::Serialize;
 use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 use swarm_node::api::{Body, BodyError};
 
 use super::error::Error;
@@ -38,6 +41,11 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Reply,
 /// See [`json`].
 pub(crate) fn ok<T: Serialize>(value: &T) -> Result<Reply, Error> {
     json(StatusCode::OK, value)
+}
+
+/// The JSON of a value that a document has many times.
+pub(crate) fn fragment<T: Serialize>(value: &T) -> Rc<RawValue> {
+    to_raw_value(value).expect("Docker's types have only strings as keys").into()
 }
 
 /// A response without a body.

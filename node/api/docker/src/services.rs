@@ -1,12 +1,15 @@
 //! `/services`: lists, creates, updates and removes services. `spec` translates their specs.
 
 use http::StatusCode;
+use serde::Serialize;
 use serde_json::{Value, json};
-use swarm_model::id::ObjectId;
+use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::service;
+use swarm_model::view::View;
 use swarm_node::api::types::{ServiceEntry, Written};
 
-use super::addresses::Addresses;
+use super::answers::{self, Volatile};
+use super::attachments::{VirtualIp, virtual_ips};
 use super::body::{self, Parsed};
 use super::call::Call;
 use super::error::Error;
@@ -14,11 +17,49 @@ use super::filters::Filters;
 use super::logs::{self, Source};
 use super::node::{Node, path};
 use super::reply::{self, Reply};
-use super::spec::types::Attachment;
+use super::spec::types::{Attachment, Port};
 use super::spec::{self, Client, Networks, ServiceSpec, round_trip};
+use super::stamp::Stamp;
 
-/// A service in Docker's form. Only jobs have `JobStatus`, because clients recognise them by it.
-fn to_docker(entry: &ServiceEntry, addresses: &Addresses, with_defaults: bool) -> Value {
+/// A service in Docker's form.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Shown {
+    #[serde(rename = "ID")]
+    id: ServiceId,
+    #[serde(flatten)]
+    stamp: Stamp,
+    spec: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous_spec: Option<Value>,
+    endpoint: Endpoint,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_status: Option<Counts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    update_status: Option<Value>,
+    /// Only jobs have it, because clients recognise them by it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job_status: Option<Value>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Endpoint {
+    spec: Value,
+    ports: Vec<Port>,
+    #[serde(rename = "VirtualIPs")]
+    virtual_ips: Vec<VirtualIp>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Counts {
+    running_tasks: u32,
+    desired_tasks: u32,
+    completed_tasks: u32,
+}
+
+fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
     let (service, status) = (&entry.service, &entry.service_status);
     let spec = round_trip::show(&service.spec, with_defaults);
     let published = if entry.chosen_ports.is_empty() {
@@ -26,68 +67,64 @@ fn to_docker(entry: &ServiceEntry, addresses: &Addresses, with_defaults: bool) -
     } else {
         &entry.chosen_ports
     };
-    let mut shown = json!({
-        "ID": service.id,
-        "Version": { "Index": service.meta.version },
-        "CreatedAt": service.meta.created_at,
-        "UpdatedAt": service.meta.updated_at,
-        "Endpoint": {
-            "Spec": spec["EndpointSpec"],
-            "Ports": spec::endpoint_ports(published),
-            "VirtualIPs": addresses.of_service(service),
-        },
-        "Spec": spec,
-        "ServiceStatus": {
-            "RunningTasks": status.running_tasks,
-            "DesiredTasks": status.desired_tasks,
-            "CompletedTasks": status.completed_tasks,
-        },
-    });
-    if let Some(before) = &service.previous_spec {
-        shown["PreviousSpec"] = round_trip::show(before, with_defaults);
-    }
-    if let Some(update) = &entry.update_status {
-        shown["UpdateStatus"] = json!({
+    let update_status = entry.update_status.as_ref().map(|update| {
+        json!({
             // Docker has no canaries.
             "State": if update.state == "canary" { "updating" } else { update.state.as_str() },
             "StartedAt": update.started_at,
             "CompletedAt": update.completed_at,
             "Message": update.message,
-        });
-    }
-    if service.spec.mode.is_job() {
+        })
+    });
+    let job_status = service.spec.mode.is_job().then(|| {
         let run = entry.run_status.as_ref();
-        shown["JobStatus"] = json!({
+        json!({
             "JobIteration": { "Index": run.map_or(0, |run| run.number) },
             "LastExecution": run.map_or(service.meta.created_at, |run| run.started_at),
-        });
+        })
+    });
+    Shown {
+        id: service.id,
+        stamp: service.meta.into(),
+        endpoint: Endpoint {
+            spec: spec["EndpointSpec"].clone(),
+            ports: spec::endpoint_ports(published),
+            virtual_ips: virtual_ips(view, service),
+        },
+        spec,
+        previous_spec: service.previous_spec.as_ref().map(|it| round_trip::show(it, with_defaults)),
+        service_status: Some(Counts {
+            running_tasks: status.running_tasks,
+            desired_tasks: status.desired_tasks,
+            completed_tasks: status.completed_tasks,
+        }),
+        update_status,
+        job_status,
     }
-    shown
 }
 
 /// Lists services.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
-    let filters = Filters::of(&call.query)?.to_text();
-    let services: Vec<ServiceEntry> =
-        call.node.get("/v1/services", &[("filters", &filters)]).await?;
-    let services = services.iter().filter(|entry| entry.service.template.standalone().is_none());
-    let addresses =
-        Addresses::read(&call.node, services.clone().map(|it| &*it.service.template)).await?;
-    let shown = services.map(|entry| {
-        let mut shown = to_docker(entry, &addresses, false);
-        if let Some(fields) = shown.as_object_mut().filter(|_| !call.query.flag("status")) {
-            fields.remove("ServiceStatus");
-        }
-        shown
-    });
-    reply::ok(&shown.collect::<Vec<_>>())
+    let (filters, with_status) = (Filters::of(&call.query)?.to_text(), call.query.flag("status"));
+    let reading = call.node.reading().await;
+    answers::reuse(call, reading.view(), Volatile::Nothing, || {
+        let all = reading.services_matching(&filters)?;
+        let services = all.iter().filter(|entry| entry.service.template.standalone().is_none());
+        let shown = services.map(|entry| {
+            let mut shown = to_docker(reading.view(), entry, false);
+            shown.service_status.take_if(|_| !with_status);
+            shown
+        });
+        Ok(shown.collect::<Vec<_>>())
+    })
 }
 
 /// Shows one service.
 pub(crate) async fn inspect(call: &Call, service: &str) -> Result<Reply, Error> {
-    let entry: ServiceEntry = call.node.get(&path("services", service), &[]).await?;
-    let addresses = Addresses::read(&call.node, [&*entry.service.template]).await?;
-    reply::ok(&to_docker(&entry, &addresses, call.query.flag("insertDefaults")))
+    let reading = call.node.reading().await;
+    answers::reuse(call, reading.view(), Volatile::Nothing, || {
+        Ok(to_docker(reading.view(), &reading.service(service)?, call.query.flag("insertDefaults")))
+    })
 }
 
 /// Applies the spec in the request to the service `before`, or to a new one. Returns the spec with the warnings.

@@ -1,11 +1,21 @@
 //! `/tasks`: lists and inspects the tasks of services, and streams their logs.
 
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde_json::value::RawValue;
+use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::slot::Slot;
-use swarm_model::task::ExitStatus;
+use swarm_model::task::{ExitStatus, Task};
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 use swarm_node::api::types::TaskEntry;
 
-use super::addresses::Addresses;
+use super::answers::{self, Volatile};
+use super::attachments::{Attachment, Attachments};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
@@ -13,6 +23,57 @@ use super::logs::{self, Source};
 use super::node::path;
 use super::reply::{self, Reply};
 use super::spec;
+use super::spec::types::{Empty, Port};
+use super::stamp::{Index, Stamp};
+
+/// A task in Docker's form.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Shown<'a> {
+    #[serde(rename = "ID")]
+    id: TaskId,
+    #[serde(flatten)]
+    stamp: Stamp,
+    labels: Empty,
+    spec: Rc<RawValue>,
+    #[serde(rename = "ServiceID")]
+    service: ServiceId,
+    slot: u32,
+    #[serde(rename = "NodeID")]
+    node: String,
+    status: Status<'a>,
+    desired_state: String,
+    networks_attachments: Vec<Attachment>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job_iteration: Option<Index>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Status<'a> {
+    timestamp: Timestamp,
+    state: String,
+    message: &'a str,
+    err: &'a str,
+    container_status: ContainerStatus,
+    port_status: PortStatus,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ContainerStatus {
+    #[serde(rename = "ContainerID")]
+    id: TaskId,
+    #[serde(rename = "PID")]
+    pid: u32,
+    exit_code: i32,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PortStatus {
+    ports: Vec<Port>,
+}
 
 /// The number of a slot. Docker numbers the slots of jobs from 0.
 fn number(slot: Slot) -> u32 {
@@ -28,58 +89,57 @@ fn exit_code(exit: ExitStatus) -> i32 {
     exit.code.or(exit.signal.map(|signal| 128 + signal)).unwrap_or_default()
 }
 
-fn to_docker(entry: &TaskEntry, addresses: &Addresses) -> Value {
-    let task = &entry.task;
-    let status = &task.status;
-    let mut shown = json!({
-        "ID": task.id,
-        "Version": { "Index": task.meta.version },
-        "CreatedAt": task.meta.created_at,
-        "UpdatedAt": task.meta.updated_at,
-        "Labels": {},
-        "Spec": spec::template(&task.template),
-        "ServiceID": task.service,
-        "Slot": number(task.slot),
-        "NodeID": task.node.map(|node| node.to_string()).unwrap_or_default(),
-        "Status": {
-            "Timestamp": status.since,
-            "State": status.state.to_string().to_lowercase(),
-            "Message": status.message,
-            "Err": status.error,
-            "ContainerStatus": {
-                "ContainerID": task.id,
-                "PID": status.pid.unwrap_or_default(),
-                "ExitCode": status.exit.map_or(0, exit_code),
+/// Translates tasks of one view. Templates and networks are most of the text, and each is translated once.
+fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<Shown<'a>> {
+    let mut attachments = Attachments::new(view);
+    let mut specs: BTreeMap<*const TaskTemplate, Rc<RawValue>> = BTreeMap::new();
+    let shown = |task: &'a Task| {
+        let (status, known) = (&task.status, specs.entry(Arc::as_ptr(&task.template)));
+        Shown {
+            id: task.id,
+            stamp: task.meta.into(),
+            labels: Empty {},
+            spec: known.or_insert_with(|| reply::fragment(&spec::template(&task.template))).clone(),
+            service: task.service,
+            slot: number(task.slot),
+            node: task.node.map(|node| node.to_string()).unwrap_or_default(),
+            status: Status {
+                timestamp: status.since,
+                state: status.state.to_string().to_lowercase(),
+                message: &status.message,
+                err: &status.error,
+                container_status: ContainerStatus {
+                    id: task.id,
+                    pid: status.pid.unwrap_or_default(),
+                    exit_code: status.exit.map_or(0, exit_code),
+                },
+                port_status: PortStatus { ports: spec::endpoint_ports(task.ports()) },
             },
-            "PortStatus": { "Ports": spec::endpoint_ports(task.ports()) },
-        },
-        "DesiredState": task.desired.to_string().to_lowercase(),
-        "NetworksAttachments": addresses.of_task(entry),
-    });
-    if let Some(run) = task.slot.run() {
-        shown["JobIteration"] = json!({ "Index": run });
-    }
-    shown
+            desired_state: task.desired.to_string().to_lowercase(),
+            networks_attachments: attachments.of(task),
+            job_iteration: task.slot.run().map(|index| Index { index }),
+        }
+    };
+    tasks.into_iter().map(shown).collect()
 }
 
 /// Lists tasks.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let current = filters.take("_up-to-date").iter().any(|value| value == "true");
-    let filters = filters.to_text();
-    let tasks: Vec<TaskEntry> = call.node.get("/v1/tasks", &[("filters", &filters)]).await?;
-    let wanted = tasks.iter().filter(|entry| entry.current || !current);
-    let wanted = wanted.filter(|entry| entry.task.template.standalone().is_none());
-    let addresses =
-        Addresses::read(&call.node, wanted.clone().map(|it| &*it.task.template)).await?;
-    reply::ok(&wanted.map(|entry| to_docker(entry, &addresses)).collect::<Vec<_>>())
+    let reading = call.node.reading().await;
+    let tasks = reading.tasks_matching(&filters.to_text())?;
+    let wanted = tasks.iter().filter(|entry| entry.current || !current).map(|entry| &entry.task);
+    let wanted = wanted.filter(|task| task.template.standalone().is_none());
+    let volatile = Volatile::Tasks(wanted.clone().map(|task| (task.id, task.desired)).collect());
+    answers::reuse(call, reading.view(), volatile, || Ok(to_docker(reading.view(), wanted)))
 }
 
 /// Shows one task.
 pub(crate) async fn inspect(call: &Call, task: &str) -> Result<Reply, Error> {
-    let entry: TaskEntry = call.node.get(&path("tasks", task), &[]).await?;
-    let addresses = Addresses::read(&call.node, [&*entry.task.template]).await?;
-    reply::ok(&to_docker(&entry, &addresses))
+    let reading = call.node.reading().await;
+    let entry = reading.task(task)?;
+    reply::ok(&to_docker(reading.view(), [&entry.task])[0])
 }
 
 /// Streams the output of a task.

@@ -6,7 +6,11 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_model::config::{Config, ConfigSpec};
+use swarm_model::kind::Kind;
+use swarm_model::meta::Meta;
+use swarm_model::object::ObjectSpec;
 use swarm_model::secret::REGISTRY_LABEL;
+use swarm_model::view::View;
 use swarm_node::api::types::{Info, ServiceEntry, Written};
 
 use super::pool::Pool;
@@ -71,16 +75,33 @@ impl Stored {
     /// # Errors
     /// When the node refuses.
     pub(crate) async fn read(node: &Node, is_stale: bool) -> Result<Self, Error> {
+        if is_stale {
+            return Ok(Self::of_view(node.0.replica().read_local().await.view()));
+        }
         let mut filters = Filters::one("names", NAME);
         filters.add("label", LABEL);
-        let filters = filters.to_text();
-        let query = [("filters", &*filters), ("stale", if is_stale { "true" } else { "false" })];
+        let query = [("filters", &*filters.to_text()), ("stale", "false")];
         let found: Vec<Config> = node.get("/v1/configs", &query).await?;
-        Ok(found.first().map_or_else(Self::default, |config| Self {
+        Ok(found.first().map_or_else(Self::default, |it| Self::of(it.meta, &it.spec)))
+    }
+
+    fn of_view(view: &View) -> Self {
+        let name = NAME.parse().expect("it consists of letters and hyphens");
+        let config = view.object_named(Kind::Config, &name);
+        match config.map(|config| (config.meta, &config.spec)) {
+            Some((meta, ObjectSpec::Config(spec))) if spec.labels.contains_key(LABEL) => {
+                Self::of(meta, spec)
+            }
+            _ => Self::default(),
+        }
+    }
+
+    fn of(meta: Meta, spec: &ConfigSpec) -> Self {
+        Self {
             // Users can edit the config. The next change replaces content that is not a record.
-            record: serde_json::from_slice(config.spec.data.as_slice()).unwrap_or_default(),
-            version: Some(config.meta.version.0),
-        }))
+            record: serde_json::from_slice(spec.data.as_slice()).unwrap_or_default(),
+            version: Some(meta.version.0),
+        }
     }
 
     /// Replaces the record, unless another client has changed it since it was read.

@@ -87,8 +87,17 @@ fn mode(mode: ServiceMode) -> Mode {
 
 /// Ports have the same form in both APIs.
 pub(crate) fn endpoint_ports(ports: &[port::Port]) -> Vec<Port> {
-    let shown = |port: &port::Port| serde_json::from_value(serde_json::to_value(port).ok()?).ok();
-    ports.iter().filter_map(shown).collect()
+    let shown = |port: &port::Port| Port {
+        name: String::new(),
+        protocol: port.protocol.to_string(),
+        target_port: port.target,
+        published_port: port.published,
+        publish_mode: match port.mode {
+            port::PublishMode::Host => "host".to_owned(),
+            port::PublishMode::Ingress => "ingress".to_owned(),
+        },
+    };
+    ports.iter().map(shown).collect()
 }
 
 /// The template of the tasks.
