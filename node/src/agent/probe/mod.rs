@@ -27,6 +27,9 @@ const SLACK: Duration = Duration::from_secs(5);
 /// state.
 const MESSAGE_PAUSE: Duration = Duration::from_secs(5);
 
+/// The container label that sets [`Probes::starts_when_ready`]. The pods of Kubernetes workloads have it.
+pub(super) const STARTS_WHEN_READY_LABEL: &str = "swarm.starts-when-ready";
+
 /// The probes of a task, with expanded templates.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Probes {
@@ -36,6 +39,8 @@ pub(super) struct Probes {
     pub(super) ready: Option<Probe>,
     /// Whether health is only reported: the task counts as running at once, and is never stopped.
     pub(super) only_report: bool,
+    /// Whether the task only counts as running once its readiness probe has succeeded, too.
+    pub(super) starts_when_ready: bool,
 }
 
 /// One of the two probes.
@@ -179,15 +184,26 @@ impl Watcher {
     fn note(&self, which: Which, health: &Health) {
         let mut seen = self.lock();
         match which {
-            Which::Health => {
-                if health.standing == Standing::Passing && seen.runs_since.is_none() {
-                    seen.runs_since = Some(self.runs_since());
-                }
-                seen.health = Some(health.clone());
-            }
+            Which::Health => seen.health = Some(health.clone()),
             Which::Ready => seen.ready = Some(health.clone()),
         }
+        let passes = |it: &Health| it.standing == Standing::Passing;
+        if seen.runs_since.is_none()
+            && seen.health.as_ref().is_some_and(passes)
+            && (!self.waits_for_readiness() || seen.ready.as_ref().is_none_or(passes))
+        {
+            seen.runs_since = Some(self.runs_since());
+        }
         self.post(&mut seen);
+    }
+
+    /// Whether the task has to become ready before it counts as running. An adopted task may have
+    /// been ready before.
+    fn waits_for_readiness(&self) -> bool {
+        let views = self.views.borrow();
+        let state = views.tasks.get(&self.task).map(|task| task.status.state);
+        self.probes.starts_when_ready
+            && (self.origin == Origin::Started || state != Some(ObservedState::Running))
     }
 
     /// The time since which the task counts as running. Called when this daemon sees the task's first successful
@@ -255,7 +271,12 @@ impl Watcher {
             (Some(since), Origin::Started) => (ObservedState::Running, since, "started"),
             (Some(since), Origin::Adopted) => (ObservedState::Running, since, "adopted"),
             (None, _) => {
-                let message = "started, its health probe has not succeeded yet";
+                let is_healthy =
+                    seen.health.as_ref().map(|it| it.standing) == Some(Standing::Passing);
+                let message = match is_healthy {
+                    true => "started, its readiness probe has not succeeded yet",
+                    false => "started, its health probe has not succeeded yet",
+                };
                 (ObservedState::Starting, self.started.at, message)
             }
         };
