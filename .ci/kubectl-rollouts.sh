@@ -100,7 +100,7 @@ stays '^later +Suspended +0/1' kubectl get jobs
 refuses 'spec.selector: field is immutable' kubectl patch job later -p '{"spec": {"selector": {"matchLabels": {"a": "b"}}}}'
 says patched kubectl patch job later -p '{"spec": {"suspend": false}}'
 says 'condition met' kubectl wait --for condition=complete job/later --timeout 60s
-refuses 'change its template there' kubectl label pod db-0 a=b
+refuses 'change the template with .*statefulset/db' kubectl label pod db-0 app=other --overwrite
 says 'does not belong to a job' curl -sS --unix-socket "$SWARM_DATA_DIR/swarm.sock" -X DELETE http://localhost/v1/tasks/db.1
 
 says deleted kubectl delete --timeout 60s deploy,sts,ds,job,configmap,secret --all

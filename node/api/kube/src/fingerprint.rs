@@ -103,6 +103,11 @@ pub(crate) fn template_hash(template: &Json) -> String {
     short(&canonical(template, false))
 }
 
+/// Whether two values are equal apart from empty fields, the order of fields, and the notation of quantities.
+pub fn is_equivalent(one: &Json, other: &Json) -> bool {
+    canonical(one, false) == canonical(other, false)
+}
+
 /// A canonical text for a value. It ignores empty fields and the order of fields.
 pub(crate) fn canonical(value: &Json, is_quantity: bool) -> String {
     let parts: Vec<String> = match value {

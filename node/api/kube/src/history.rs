@@ -64,10 +64,7 @@ impl<'a> History<'a> {
     /// The history of a recorded workload. `objects` are those of [`State`](crate::State).
     pub fn of(workload: &'a Json, objects: &'a [ObjectSpec]) -> Self {
         let metadata = &workload["metadata"];
-        let [kind, namespace, name] =
-            [&workload["kind"], &metadata["namespace"], &metadata["name"]]
-                .map(|it| it.as_str().unwrap_or_default().to_owned());
-        let name = Key { kind, namespace, name }.history();
+        let name = Key::of(workload).history();
         let config = objects.iter().filter_map(ConfigSpec::of).find(|it| it.name == name);
         let stored =
             config.and_then(|it| serde_json::from_slice::<Vec<Json>>(it.data.as_slice()).ok());

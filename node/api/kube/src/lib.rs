@@ -4,6 +4,7 @@
 //! changes for the state of a cluster. Both are pure. The cluster keeps a record of each object, so that a later
 //! Service, ConfigMap or autoscaler finds the workloads that it belongs to.
 
+mod bare_pod;
 mod check;
 mod claim;
 mod cursor;
@@ -16,11 +17,13 @@ mod history;
 mod holds;
 mod immutable;
 mod kinds;
+mod missing;
 mod names;
 mod native;
 mod object;
 mod ownership;
 mod pod;
+mod pod_metadata;
 mod quantity;
 mod record;
 mod scaling;
@@ -37,11 +40,13 @@ mod workload;
 mod world;
 
 pub use finding::Finding;
-pub use fingerprint::set_template;
+pub use fingerprint::{is_equivalent, set_template};
 pub use history::{History, Revision};
-pub use kinds::{has_namespace, recorded_kinds, refused_kinds, why_unknown};
+pub use kinds::{has_namespace, recorded_kinds, refused_kinds, why_refused, why_unknown};
+pub use missing::missing;
 pub use names::{OWNER_LABEL, RECORD_LABEL, REVISION_ANNOTATION, pod_name, secret_key};
 pub use object::{Object, is_manifest, read};
+pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};
 pub use state::{Changes, Request, State};
 pub use table::{add_schemas, matrix, schema};

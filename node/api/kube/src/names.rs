@@ -1,5 +1,6 @@
 //! Names and labels of the native objects that are created from Kubernetes objects.
 
+use serde_json::Value as Json;
 use swarm_model::fnv;
 use swarm_model::name::{NAME_MAX, Name};
 
@@ -13,6 +14,8 @@ pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
 pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 /// The container label that holds the pod's namespace.
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
+/// The start of the name of each config with the metadata of single pods.
+pub(crate) const POD_METADATA_PREFIX: &str = "kube.pods.";
 /// The network of all pods. Its name is the domain of the names in it.
 pub(crate) const NETWORK: &str = "cluster.local";
 /// The namespace that is left out of names.
@@ -28,6 +31,14 @@ pub(crate) struct Key {
 }
 
 impl Key {
+    /// The identity of a recorded object.
+    pub(crate) fn of(object: &Json) -> Self {
+        let metadata = &object["metadata"];
+        let [kind, namespace, name] = [&object["kind"], &metadata["namespace"], &metadata["name"]]
+            .map(|it| it.as_str().unwrap_or_default().to_owned());
+        Self { kind, namespace, name }
+    }
+
     /// The value of [`OWNER_LABEL`].
     pub(crate) fn owner(&self) -> String {
         format!("{}/{}/{}", self.kind, self.namespace, self.name)
@@ -63,6 +74,12 @@ impl Key {
     /// The name of the config with the earlier pod templates of a workload.
     pub(crate) fn history(&self) -> Name {
         valid_name(&format!("kube.history.{}.{}", self.kind.to_lowercase(), self.full_name()))
+    }
+
+    /// The name of the config with the labels and annotations of single pods of a workload.
+    pub(crate) fn pod_metadata(&self) -> Name {
+        let kind = self.kind.to_lowercase();
+        valid_name(&format!("{POD_METADATA_PREFIX}{kind}.{}", self.full_name()))
     }
 }
 

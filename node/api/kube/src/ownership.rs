@@ -76,8 +76,10 @@ impl<'a> Ownership<'a> {
     /// The existing objects to remove. Volumes are never removed. `staying` are the Kubernetes objects that exist
     /// after the request. `changed` are those that were deleted or fully declared again.
     pub(crate) fn unneeded(&self, state: &State, staying: &[&Key], changed: &[&Key]) -> Vec<Id> {
-        let records: BTreeSet<Name> =
-            staying.iter().flat_map(|key| [key.record(), key.history()]).collect();
+        let records: BTreeSet<Name> = staying
+            .iter()
+            .flat_map(|key| [key.record(), key.history(), key.pod_metadata()])
+            .collect();
         let owners = |keys: &[&Key]| keys.iter().map(|key| key.owner()).collect::<BTreeSet<_>>();
         let (staying, changed) = (owners(staying), owners(changed));
         // If a Secret was deleted while in use, its secrets are removed when their services change.

@@ -12,6 +12,7 @@ use crate::cursor::Cursor;
 use crate::names::{NAMESPACE_LABEL, NETWORK, hash, port_label};
 use crate::native::{Native, labels};
 use crate::pod::{named_port, protocol};
+use crate::pod_metadata;
 use crate::selector::has_all;
 use crate::world::{WORKLOADS, World, pod_labels, template};
 
@@ -126,6 +127,7 @@ fn selected<'a>(world: &'a World<'_>, selector: &Cursor<'_>) -> Vec<Cursor<'a>> 
     for (_, label) in selector.fields().iter().filter(|(name, _)| is_per_pod(name)) {
         label.refuse("not supported: use the pod's name below a headless Service");
     }
+    pod_metadata::check_selector(world, selector);
     let mut workloads = world.all(&WORKLOADS, &selector.key().namespace);
     workloads.retain(|it| has_all(selector, &pod_labels(it)));
     for alone in workloads.iter().filter(|it| template(it).get("spec.hostNetwork").is_true()) {

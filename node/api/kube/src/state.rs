@@ -47,3 +47,13 @@ pub struct Changes {
     /// Warnings about fields that are ignored, or that work differently than in Kubernetes.
     pub warnings: Vec<Finding>,
 }
+
+impl Changes {
+    /// Keeps only the changes of the record and the history of `object`. Nothing that runs is changed.
+    pub fn keep_record_of(&mut self, object: &Object) {
+        let own = [object.key.record(), object.key.history()];
+        self.objects.retain(|it| it.kind() == Kind::Config && own.contains(it.name()));
+        self.services.clear();
+        self.removed.clear();
+    }
+}

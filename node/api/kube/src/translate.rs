@@ -66,6 +66,8 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
             record
                 .iter_mut()
                 .for_each(|it| drop(it.labels.insert(WAITING_LABEL.to_owned(), String::new())));
+        } else if record.is_none() && live.is_some_and(|it| keeps_its_run(key, it, &given)) {
+            continue;
         } else if record.is_none() && old.get(key) == Some(&natives) {
             changes.services.extend(live.filter(|_| uses_new_secret(&natives, &given)).cloned());
             continue;
@@ -121,6 +123,13 @@ fn staying<'a>(
     }
     objects.extend(given.values());
     objects
+}
+
+/// Whether a job outside the request stays as it is. A new value of a ConfigMap or Secret would run it again.
+/// Only a Service may need new labels on a Pod.
+fn keeps_its_run(key: &Key, live: &ServiceSpec, given: &BTreeMap<&Key, &Object>) -> bool {
+    let may_be_selected = key.kind == "Pod" && given.keys().any(|it| it.kind == "Service");
+    live.mode.is_job() && live.schedule.is_none() && !may_be_selected
 }
 
 /// Whether a Deployment is paused before it has a service. As in Kubernetes, it gets no pods.

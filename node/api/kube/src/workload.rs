@@ -10,7 +10,7 @@ use crate::native::{Native, labels};
 use crate::pod::Pod;
 use crate::selector::{has_all, selects};
 use crate::world::{World, pod_labels, template};
-use crate::{holds, record, scaling, strategy};
+use crate::{bare_pod, holds, record, scaling, strategy};
 
 /// The configs that a workload needs, followed by its service.
 pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
@@ -38,6 +38,9 @@ pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
         return Vec::new();
     };
     Fingerprint::new(&record::json(root, kind), &task).put_on(&mut task);
+    if kind == "Pod" {
+        bare_pod::keep_labels(world, root, &mut task);
+    }
     let mut service = ServiceSpec::new(root.key().native(), mode, task);
     service.labels = labels(root);
     service.priority = priority(&pods.get("priorityClassName"));

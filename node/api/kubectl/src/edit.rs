@@ -7,7 +7,7 @@ use swarm_kube::{Object, has_namespace, schema};
 use crate::field_managers::{self, Manager};
 use crate::reply::Error;
 use crate::resource::Target;
-use crate::{fields, patch, protobuf, secret, show, versions};
+use crate::{echo, fields, patch, protobuf, secret, show, versions};
 
 /// Maximum length of the name of a field manager, as in Kubernetes.
 const MANAGER_MAX: usize = 128;
@@ -156,6 +156,9 @@ impl Edit {
                 new = fields::without_defaults(&new, shown, declared);
             }
         }
+        if let Some(old) = old.filter(|_| applies) {
+            echo::remove_defaults(&mut new, old);
+        }
         let old = old.map(|it| versions::stored(it.declared.clone())).unwrap_or_default();
         let Verb::Apply { force } = self.verb else {
             let new = versions::replacing(&old, new);
@@ -250,6 +253,10 @@ impl Edit {
         }
         let mut object = swarm_kube::typed(&only(&object.to_string(), "")?);
         secret::encode_strings(&mut object);
+        if let Some(metadata) = object["metadata"].as_object_mut() {
+            // As in Kubernetes. `kubectl diff` would show an empty map as a change.
+            metadata.retain(|_, value| *value != json!({}));
+        }
         Ok(object)
     }
 }

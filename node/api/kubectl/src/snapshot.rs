@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use swarm_kube::{History, OWNER_LABEL, Recorded, State, workload_of};
+use swarm_kube::{History, OWNER_LABEL, PodMetadata, Recorded, State, workload_of};
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::{ConfigSpec, Data};
 use swarm_model::id::ObjectId;
@@ -33,6 +33,7 @@ pub(crate) struct Record {
     service: Option<usize>,
     origin: Origin,
     rollout: OnceLock<Rollout>,
+    pod_metadata: OnceLock<PodMetadata>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -207,6 +208,15 @@ impl Snapshot {
         })
     }
 
+    /// The labels and annotations that were added to single pods of a workload.
+    pub(crate) fn pod_metadata<'a>(&self, record: &'a Record) -> &'a PodMetadata {
+        record.pod_metadata.get_or_init(|| {
+            PodMetadata::of(&record.object.json, |name| {
+                ConfigSpec::of(&self.view.object_named(Kind::Config, name)?.spec)
+            })
+        })
+    }
+
     /// The balancer of a Service.
     pub(crate) fn balancer(&self, record: &Record) -> Option<&BalancerSpec> {
         BalancerSpec::of(&self.view.object_named(Kind::Balancer, &record.object.native)?.spec)
@@ -215,7 +225,8 @@ impl Snapshot {
 
 impl Record {
     fn new(object: Arc<Recorded>, id: ObjectId, meta: Meta, service: Option<usize>) -> Self {
-        Self { object, id, meta, service, origin: Origin::Manifest, rollout: OnceLock::new() }
+        let (rollout, pod_metadata) = Default::default();
+        Self { object, id, meta, service, origin: Origin::Manifest, rollout, pod_metadata }
     }
 
     /// This record as a dry run would change it.

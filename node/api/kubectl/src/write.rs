@@ -13,8 +13,9 @@ use crate::edit::{self, Edit, Existing, Verb};
 use crate::node::{bytes, parse};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
+use crate::show::Pod;
 use crate::snapshot::{Record, Snapshot};
-use crate::{generated_name, protobuf, secret, show, versions};
+use crate::{echo, generated_name, kept_data, pod_change, protobuf, secret, show, versions};
 
 /// How many times a change is computed if other users change the cluster at the same time.
 const TRIES: usize = 8;
@@ -39,7 +40,8 @@ impl From<Error> for Failure {
 pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Error> {
     let kind = target.resource.kind;
     if target.resource.is_derived() {
-        return Err(Error::unsupported(format!("a {kind} can only be read: see `swarm --help`")));
+        let why = swarm_kube::why_refused(kind).unwrap_or("change the workload that owns it");
+        return Err(Error::unsupported(format!("the kind {kind} is read-only: {why}")));
     }
     if target.name.is_empty() != (call.method == Method::POST) {
         return Err(Error::unsupported(
@@ -54,9 +56,12 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
     let mut conflict = None;
     for _try in 0..TRIES {
         let snapshot = Snapshot::read(&call.node).await?;
-        let done = match &edit {
-            Some(edit) => change(call, &target, edit, snapshot).boxed().await,
-            None => delete(call, &target, &snapshot).boxed().await,
+        let done = match (&edit, pod_of_workload(&snapshot, &target)) {
+            (Some(edit), Some(pod)) => {
+                change_pod(call, &target, edit, &snapshot, &pod).boxed().await
+            }
+            (Some(edit), None) => change(call, &target, edit, snapshot.clone()).boxed().await,
+            (None, _) => delete(call, &target, &snapshot).boxed().await,
         };
         match done {
             Ok(reply) => return Ok(reply),
@@ -106,6 +111,32 @@ fn find<'a>(
     Ok(Some((shown, record)))
 }
 
+/// The pod of the path, if it belongs to a workload.
+fn pod_of_workload<'a>(snapshot: &'a Snapshot, target: &Target) -> Option<Pod<'a>> {
+    let workloads = snapshot.workloads().filter(|it| {
+        target.resource.kind == "Pod" && it.kind() != "Pod" && it.namespace() == target.namespace
+    });
+    workloads.flat_map(|it| Pod::of(snapshot, it)).find(|it| it.name == target.name)
+}
+
+/// Changes the labels and annotations of a workload's pod.
+async fn change_pod(
+    call: &Call,
+    target: &Target,
+    edit: &Edit,
+    snapshot: &Snapshot,
+    pod: &Pod<'_>,
+) -> Result<Reply, Failure> {
+    let (changes, planned) = pod_change::plan(snapshot, target, edit, pod)?;
+    if changes.objects.is_empty() {
+        return Ok(reply::ok(&planned));
+    }
+    let is_dry = !call.get("dryRun").is_empty();
+    let warnings = apply(call, changes, snapshot, is_dry).await?;
+    let after = if is_dry { None } else { show::find(&Snapshot::read(&call.node).await?, target) };
+    Ok(reply::warned(reply::ok(&after.unwrap_or(planned)), &warnings))
+}
+
 /// Creates or changes an object.
 async fn change(
     call: &Call,
@@ -113,7 +144,9 @@ async fn change(
     edit: &Edit,
     snapshot: Snapshot,
 ) -> Result<Reply, Failure> {
-    let mut old = match find(&snapshot, target)? {
+    let found = find(&snapshot, target)?;
+    let is_settled = matches!(found, Some((_, Some(record))) if !record.object.waits);
+    let mut old = match found {
         Some((shown, Some(record))) => {
             Some(Existing { declared: show::declared(&snapshot, record), shown })
         }
@@ -130,7 +163,11 @@ async fn change(
     }
     let new = edit.result(target, old.as_ref())?;
     let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
-    let changes = translate(target, vec![object], false, &snapshot)?;
+    let mut changes = translate(target, vec![object.clone()], false, &snapshot)?;
+    if is_settled && old.as_ref().is_some_and(|old| echo::is_echo(&new, old)) {
+        // The translation would revert the native changes that the object does not show.
+        changes.keep_record_of(&object);
+    }
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
     // The changes also have the records of workloads that have waited for this object.
     let is_meant = |it: &Value| it["kind"] == target.resource.kind;
@@ -191,9 +228,12 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
     }
     let inside = snapshot.records.iter().filter(|it| is_namespace && it.namespace() == target.name);
     let objects = inside.chain(record).map(|it| edit::only(&it.object.json.to_string(), ""));
-    let changes = translate(target, objects.collect::<Result<_, _>>()?, true, snapshot)?;
+    let mut changes = translate(target, objects.collect::<Result<_, _>>()?, true, snapshot)?;
+    // A Service or budget loses its pods whenever their workload is deleted first.
+    changes.warnings.retain(|it| it.path != "spec.selector");
     let is_dry = !call.get("dryRun").is_empty() || !options["dryRun"].is_null();
-    let warnings = apply(call, changes, snapshot, is_dry).await?;
+    let mut warnings = apply(call, changes, snapshot, is_dry).await?;
+    warnings.extend(kept_data::warnings(&snapshot.objects, target));
     let details = json!({"name": target.name, "kind": target.resource.plural(), "uid": record.map(|it| it.id)});
     let status = json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details,

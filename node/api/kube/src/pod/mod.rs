@@ -28,7 +28,7 @@ use crate::native::Native;
 use crate::world::{World, pod_labels, template};
 
 /// A container label whose value changes whenever the pod's annotations change.
-const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
+pub(crate) const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
 
 impl<'a> Pod<'a> {
     /// The task of the workload at `root`, and the configs that it needs; `None` if it has no containers.
@@ -61,6 +61,7 @@ impl<'a> Pod<'a> {
         pod.probes(first, &mut task);
         let mut container = pod.first(own);
         container.companions = companions;
+        container.labels.extend(pod.readiness_label(first));
         container.tty = first.get("tty").is_true();
         if first.get("stdin").is_true() {
             let mode = if first.get("stdinOnce").is_true() { "once" } else { "open" };

@@ -148,3 +148,34 @@ fn a_service_without_a_selector_selects_nothing() {
     assert_eq!(apply(&mut state, &text).warnings[0].path, "spec.selector");
     assert!(!balancer(&state).selects(&state.services[0].task_template));
 }
+
+#[test]
+fn new_metadata_only_replaces_a_pod_if_a_service_selects_by_it() {
+    let pod = |metadata: &str| {
+        object("Pod", &format!("a, {metadata}"), "spec: {containers: [{name: a, image: a}]}")
+    };
+    let mut state = State::default();
+    let first = apply(&mut state, &pod("labels: {old: x}")).services.remove(0).task_template;
+    apply(&mut state, &pod("labels: {new: x}, annotations: {note: x}"));
+    assert_eq!(state.services[0].task_template, first);
+    let front = object("Service", "front", "spec: {selector: {new: x}, ports: [{port: 80}]}");
+    let changes = apply(&mut state, &front);
+    assert!(balancer(&state).selects(&state.services[0].task_template));
+    assert!(changes.warnings[0].to_string().contains("replaced, because Service/front"));
+    apply(&mut state, &pod("labels: {old: x}"));
+    assert!(!balancer(&state).selects(&state.services[0].task_template));
+}
+
+#[test]
+fn a_changed_config_map_or_secret_does_not_run_a_job_again() {
+    let values = |value: &str| {
+        object("ConfigMap", "c", &format!("data: {{A: {value}}}"))
+            + &object("Secret", "s", &format!("stringData: {{B: {value}}}"))
+    };
+    let uses = "image: a, envFrom: [{configMapRef: {name: c}}, {secretRef: {name: s}}]";
+    for (job, changed) in [(batch("Job", "a", POD), 0), (cron_job(""), 1)] {
+        let mut state = State::default();
+        apply(&mut state, &(values("one") + &job.replace("image: a", uses)));
+        assert_eq!(apply(&mut state, &values("two")).services.len(), changed);
+    }
+}

@@ -59,6 +59,10 @@ fn updates_wait_for_readiness_and_the_startup_probe_gives_time() {
     let task = service(&web(ready, "")).task_template;
     let want = Check::Http { path: "/ok".to_owned(), port: 81 };
     assert_eq!(task.health.map(|it| (it.check, it.retries)), Some((want, 10_000)));
+    let waits =
+        |text: &str| container(&service(text)).labels.contains_key("swarm.starts-when-ready");
+    let both = web(&format!("{ready}, livenessProbe: {{tcpSocket: {{port: 1}}}}"), "");
+    assert!(waits(&both) && !waits(&both.replace("Deployment", "StatefulSet")));
     let slow = "livenessProbe: {tcpSocket: {port: 1}}, startupProbe: {tcpSocket: {port: 1}, failureThreshold: 30}";
     let health = service(&web(slow, "")).task_template.health.expect("has one");
     assert_eq!((health.retries, health.start_period_ms), (3, 300_000));

@@ -84,7 +84,8 @@ pub(super) fn drafts(snapshot: &Snapshot) -> Vec<Draft<'_>> {
     }
     let is_paused = |it: &Record| it.object.json["spec"]["paused"] == true;
     for record in snapshot.records.iter().filter(|it| snapshot.is_behind(it) && !is_paused(it)) {
-        let message = "waits for a missing ConfigMap, Secret or claim".to_owned();
+        let missing = Vec::from_iter(swarm_kube::missing(&record.object.json, &snapshot.objects));
+        let message = format!("No pod is created or changed: it {}", missing.join(", and "));
         let source = source(record, Owner::of(record), "0", record.meta.version.0);
         all.push(source.draft(("FailedCreate", record.meta.updated_at, message)));
     }

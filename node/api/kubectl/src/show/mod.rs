@@ -8,6 +8,8 @@ mod events;
 mod jobs;
 mod owner;
 mod pod;
+mod pod_defaults;
+mod pod_status;
 mod revisions;
 mod scaling;
 mod table;

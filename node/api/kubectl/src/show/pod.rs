@@ -8,10 +8,10 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::template::{Context, expand, stored};
 use swarm_node::api::types::TaskEntry;
 
-use super::cluster::{condition, metadata};
+use super::cluster::metadata;
 use super::draft::Draft;
 use super::owner::Owner;
-use super::{jobs, revisions};
+use super::{jobs, pod_defaults, pod_status, revisions};
 use crate::snapshot::{Record, Snapshot};
 
 /// A task that is the current one of its slot, or still runs.
@@ -29,18 +29,13 @@ pub(crate) struct Pod<'a> {
 pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
     let draft = |pod: Pod<'a>| {
         let (entry, task) = (pod.task, &pod.task.task);
-        let inputs = (task.id, task.meta.version, pod.earlier.len(), &entry.node_hostname);
+        let added = pod.added(snapshot).and_then(|it| it["version"].as_u64());
+        let node = (&entry.node_hostname, pod_status::host(snapshot, task));
+        let inputs = (task.id, task.meta.version, pod.earlier.len(), node, added);
         let (namespace, name) = (pod.record.namespace(), pod.name.clone());
         Draft::new(namespace, name, move || Some(pod.json(snapshot))).stamped(inputs)
     };
     Pod::all(snapshot).into_iter().filter(|it| it.record.kind() != "Pod").map(draft).collect()
-}
-
-/// Adds a default of Kubernetes that clients rely on: `kubectl debug` crashes without it.
-fn add_defaults(pod: &mut Value) {
-    if pod["spec"]["securityContext"].is_null() {
-        pod["spec"]["securityContext"] = json!({});
-    }
 }
 
 impl<'a> Pod<'a> {
@@ -55,7 +50,7 @@ impl<'a> Pod<'a> {
         Self { record, name: name.unwrap_or_default(), task: entry, earlier: Vec::new() }
     }
 
-    pub(super) fn uid(&self) -> String {
+    pub(crate) fn uid(&self) -> String {
         match self.record.kind() {
             "Pod" => self.record.id.to_string(),
             _ => self.task.task.id.to_string(),
@@ -131,15 +126,21 @@ impl<'a> Pod<'a> {
     /// An object of the kind Pod, with the status of its task.
     pub(super) fn bare(snapshot: &Snapshot, record: &Record, mut object: Value) -> Value {
         object["status"] = json!({"phase": "Pending"});
-        add_defaults(&mut object);
+        pod_defaults::add(&mut object);
         if let Some(pod) = Pod::of(snapshot, record).first() {
-            pod.add_status(&mut object);
+            pod.add_status(snapshot, &mut object);
         }
         object
     }
 
+    /// The labels and annotations that were added to it, with their version.
+    fn added(&self, snapshot: &Snapshot) -> Option<&'a Value> {
+        let pods = &snapshot.pod_metadata(self.record).pods;
+        if pods.is_empty() { None } else { pods.get(&self.uid()) }
+    }
+
     /// The pod of a workload.
-    fn json(&self, snapshot: &Snapshot) -> Value {
+    pub(crate) fn json(&self, snapshot: &Snapshot) -> Value {
         let (task, owner) = (&self.task.task, self.owner(snapshot));
         let revision = snapshot.rollout(self.record).of_task(task);
         let (template, mut metadata) = (&revision.template, metadata(task.id, &task.meta));
@@ -153,6 +154,15 @@ impl<'a> Pod<'a> {
         } else if owner.kind == "Job" {
             metadata["labels"][jobs::NAME_LABEL] = owner.name.as_str().into();
         }
+        if let Some(added) = self.added(snapshot) {
+            for field in ["labels", "annotations"] {
+                for (key, value) in added[field].as_object().into_iter().flatten() {
+                    metadata[field][key] = value.clone();
+                }
+            }
+            let version = added["version"].as_u64().unwrap_or_default().max(task.meta.version.0);
+            metadata["resourceVersion"] = version.to_string().into();
+        }
         metadata["ownerReferences"] = owner.references();
         let mut object = json!({
             "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"],
@@ -164,53 +174,14 @@ impl<'a> Pod<'a> {
             volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}));
             object["spec"]["volumes"] = volumes.into();
         }
-        add_defaults(&mut object);
-        self.add_status(&mut object);
+        pod_defaults::add(&mut object);
+        self.add_status(snapshot, &mut object);
         object
     }
 
-    fn add_status(&self, object: &mut Value) {
+    fn add_status(&self, snapshot: &Snapshot, object: &mut Value) {
         let (task, status) = (&self.task.task, &self.task.task.status);
-        let (since, message) = (
-            status.since.to_string(),
-            if status.error.is_empty() { &status.message } else { &status.error },
-        );
-        let code =
-            status.exit.as_ref().and_then(|it| it.code.or(it.signal.map(|signal| 128 + signal)));
-        let ended = |reason| {
-            json!({
-                "terminated": {
-                    "reason": reason, "message": message, "exitCode": code.unwrap_or(1), "finishedAt": since,
-                },
-            })
-        };
-        let waits = |reason| json!({"waiting": {"reason": reason, "message": message}});
-        let (phase, state) = match status.state {
-            ObservedState::Running => ("Running", json!({"running": {"startedAt": since}})),
-            ObservedState::Complete => ("Succeeded", ended("Completed")),
-            state if state.is_terminal() => ("Failed", ended("Error")),
-            _ if task.node.is_none() => ("Pending", waits("Pending")),
-            _ if !self.earlier.is_empty() => ("Pending", waits("CrashLoopBackOff")),
-            _ => ("Pending", waits("ContainerCreating")),
-        };
-        let is_ready = task.takes_work();
-        // A task has one state for all its containers.
-        let container = |it: &Value| {
-            json!({
-                "name": it["name"], "image": it["image"], "imageID": "", "ready": is_ready,
-                "restartCount": self.earlier.len(), "state": state,
-            })
-        };
-        let containers: Value =
-            object["spec"]["containers"].as_array().into_iter().flatten().map(container).collect();
-        object["status"] = json!({
-            "phase": phase, "podIP": self.address(), "startTime": task.meta.created_at.to_string(),
-            "containerStatuses": containers,
-            "conditions": [
-                condition("Ready", is_ready, "", status.since),
-                condition("PodScheduled", task.node.is_some(), "", task.meta.created_at),
-            ],
-        });
+        object["status"] = pod_status::status(snapshot, self, &object["spec"]);
         object["spec"]["nodeName"] = self.task.node_hostname.as_str().into();
         if self.record.kind() == "Pod" {
             let version = task.meta.version.max(self.record.meta.version);

@@ -5,6 +5,7 @@ use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
 use swarm_node::clock::SystemClock;
 
+use super::pod_status::INITIALIZING;
 use crate::versions;
 
 /// The column names of a kind; [`cell`] computes their values. Columns after `Age` are only for `-o wide`.
@@ -100,15 +101,8 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
         ("Status", "Job") => {
             field("/status/conditions/0/type").as_str().unwrap_or("Running").to_owned()
         }
-        ("Status", _) => {
-            let state = &field("/status/containerStatuses/0")["state"];
-            text(
-                [&state["waiting"]["reason"], &state["terminated"]["reason"]]
-                    .into_iter()
-                    .find(|it| !it.is_null())
-                    .unwrap_or(field("/status/phase")),
-            )
-        }
+        ("Status", "Pod") => pod_status(&object["status"]),
+        ("Status", _) => text(field("/status/phase")),
         ("Restarts", _) => number("/status/containerStatuses/0/restartCount").to_string(),
         ("IP", _) => text(field("/status/podIP /status/addresses/0/address")),
         ("Node", _) => text(field("/spec/nodeName")),
@@ -179,6 +173,25 @@ fn plain_cell(column: &str, object: &Value) -> String {
         "Max_Unavailable" => field("/spec/maxUnavailable"),
         "Allowed_Disruptions" => field("/status/disruptionsAllowed"),
         _ => String::new(),
+    }
+}
+
+fn pod_status(status: &Value) -> String {
+    let reason = |container: &Value| {
+        let state = &container["state"];
+        state["waiting"]["reason"]
+            .as_str()
+            .or(state["terminated"]["reason"].as_str())
+            .map(str::to_owned)
+    };
+    let inits = &status["initContainerStatuses"];
+    match reason(&status["containerStatuses"][0]) {
+        Some(main) if main == INITIALIZING => match reason(&inits[0]) {
+            Some(init) if init != INITIALIZING => format!("Init:{init}"),
+            Some(_) | None => format!("Init:0/{}", inits.as_array().map_or(0, Vec::len)),
+        },
+        Some(main) => main,
+        None => text(&status["phase"]),
     }
 }
 

@@ -1,0 +1,37 @@
+//! Keeps a Pod without a workload running when only its labels or annotations change.
+//!
+//! A task cannot change, so it keeps the labels that it has started with. It is only replaced if a Service needs
+//! the new ones.
+
+use swarm_model::runtime::RuntimeSpec;
+use swarm_model::task_template::TaskTemplate;
+
+use crate::cursor::Cursor;
+use crate::fingerprint::Fingerprint;
+use crate::pod::ANNOTATIONS_LABEL;
+use crate::pod_metadata::tells_apart;
+use crate::world::{World, pod_labels};
+
+/// Gives `task`, the translation of the Pod at `root`, the labels of the Pod's existing service where that is
+/// possible.
+pub(crate) fn keep_labels(world: &World<'_>, root: &Cursor<'_>, task: &mut TaskTemplate) {
+    let Some(live) = world.live(root.key()).map(|it| &it.task_template) else { return };
+    let hash = |task| Fingerprint::of(task).map(|it| it.hash);
+    if hash(live) != hash(task) {
+        return;
+    }
+    let (Some(old), RuntimeSpec::Container(new)) = (live.runtime.container(), &mut task.runtime)
+    else {
+        return;
+    };
+    let services = world.all(&["Service"], &root.key().namespace);
+    if let Some(service) = services.iter().find(|it| tells_apart(it, &old.labels, &new.labels)) {
+        let title = service.key().title();
+        let reason = format!("the pod is replaced, because {title} selects by a changed label");
+        return root.get("metadata.labels").warn(reason);
+    }
+    let declared = pod_labels(root);
+    let mut internal = std::mem::replace(&mut new.labels, old.labels.clone());
+    internal.retain(|name, _| !declared.contains_key(name) && name != ANNOTATIONS_LABEL);
+    new.labels.extend(internal);
+}

@@ -1,0 +1,34 @@
+//! Finds the objects that a waiting workload needs.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value as Json;
+use swarm_model::config::ConfigSpec;
+use swarm_model::kind::{Declaration as _, ObjectSpec};
+
+use crate::cursor::Cursor;
+use crate::finding::MISSING;
+use crate::names::{DEFAULT, RECORD_LABEL};
+use crate::object::{self, Object};
+use crate::state::State;
+use crate::world::World;
+use crate::{record, workload};
+
+/// What a recorded workload lacks, like `needs ConfigMap/settings`. `objects` are those of [`State`].
+pub fn missing(recorded: &Json, objects: &[ObjectSpec]) -> BTreeSet<String> {
+    let may_be_needed = |config: &&ConfigSpec| {
+        let title = config.labels.get(RECORD_LABEL).map_or("", String::as_str);
+        ["ConfigMap/", "Secret/", "PersistentVolume"].iter().any(|it| title.starts_with(it))
+    };
+    let configs = objects.iter().filter_map(ConfigSpec::of).filter(may_be_needed);
+    let (others, state): (Vec<Object>, _) =
+        (configs.filter_map(record::read).collect(), State::default());
+    let world = World::new(&others.iter().collect::<Vec<_>>(), &state);
+    for own in &object::read("", &recorded.to_string(), DEFAULT).unwrap_or_default() {
+        workload::service(&world, &Cursor::root(own, &world.findings));
+    }
+    let reasons = world.findings.take().into_iter().map(|it| it.reason);
+    reasons
+        .filter_map(|it| Some(it.strip_suffix(MISSING)?.strip_suffix(": ")?.to_owned()))
+        .collect()
+}

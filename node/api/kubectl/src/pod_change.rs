@@ -1,0 +1,112 @@
+//! Changes of a workload's pod: labels and annotations can be added, changed and removed, unless they come from
+//! the template. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use swarm_kube::{Changes, is_equivalent};
+use swarm_model::kind::Kind;
+
+use crate::edit::{Edit, Existing};
+use crate::reply::Error;
+use crate::resource::Target;
+use crate::show::Pod;
+use crate::snapshot::Snapshot;
+
+type Texts = BTreeMap<String, String>;
+
+/// The changes of the cluster for a request, and the pod that results.
+///
+/// # Errors
+/// When the request changes other fields, or labels that decide what a Service or a budget selects.
+pub(crate) fn plan(
+    snapshot: &Snapshot,
+    target: &Target,
+    edit: &Edit,
+    pod: &Pod<'_>,
+) -> Result<(Changes, Value), Error> {
+    let (record, mut shown) = (pod.record, pod.json(snapshot));
+    let new =
+        edit.result(target, Some(&Existing { declared: shown.clone(), shown: shown.clone() }))?;
+    let refusal = |why: &str| target.error(StatusCode::FORBIDDEN, why);
+    let (name, kind) = (record.name(), record.kind());
+    let in_template = |what: &str| match record.is_native() {
+        true => refusal(&format!("{what}: use `swarm service update {name}`")),
+        false => refusal(&format!(
+            "{what}: change the template with `kubectl edit -n {} {}/{name}`, which replaces the pods",
+            record.namespace(),
+            kind.to_lowercase()
+        )),
+    };
+    let is_same = |it: &&str| {
+        is_equivalent(new.pointer(it).unwrap_or_default(), shown.pointer(it).unwrap_or_default())
+    };
+    if !["/spec", "/metadata/ownerReferences", "/metadata/finalizers"].iter().all(is_same) {
+        return Err(in_template("belongs to a workload, so only its metadata can change"));
+    }
+    let (stored, id) = (snapshot.pod_metadata(record), pod.uid());
+    let mut entry = json!({});
+    for field in ["labels", "annotations"] {
+        let added = texts(stored.pods.get(&id).map_or(&Value::Null, |it| it), field)?;
+        let (mut fixed, mut wanted) =
+            (texts(&shown["metadata"], field)?, texts(&new["metadata"], field)?);
+        fixed.retain(|key, _| !added.contains_key(key));
+        if let Some(key) = fixed.keys().find(|key| wanted.get(*key) != fixed.get(*key)) {
+            return Err(in_template(&format!("has {key} from its workload")));
+        }
+        let all = wanted.clone();
+        wanted.retain(|key, _| !fixed.contains_key(key));
+        if wanted == added {
+            continue;
+        }
+        if field == "labels"
+            && let Some(other) = stored.affected(&snapshot.objects, &fixed, &all)
+            && wanted.iter().any(|(key, value)| added.get(key) != Some(value))
+        {
+            return Err(in_template(&format!("cannot get a label by which {other} selects")));
+        }
+        (entry[field], shown["metadata"][field]) = (json!(wanted), json!(all));
+    }
+    if entry == json!({}) {
+        return Ok((Changes::default(), shown));
+    }
+    if record.is_native() {
+        return Err(refusal(&format!(
+            "belongs to a native service, whose pods take no labels or annotations: select them with \
+             `-l swarm.service={name}`"
+        )));
+    }
+    // The revision of the change is not known yet. It is at least this one, which no object has had so far.
+    entry["version"] = (snapshot.revision + 1).into();
+    Ok((store(snapshot, pod, entry)?, shown))
+}
+
+/// Sets the fields of `entry` for the pod, and drops the entries of tasks that no longer exist.
+fn store(snapshot: &Snapshot, pod: &Pod<'_>, entry: Value) -> Result<Changes, Error> {
+    let stored = snapshot.pod_metadata(pod.record);
+    let tasks = snapshot.tasks_of(pod.record).iter();
+    let tasks: BTreeSet<String> = tasks.map(|it| it.task.id.to_string()).collect();
+    let mut pods = stored.pods.clone();
+    pods.retain(|id, _| tasks.contains(id));
+    let mut fields =
+        pods.remove(&pod.uid()).and_then(|it| it.as_object().cloned()).unwrap_or_default();
+    fields.extend(entry.as_object().cloned().unwrap_or_default());
+    pods.insert(pod.uid(), fields.into());
+    let config = stored.config(pods);
+    let there = snapshot.view.object_named(Kind::Config, &config.name);
+    let owner = |labels: &Texts| labels.get(swarm_kube::OWNER_LABEL).cloned();
+    if there.is_some_and(|it| owner(it.spec.labels()) != owner(&config.labels)) {
+        let message = format!(
+            "the config {} is needed for the metadata of pods, but has another use: remove it",
+            config.name
+        );
+        return Err(Error::new(StatusCode::CONFLICT, message));
+    }
+    Ok(Changes { objects: vec![config.into()], ..Changes::default() })
+}
+
+fn texts(metadata: &Value, field: &str) -> Result<Texts, Error> {
+    let texts = serde_json::from_value::<Option<Texts>>(metadata[field].clone());
+    texts.map(Option::unwrap_or_default).map_err(|it| Error::bad(format!("metadata.{field}: {it}")))
+}
