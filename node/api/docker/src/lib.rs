@@ -36,6 +36,7 @@ mod stamp;
 mod system;
 mod tasks;
 mod transfers;
+mod upgraded;
 mod version;
 mod volumes;
 

@@ -12,7 +12,7 @@ use serde_json::Value;
 use swarm_node::api::PROTOCOL;
 use swarm_node::api::types::ErrorBody;
 use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, DATA_MAX, Ended, Size};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
+use tokio::io::{AsyncRead, AsyncReadExt as _, ReadHalf, WriteHalf, split};
 use tokio::sync::watch;
 
 use super::call::Call;
@@ -21,6 +21,7 @@ use super::error::Error;
 use super::logs::{STDERR, STDOUT, content_type, frame};
 use super::node::Node;
 use super::reply::{self, Reply};
+use super::upgraded;
 
 type Io = TokioIo<Upgraded>;
 /// The writing half of a session.
@@ -116,13 +117,13 @@ impl Streams {
             return reply::stream(kind, output.map(Ok));
         };
         let relay = async move {
-            let Ok(client) = upgrade.await else { return };
-            let (from, mut to) = split(TokioIo::new(client));
+            let Some((from, mut to)) = upgrade.await.ok().and_then(upgraded::split) else { return };
             let show = async {
                 while let Some(piece) = output.next().await {
-                    to.write_all(&piece).await?;
+                    if to.write(&piece).await.is_err() {
+                        break;
+                    }
                 }
-                to.shutdown().await
             };
             let outlasts = input.as_ref().is_some_and(|input| input.outlasts_client);
             let detached = async {
@@ -135,7 +136,7 @@ impl Streams {
                 }
             };
             let is_detached = tokio::select! {
-                _ended = show => false,
+                () = show => false,
                 () = detached => true,
             };
             if is_detached && outlasts {
@@ -169,7 +170,7 @@ pub(crate) struct InputRelay {
 
 impl InputRelay {
     /// Forwards input until the client half-closes the connection. Returns whether the client has detached.
-    async fn forward(mut self, mut from: ReadHalf<Io>, streams: Streams) -> bool {
+    async fn forward(mut self, mut from: impl AsyncRead + Unpin, streams: Streams) -> bool {
         let (mut buffer, mut is_open, mut has_left) = (vec![0; DATA_MAX], streams.stdin, false);
         let mut keys = if streams.has_terminal { self.keys } else { DetachKeys::default() };
         while !has_left {

@@ -50,6 +50,7 @@ mod staged;
 mod supervised_task;
 mod supervisor;
 mod terminal;
+mod unread;
 mod usage;
 mod watch;
 mod zygote;
@@ -80,6 +81,7 @@ pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
 pub use control::containers;
 pub use descriptors::close_inherited;
 pub use role::run_if_asked;
+pub use unread::has_unread_output;
 
 /// Maximum number of concurrent starts: more would only queue in the kernel, and each needs a thread.
 const CONCURRENT_STARTS: usize = 8;
