@@ -45,6 +45,9 @@ pub struct Options {
     /// Images whose steps this build may reuse.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cache_from: Vec<String>,
+    /// Whether only the steps in `cache_from` are reused, and not those in the node's cache.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only_cache_from: bool,
     /// Whether the layers above the base image are merged into one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub squash: bool,

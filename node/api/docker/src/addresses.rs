@@ -42,7 +42,7 @@ impl Addresses {
         // Annotations can replace any part of the settings.
         let endpoints = settings.get_mut("Networks").and_then(Value::as_object_mut);
         for (name, endpoint) in endpoints.into_iter().flatten().filter(|it| it.1.is_object()) {
-            set(endpoint, name.as_str());
+            set(endpoint, &networks::name::native(name));
         }
         if settings.is_object() {
             set(settings, networks::BRIDGE);

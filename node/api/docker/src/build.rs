@@ -1,18 +1,21 @@
 //! `POST /build`: `docker build` without BuildKit.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use http::Method;
+use http::{HeaderValue, Method, StatusCode, header};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::body::Frame;
+use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
 use swarm_node::api::BodyError;
 use swarm_node::api::types::{BuildEvent, BuildOptions, ErrorBody, ImagesRemoved};
 use swarm_node::clock::SystemClock;
+use tokio::time::timeout;
 
 use super::call::Call;
 use super::error::Error;
@@ -20,14 +23,17 @@ use super::filters::Filters;
 use super::query::Query;
 use super::reply::{self, Reply};
 
+/// How long the connection of a BuildKit session stays open.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The parameters that have no effect. Clients send them with a zero or empty value if users do not set them.
-const IGNORED: [&str; 10] = [
+const IGNORED: [&str; 11] = [
     "cgroupparent",
     "cpuperiod",
     "cpuquota",
     "cpusetcpus",
     "cpusetmems",
     "cpushares",
+    "isolation",
     "memory",
     "memswap",
     "shmsize",
@@ -44,7 +50,10 @@ pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
     let body = StreamBody::new(head.chain(BodyStream::new(call.take_body()))).boxed_unsync();
     let answer = call.node.stream(Method::POST, "/v1/images/build", &[], body).await?;
     let is_set = |name: &&&str| {
-        !matches!(call.query.text(name), None | Some("0" | "null" | "[]" | "False" | "false"))
+        !matches!(
+            call.query.text(name),
+            None | Some("0" | "null" | "[]" | "False" | "false" | "default")
+        )
     };
     let ignored =
         IGNORED.iter().filter(is_set).map(|name| format!("{name} has no effect on builds"));
@@ -88,6 +97,25 @@ pub(crate) fn no_buildkit() -> Error {
     Error::unsupported("BuildKit", ": set DOCKER_BUILDKIT=0, or use `swarm image build`")
 }
 
+/// Accepts the connection over which BuildKit would ask the client for files, and leaves it unused. Clients print
+/// no reason if this request fails, but they do print the error of the build request that follows.
+///
+/// # Errors
+/// When the client does not upgrade its connection.
+pub(crate) fn session(call: &mut Call) -> Result<Reply, Error> {
+    let upgrade = call.upgrade.take().ok_or_else(no_buildkit)?;
+    let hold = async move {
+        let Ok(client) = upgrade.await else { return };
+        let (mut client, mut sink) = (TokioIo::new(client), tokio::io::sink());
+        let _closed = timeout(SESSION_TIMEOUT, tokio::io::copy(&mut client, &mut sink)).await;
+    };
+    call.node.0.spawn("docker build session", Box::pin(hold));
+    let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
+    reply.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+    reply.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("h2c"));
+    Ok(reply)
+}
+
 fn options(query: &Query) -> Result<BuildOptions, Error> {
     if query.text("version").is_some_and(|version| version != "1") {
         return Err(no_buildkit());
@@ -116,6 +144,7 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
         Ok((name.to_owned(), address))
     };
     let args: BTreeMap<String, Option<String>> = document(query, "buildargs")?;
+    let cache_from: Vec<String> = document(query, "cachefrom")?;
     let text = |name| query.text(name).map(str::to_owned);
     Ok(BuildOptions {
         tags: query.texts("t").into_iter().map(str::to_owned).collect(),
@@ -128,7 +157,9 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
         no_cache: query.flag("nocache"),
         pull: query.flag("pull"),
         no_network,
-        cache_from: document(query, "cachefrom")?,
+        // As in Docker's legacy builder, these images replace the local cache.
+        only_cache_from: !cache_from.is_empty(),
+        cache_from,
         squash: query.flag("squash"),
         hosts: query.texts("extrahosts").into_iter().map(host).collect::<Result<_, Error>>()?,
         ..BuildOptions::default()

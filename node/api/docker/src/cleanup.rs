@@ -2,7 +2,7 @@
 //!
 //! Networks and volumes belong to the cluster. Volumes with data on other nodes are never pruned.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarm_model::clock::Clock as _;
 use swarm_model::ingress::INGRESS;
 use swarm_node::api::types::{ContainerEntry, ImageEntry, Info};
@@ -12,7 +12,7 @@ use super::call::Call;
 use super::containers::summary;
 use super::error::Error;
 use super::filters::Filters;
-use super::networks::BRIDGE;
+use super::networks::{BRIDGE, name};
 use super::node::path;
 use super::objects::Object;
 use super::reply::{self, Reply};
@@ -34,8 +34,9 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
             json!(containers.iter().filter(|it| summary::image(it).1 == image.id).count());
         it
     };
+    let data_dir = volumes::data_dir(&call.node).await?;
     let volume = |volume: &Object| {
-        let mut it = volumes::to_docker(volume);
+        let mut it = volumes::to_docker(volume, &data_dir);
         it["UsageData"] = json!({
             "Size": -1,
             "RefCount": volume.status["Services"].as_array().map_or(0, Vec::len),
@@ -58,7 +59,7 @@ async fn prune(
     kind: &str,
     filters: &Filters,
     wanted: &(dyn Fn(&Object) -> bool + Sync),
-) -> Result<Vec<Value>, Error> {
+) -> Result<Vec<String>, Error> {
     filters.allow(&["label", "label!"])?;
     let mut removed = Vec::new();
     for object in call.node.get::<Vec<Object>>(&format!("/v1/{kind}"), &[]).await? {
@@ -66,7 +67,7 @@ async fn prune(
             continue;
         }
         match call.node.delete(&path(kind, &object.id), &[]).await {
-            Ok(()) => removed.push(object.spec["Name"].clone()),
+            Ok(()) => removed.push(object.name().to_owned()),
             Err(error) if error.code == "in_use" || error.is_not_found() => {}
             Err(error) => return Err(error),
         }
@@ -83,6 +84,7 @@ pub(crate) async fn networks(call: &Call) -> Result<Reply, Error> {
             && until.is_none_or(|until| network.meta.created_at < until)
     };
     let removed = prune(call, "networks", &filters, &wanted).await?;
+    let removed: Vec<_> = removed.iter().map(|it| name::shown(it)).collect();
     reply::ok(&json!({ "NetworksDeleted": removed }))
 }
 
@@ -93,9 +95,7 @@ pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
         || call.version < KEEPS_NAMED_VOLUMES;
     let here = json!(call.node.get::<Info>("/v1/info", &[]).await?.node_id);
     let wanted = |volume: &Object| {
-        let is_local =
-            volume.status["Nodes"].as_array().into_iter().flatten().all(|node| node["ID"] == here);
-        is_local
+        volumes::other_nodes(volume, &here).is_empty()
             && volume.status["Removing"] != true
             && (all || volume.spec["Labels"].get(volumes::ANONYMOUS).is_some())
     };

@@ -15,6 +15,7 @@ use super::error::Error;
 use super::filters::Filters;
 use super::lines::translated;
 use super::logs::time_parameter;
+use super::networks;
 use super::node::Node;
 use super::reply::{self, Reply};
 
@@ -79,9 +80,13 @@ fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
             started.into_iter().chain(health).chain(died).collect()
         }
         ("volume" | "network", _, None) => {
-            let id = if kind == "volume" { name } else { &event.id };
+            let shown = networks::name::shown(name);
+            let (id, name) = if kind == "volume" { (name, name) } else { (&event.id, &shown) };
             vec![made(kind, if action == "remove" { "destroy" } else { action }, id, name)]
         }
+        // Docker reports neither the runs of a job nor the end of a removal. These events also lack
+        // `container_on`.
+        ("service", _, None) if attribute("run").or(attribute("deleted")).is_some() => Vec::new(),
         ("service" | "node" | "secret" | "config", _, None) => {
             vec![made(kind, action, &event.id, name)]
         }
@@ -199,6 +204,20 @@ pub(crate) async fn stream(call: &Call) -> Result<Reply, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn runs_and_the_end_of_a_removal_are_no_events_of_a_service() {
+        for (action, attribute, count) in
+            [("update", "run", 0), ("remove", "deleted", 0), ("remove", "mode", 1)]
+        {
+            let event = json!({
+                "Revision": 1, "Time": "2026-01-01T00:00:00Z", "Type": "service", "Action": action,
+                "ID": "s", "Name": "web", "Attributes": { attribute: "1" },
+            });
+            let event: EventEntry = serde_json::from_value(event).expect("is an event");
+            assert_eq!(translate(&event, "a").len(), count, "{attribute}");
+        }
+    }
 
     #[test]
     fn a_short_program_starts_and_dies_on_its_own_node_only() {

@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use swarm_model::config::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::meta::Meta;
 use swarm_model::subnet::Subnet;
-use swarm_node::api::types::{NetworkAddresses, Written};
+use swarm_node::api::types::{ApplyAnswer, NetworkAddresses, ObjectChange, Written};
 
 use super::call::Call;
 use super::cluster::record;
 use super::error::Error;
 use super::filters::Filters;
-use super::node::path;
+use super::node::{Node, path};
 use super::reply::{self, Reply};
 
 /// A secret, config, network or volume in the form of the native API.
@@ -145,17 +145,34 @@ pub(crate) async fn create(call: &mut Call, kind: &str) -> Result<Reply, Error> 
     reply::json(StatusCode::CREATED, &json!({ "ID": done.id }))
 }
 
-/// Stores a new version. Without `Data`, the content stays the same.
+/// Whether `data` differs from the content of the secret or config `before`.
+async fn is_other(node: &Node, kind: &str, before: &Object, data: &Value) -> Result<bool, Error> {
+    if kind == "configs" {
+        return Ok(data.as_str() != Some(before.spec["Data"].as_str().unwrap_or_default()));
+    }
+    // Only the leader can compare the content of a secret.
+    let mut secret = before.spec.clone();
+    secret["Data"] = data.clone();
+    let request = json!({ "Secrets": [secret] });
+    let plan: ApplyAnswer = node.post("/v1/apply", &[("dry-run", "true")], &request).await?;
+    Ok(plan.objects.iter().any(|it| it.change != ObjectChange::Unchanged))
+}
+
+/// Changes the labels. As in Docker, other content is refused: Docker's clients cannot move a service to a new
+/// version, so its tasks would silently keep the old one.
 pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Reply, Error> {
     let version = call.query.version()?.to_owned();
     let mut spec = call.body::<Spec>().await?.value.into_native(kind)?;
     let target = path(kind, name);
-    if spec["Data"].is_null() {
-        let before: Object = call.node.get(&target, &[]).await?;
-        match before.spec.get("Data") {
-            Some(data) => spec["Data"] = data.clone(),
-            None => spec["Data"] = "".into(),
-        }
+    let before: Object = call.node.get(&target, &[]).await?;
+    if spec["Data"].as_str().is_none_or(str::is_empty) {
+        spec["Data"] = before.spec.get("Data").cloned().unwrap_or_else(|| "".into());
+    } else if is_other(&call.node, kind, &before, &spec["Data"]).await? {
+        let name = before.name();
+        return Err(Error::invalid(format!(
+            "only updates to Labels are allowed, but the content of {name} differs: give the new content \
+             another name, or use `swarm stack deploy`"
+        )));
     }
     let target = format!("{target}/update");
     let _done: Written = call.node.post(&target, &[("version", &version)], &spec).await?;

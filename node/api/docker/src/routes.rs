@@ -20,7 +20,6 @@ const HINTS: &[(&str, &str)] = &[
     ("auth", ": use `swarm registry login`, once for all nodes"),
     ("grpc", ": set DOCKER_BUILDKIT=0"),
     ("plugins", ": there are no plugins"),
-    ("session", ": set DOCKER_BUILDKIT=0"),
 ];
 
 /// Answers a request.
@@ -43,6 +42,7 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
         ("GET" | "HEAD", ["_ping"]) => system::ping(call).await,
         ("GET", ["version"]) => system::version(call).await,
         ("GET", ["info"]) => system::info(call).await,
+        ("POST", ["session"]) => super::build::session(call),
         ("GET", ["distribution", _, .., "json"]) => system::distribution(),
         (method, ["swarm", action @ ..]) => {
             let answer = Box::pin(cluster::handlers::route(call, action)).await;
@@ -186,7 +186,10 @@ fn node_route<'a>(
 fn unknown(method: &str, path: &[&str]) -> Error {
     let first = path.first().copied().unwrap_or_default();
     let hint = HINTS.iter().find(|(start, _)| *start == first);
-    let hint = hint.map_or("", |(_, hint)| *hint);
+    let hint = match path {
+        ["images", "search"] => ": search on the website of the registry",
+        _ => hint.map_or("", |(_, hint)| *hint),
+    };
     Error::unsupported(&format!("{method} /{}", path.join("/")), hint)
 }
 

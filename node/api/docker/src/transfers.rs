@@ -3,6 +3,7 @@
 //! Logins that clients send are not used: the cluster has its own, for all nodes.
 
 use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use swarm_node::api::types::{ImageLine, ImageName};
@@ -28,7 +29,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         ));
     }
     match (call.query.text("fromImage"), call.query.text("fromSrc")) {
-        (Some(name), _) => transfer(call, "pull", tagged(call, name)).await,
+        (Some(name), _) => transfer(call, Transfer::Pull, tagged(call, name)).await,
         (None, Some("-")) => import(call).await,
         (None, _) => {
             Err(Error::unsupported("an import from a URL", ": download the archive first"))
@@ -39,22 +40,37 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
 /// Pushes an image.
 pub(crate) async fn push(call: &Call, repository: &str) -> Result<Reply, Error> {
     let name = tagged(call, repository);
-    find(&call.node, &name).await?;
-    transfer(call, "push", name).await
+    let manifest = format!("/v1/images/blobs/{}", find(&call.node, &name).await?.image.id);
+    let manifest = call.node.send(Method::GET, &manifest, &[], Bytes::new()).await.ok();
+    let size =
+        manifest.and_then(|it| it.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok());
+    transfer(call, Transfer::Push { size: size.unwrap_or_default() }, name).await
 }
 
-async fn transfer(call: &Call, verb: &'static str, name: String) -> Result<Reply, Error> {
+/// The direction of a transfer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Transfer {
+    Pull,
+    /// `size` is that of the image's manifest, in bytes.
+    Push {
+        size: u64,
+    },
+}
+
+async fn transfer(call: &Call, transfer: Transfer, name: String) -> Result<Reply, Error> {
     let body = Bytes::from(json!({ "Name": name }).to_string());
-    let answer = call.node.send(Method::POST, &format!("/v1/images/{verb}"), &[], body).await?;
+    let path = if transfer == Transfer::Pull { "/v1/images/pull" } else { "/v1/images/push" };
+    let answer = call.node.send(Method::POST, path, &[], body).await?;
     let messages = translated(answer.into_body(), move |line, out| {
-        let lines = line.map(|line| progress(line, verb == "pull")).unwrap_or_default();
+        let lines = line.map(|line| progress(line, transfer)).unwrap_or_default();
         lines.iter().for_each(|line| out.extend_from_slice(format!("{line}\r\n").as_bytes()));
     });
     Ok(reply::stream("application/json", messages))
 }
 
 /// Translates a progress line into Docker's messages.
-fn progress(line: &[u8], is_pull: bool) -> Vec<Value> {
+fn progress(line: &[u8], transfer: Transfer) -> Vec<Value> {
+    let is_pull = transfer == Transfer::Pull;
     match serde_json::from_slice::<ImageLine>(line) {
         Ok(ImageLine::Progress(part)) => {
             let id: String = part.part.trim_start_matches("sha256:").chars().take(12).collect();
@@ -71,11 +87,18 @@ fn progress(line: &[u8], is_pull: bool) -> Vec<Value> {
             }]
         }
         Ok(ImageLine::Done(ImageName { name, id })) => {
-            let (name, verb) =
-                (name.unwrap_or_default(), if is_pull { "Downloaded" } else { "Pushed" });
+            let name = name.unwrap_or_default();
+            let Transfer::Push { size } = transfer else {
+                return vec![
+                    json!({ "status": format!("Digest: {id}") }),
+                    json!({ "status": format!("Status: Downloaded image {name}") }),
+                ];
+            };
+            let tag = name.rsplit_once(':').map(|it| it.1).filter(|tag| !tag.contains('/'));
+            let tag = tag.unwrap_or("latest");
             vec![
-                json!({ "status": format!("Digest: {id}") }),
-                json!({ "status": format!("Status: {verb} image {name}") }),
+                json!({ "status": format!("{tag}: digest: {id} size: {size}") }),
+                json!({ "progressDetail": {}, "aux": { "Tag": tag, "Digest": id, "Size": size } }),
             ]
         }
         Err(_no_line) => {
@@ -188,13 +211,22 @@ mod tests {
             "id": "0123456789ab",
             "progressDetail": { "current": 1, "total": 2 },
         });
-        assert_eq!(progress(part, true), [expected]);
-        let failed = &progress(br#"{"Message":"no such image","Code":"not_found"}"#, true)[0];
+        assert_eq!(progress(part, Transfer::Pull), [expected]);
+        let failed =
+            &progress(br#"{"Message":"no such image","Code":"not_found"}"#, Transfer::Pull)[0];
         assert_eq!([&failed["errorDetail"]["message"], &failed["error"]], ["no such image"; 2]);
         assert_eq!(
-            progress(br#"{"Name":"app:1","ID":"sha256:1"}"#, true)[0]["status"],
+            progress(br#"{"Name":"app:1","ID":"sha256:1"}"#, Transfer::Pull)[0]["status"],
             "Digest: sha256:1"
         );
+    }
+
+    #[test]
+    fn a_push_ends_with_the_tag_and_the_digest() {
+        let done = br#"{"Name":"node:5000/app:1","ID":"sha256:1"}"#;
+        let lines = progress(done, Transfer::Push { size: 7 });
+        assert_eq!(lines[0]["status"], "1: digest: sha256:1 size: 7");
+        assert_eq!(lines[1]["aux"], json!({ "Tag": "1", "Digest": "sha256:1", "Size": 7 }));
     }
 
     #[test]

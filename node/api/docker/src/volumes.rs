@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use swarm_node::api::types::Written;
+use swarm_node::api::types::{Info, Written};
 
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
-use super::node::path;
+use super::node::{Node, path};
 use super::objects::Object;
 use super::reply::{self, Reply};
 
@@ -27,12 +27,21 @@ struct Spec {
     driver_opts: BTreeMap<String, String>,
 }
 
-/// A volume in Docker's form. `Mountpoint` is empty, because the path differs between nodes.
-pub(crate) fn to_docker(object: &Object) -> Value {
+/// The data directory of this node.
+///
+/// # Errors
+/// When the node refuses.
+pub(crate) async fn data_dir(node: &Node) -> Result<String, Error> {
+    Ok(node.get::<Info>("/v1/info", &[]).await?.data_dir)
+}
+
+/// A volume in Docker's form. `Mountpoint` is set even before the directory exists, because scripts would take an
+/// empty path for `/`.
+pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
     json!({
         "Name": object.spec["Name"],
         "Driver": "local",
-        "Mountpoint": "",
+        "Mountpoint": format!("{data_dir}/volumes/{}/data", object.id),
         "CreatedAt": object.meta.created_at,
         "Status": { "Nodes": object.status["Nodes"], "Services": object.status["Services"] },
         "Labels": object.spec["Labels"],
@@ -54,13 +63,16 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
             && Filters::admits(&drivers, "local")
             && (dangling.is_empty() || dangling.iter().any(|wanted| free.contains(wanted)))
     });
-    reply::ok(&json!({ "Volumes": wanted.map(to_docker).collect::<Vec<_>>(), "Warnings": null }))
+    let data_dir = data_dir(&call.node).await?;
+    reply::ok(
+        &json!({ "Volumes": wanted.map(|it| to_docker(it, &data_dir)).collect::<Vec<_>>(), "Warnings": null }),
+    )
 }
 
 /// Shows one volume.
 pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
     let object: Object = call.node.get(&path("volumes", volume), &[]).await?;
-    reply::ok(&to_docker(&object))
+    reply::ok(&to_docker(&object, &data_dir(&call.node).await?))
 }
 
 /// Creates a volume, unless it exists already.
@@ -81,12 +93,35 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         _created => {}
     }
     let object: Object = call.node.get(&path("volumes", &spec.name), &[]).await?;
-    reply::json(StatusCode::CREATED, &to_docker(&object))
+    reply::json(StatusCode::CREATED, &to_docker(&object, &data_dir(&call.node).await?))
 }
 
-/// Removes a volume. With `force`, it need not exist.
+/// The names of the nodes other than `here` that have data of a volume.
+pub(crate) fn other_nodes(volume: &Object, here: &Value) -> Vec<String> {
+    let nodes = volume.status["Nodes"].as_array().into_iter().flatten();
+    let name = |node: &Value| {
+        let hostname = node["Hostname"].as_str().filter(|it| !it.is_empty());
+        hostname.unwrap_or("another node").to_owned()
+    };
+    nodes.filter(|node| node["ID"] != *here).map(name).collect()
+}
+
+/// Removes a volume, unless another node has data of it: Docker's users expect that only this node is affected.
+/// With `force`, it need not exist.
 pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
-    match call.node.delete(&path("volumes", volume), &[]).await {
+    let removed = async {
+        let object: Object = call.node.get(&path("volumes", volume), &[]).await?;
+        let here = json!(call.node.get::<Info>("/v1/info", &[]).await?.node_id);
+        let (name, others) = (object.name(), other_nodes(&object, &here).join(", "));
+        if !others.is_empty() {
+            return Err(Error::conflict(format!(
+                "volume {name} has data on {others}, so nothing was removed: `swarm volume rm {name}` deletes \
+                 its data on all nodes"
+            )));
+        }
+        call.node.delete(&path("volumes", &object.id), &[]).await
+    };
+    match removed.await {
         Err(error) if !(error.is_not_found() && call.query.flag("force")) => Err(error),
         _removed => Ok(reply::empty(StatusCode::NO_CONTENT)),
     }

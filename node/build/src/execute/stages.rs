@@ -91,7 +91,13 @@ impl<'a> Stages<'a> {
                 let made = self.step(number, step, &origins, &draft.layers);
                 match made.map_err(|error| error.at(&step.location))? {
                     Some((key, made)) => draft.add_cached(&step.text, key, made),
-                    None => draft.add(&step.text, None),
+                    None => {
+                        draft.add(&step.text, None);
+                        // The history has the text of an instruction, but not the values of its variables.
+                        if !step.text.contains('$') && self.inline.has_history_of(&draft) {
+                            self.executor.emit(Event::Cached(number))?;
+                        }
+                    }
                 }
             }
         }
@@ -120,9 +126,9 @@ impl<'a> Stages<'a> {
         let is_pinned = matches!(action, Action::Copy(copy) if copy.checksum.is_some());
         let known = known.or(is_pinned.then(Vec::new));
         let quick = known.map(|known| Digest::of(format!("{start} {known:?}").as_bytes()));
-        let cached = |key: Digest| {
-            executor.workspace.cached(key, executor.now()).filter(|_| !executor.options.no_cache)
-        };
+        let uses_cache = !executor.options.no_cache && !executor.options.only_cache_from;
+        let cached =
+            |key: Digest| executor.workspace.cached(key, executor.now()).filter(|_| uses_cache);
         let inline = |key: Digest| executor.workspace.usable(self.inline.find(key)?);
         let found = |key: Digest| Some((key, cached(key).or_else(|| inline(key))?));
         if let Some(found) = quick.and_then(found) {

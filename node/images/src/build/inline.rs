@@ -17,7 +17,10 @@ const NO_LAYER: &str = "-";
 /// The cached steps from a set of images. They are used for one build only, and are never added to the node's
 /// cache.
 #[derive(Debug, Default)]
-pub struct InlineCache(BTreeMap<String, StepResult>);
+pub struct InlineCache {
+    steps: BTreeMap<String, StepResult>,
+    histories: Vec<Vec<serde_json::Value>>,
+}
 
 impl InlineCache {
     /// Adds those steps of `image` whose layers are still part of the image. Returns whether there were any.
@@ -33,13 +36,19 @@ impl InlineCache {
         };
         let steps: Vec<_> = image.history.iter().filter_map(step).collect();
         let has_steps = !steps.is_empty();
-        self.0.extend(steps);
+        self.steps.extend(steps);
+        self.histories.extend(has_steps.then(|| image.history.clone()));
         has_steps
+    }
+
+    /// Whether one of the images begins with all the steps of `draft`, including those that change only settings.
+    pub fn has_history_of(&self, draft: &Draft) -> bool {
+        self.histories.iter().any(|history| history.starts_with(&draft.history))
     }
 
     /// The result of the step with this key.
     pub fn find(&self, key: Digest) -> Option<StepResult> {
-        self.0.get(&key.hex()[..KEY_DIGITS]).cloned()
+        self.steps.get(&key.hex()[..KEY_DIGITS]).cloned()
     }
 }
 

@@ -77,6 +77,10 @@ fn an_image_offers_the_steps_whose_layers_it_has() {
         keys.map(|key| cache.find(key))
     };
     assert_eq!(found(&draft), [Some(with_layer), Some(without.clone()), None]);
+    let (mut cache, mut other) = (InlineCache::default(), draft.clone());
+    cache.add(&draft);
+    other.add("ENV A=1", None);
+    assert!(cache.has_history_of(&draft) && !cache.has_history_of(&other));
     draft.layers.clear();
     assert_eq!(found(&draft), [None, Some(without), None]);
 }

@@ -13,6 +13,7 @@ use super::settings::{self, Init, Spec, no_autolock};
 use crate::body::Parsed;
 use crate::call::Call;
 use crate::error::Error;
+use crate::networks;
 use crate::node::{Node, path};
 use crate::reply::{self, Reply};
 
@@ -106,6 +107,7 @@ async fn init(call: &mut Call) -> Result<Reply, Error> {
         let update = NodeUpdate { availability, ..NodeUpdate::default() };
         node.post::<Written>(&target, &[], &update).await?;
     }
+    networks::create_ingress(node).await?;
     stored.replace(node, &record).await?;
     reply::ok(&info.node_id)
 }

@@ -45,6 +45,24 @@ fn missing_reference(error: Error) -> Error {
     if error.is_not_found() { Error::invalid(error.message) } else { error }
 }
 
+/// Refuses a `wanted` platform that differs from the one in which this node runs the image. Variants are not
+/// compared.
+fn check_platform(wanted: Option<&str>, platforms: &[String], image: &str) -> Result<(), Error> {
+    let Some(wanted) = wanted else { return Ok(()) };
+    let wanted = wanted.to_lowercase().replace("x86_64", "amd64").replace("aarch64", "arm64");
+    let agrees = |one: &str, other: &str| {
+        one.split('/').zip(other.split('/')).take(2).all(|(one, other)| one == other)
+    };
+    let own = format!("linux/{}", crate::system::architecture());
+    let used = platforms.iter().find(|it| agrees(it, &own)).or(platforms.first()).unwrap_or(&own);
+    if agrees(used, &wanted) || agrees(used, &format!("linux/{wanted}")) {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "the image {image} does not match the platform {wanted}: this node has it for {used}"
+    )))
+}
+
 /// Creates a container.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let body = call.body::<Value>().await?.value;
@@ -58,6 +76,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let (node, given_name) = (&call.node, call.query.text("name"));
     let name = given_name.map(name).transpose()?;
     let image = images::find(node, &request.image).await?;
+    check_platform(call.query.text("platform"), &image.image.platforms, &request.image)?;
     let (mut task_template, mut options) = template::from_request(&request, &image, &mut warnings)?;
     if let RuntimeSpec::Container(container) = &mut task_template.runtime {
         let (others, mounts) = (&request.host_config.volumes_from, &mut container.program.mounts);

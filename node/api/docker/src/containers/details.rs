@@ -62,8 +62,12 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
         let log = said.map(
             |it| json!({ "Start": status.since, "End": status.since, "ExitCode": 1, "Output": it }),
         );
+        // Failures are not counted beyond the number that makes a container unhealthy.
+        let probe = entry.task_template.health.as_ref();
+        let failing = probe.filter(|_| health == "unhealthy" && status.exit.is_none());
+        let streak = failing.map_or(0, |probe| probe.retries);
         shown["Health"] =
-            json!({ "Status": health, "FailingStreak": 0, "Log": Vec::from_iter(log) });
+            json!({ "Status": health, "FailingStreak": streak, "Log": Vec::from_iter(log) });
     }
     shown
 }

@@ -14,7 +14,7 @@ use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::standalone_options::StandaloneOptions;
 
-use crate::networks::BRIDGE;
+use crate::networks::{BRIDGE, name};
 
 /// The units for ages, each with its length in seconds.
 const UNITS: [(&str, u64); 3] = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
@@ -155,7 +155,7 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
             "IPAMConfig": chosen.map(|address| json!({ "IPv4Address": address })),
             "Links": has_links.then_some(&links),
         });
-        (name.to_owned(), endpoint)
+        (name::shown(name), endpoint)
     };
     match container.network {
         Some(Network::None) if options.sharing.network.is_some() => BTreeMap::new(),
@@ -207,6 +207,20 @@ fn mount(mount: &Mount, is_read_only: bool) -> Value {
     })
 }
 
+/// The ports that a running container exposes, but does not publish.
+fn unpublished(entry: &ContainerEntry) -> Vec<Value> {
+    let exposed = annotation(entry, "Config.ExposedPorts")
+        .filter(|_ports| entry.state == ContainerState::Running);
+    let shown = |text: &String| {
+        let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        let number: u16 = number.parse().ok()?;
+        let is_same = |it: &Port| it.target == number && it.protocol.to_string() == protocol;
+        let is_published = published(entry).iter().any(is_same);
+        (!is_published).then(|| json!({ "PrivatePort": number, "Type": protocol }))
+    };
+    exposed.iter().filter_map(Value::as_object).flat_map(|it| it.keys()).filter_map(shown).collect()
+}
+
 /// An entry of the container list.
 pub(crate) fn to_docker(entry: &ContainerEntry, now: Timestamp) -> Value {
     let (container, (image, image_id)) = (container(entry), image(entry));
@@ -218,6 +232,8 @@ pub(crate) fn to_docker(entry: &ContainerEntry, now: Timestamp) -> Value {
             "Type": port.protocol,
         })
     };
+    let mut ports: Vec<_> = with_addresses(entry, published(entry)).into_iter().map(port).collect();
+    ports.extend(unpublished(entry));
     json!({
         "Id": entry.id,
         "Names": [format!("/{}", entry.name)],
@@ -225,7 +241,7 @@ pub(crate) fn to_docker(entry: &ContainerEntry, now: Timestamp) -> Value {
         "ImageID": image_id,
         "Command": command(&container).join(" "),
         "Created": entry.created_at.as_millis() / 1000,
-        "Ports": with_addresses(entry, published(entry)).into_iter().map(port).collect::<Vec<_>>(),
+        "Ports": ports,
         "Labels": labels(entry),
         "State": state(entry),
         "Status": status(entry, now),

@@ -8,9 +8,11 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use swarm_manifest::docker::IPV6_LABEL;
 use swarm_model::ingress::INGRESS;
+use swarm_model::name::Name;
 use swarm_model::subnet::Subnet;
 use swarm_node::api::types::{NodeEntry, Written};
 
+use super::name;
 use super::settings::{BRIDGE, Declared, LABEL};
 use crate::body::{Parsed, is_set};
 use crate::call::Call;
@@ -71,6 +73,12 @@ impl Spec {
                 "{name} is a pre-defined network and cannot be created"
             )));
         }
+        if name::shown(&name::native(&self.name)) != self.name {
+            let (name, escape) = (&self.name, name::native(" "));
+            return Err(Error::invalid(format!(
+                "the network name {name} is reserved: {escape} stands for a space"
+            )));
+        }
         if !matches!(&*self.driver, "" | "default" | "bridge" | "overlay") {
             let driver = format!("the network driver {}", self.driver);
             return Err(Error::unsupported(
@@ -81,12 +89,6 @@ impl Spec {
         if !matches!(&*self.ipam.driver, "" | "default") {
             let driver = format!("the IPAM driver {}", self.ipam.driver);
             return Err(Error::unsupported(&driver, ": the cluster chooses the addresses"));
-        }
-        if self.ingress && self.name != INGRESS {
-            return Err(Error::unsupported(
-                "an ingress network with this name",
-                ": call it ingress",
-            ));
         }
         Ok(())
     }
@@ -122,8 +124,14 @@ impl Spec {
         if self.enable_ipv6 {
             self.labels.insert(IPV6_LABEL.to_owned(), "true".to_owned());
         }
+        if self.ingress && self.name != INGRESS {
+            let valid = name::native(&self.name).parse::<Name>();
+            valid.map_err(|error| Error::invalid(error.to_string()))?;
+            let own = std::mem::replace(&mut self.name, INGRESS.to_owned());
+            self.labels.insert(name::LABEL.to_owned(), own);
+        }
         let native = json!({
-            "Name": self.name,
+            "Name": name::native(&self.name),
             "Labels": self.labels,
             "Internal": self.internal,
             "Subnet": subnet,
@@ -135,8 +143,16 @@ impl Spec {
 /// Creates a network.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let Parsed { value: spec, mut warnings } = call.body::<Spec>().await?;
+    let (wanted, is_ingress) = (spec.name.clone(), spec.ingress);
     let (native, is_local) = spec.into_native(&mut warnings)?;
     let node = &call.node;
+    // The cluster does not know the client's name for the ingress network, so it cannot check that name.
+    if let Ok(known) = name::find(node, &wanted).await
+        && name::of(&known) == wanted
+        && (is_ingress || known.name() == INGRESS)
+    {
+        return Err(Error::conflict(format!("network with name {wanted} already exists")));
+    }
     let mut pool = None;
     if !is_local {
         require_active(node, &call.method).await?;
@@ -205,9 +221,12 @@ mod tests {
     fn a_plain_overlay_network_has_no_label_of_its_own() {
         let (spec, is_local, _) = native(r#"{"Name":"a","Driver":"overlay"}"#).expect("is valid");
         assert_eq!((&spec["Labels"], is_local), (&json!({}), false));
-        for body in
-            [r#"{"Name":"host"}"#, r#"{"Name":"a","Ingress":true}"#, r#"{"Driver":"macvlan"}"#]
-        {
+        for body in [
+            r#"{"Name":"host"}"#,
+            r#"{"Name":"a_x20_b"}"#,
+            r#"{"Name":"a/b","Ingress":true}"#,
+            r#"{"Driver":"macvlan"}"#,
+        ] {
             assert!(native(body).is_err(), "{body}");
         }
     }

@@ -2,6 +2,7 @@
 
 mod create;
 mod hotplug;
+pub(crate) mod name;
 pub(crate) mod settings;
 
 use std::collections::BTreeSet;
@@ -23,7 +24,7 @@ use self::settings::{Declared, LABEL};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
-use super::node::{Node, path};
+use super::node::Node;
 use super::objects::Object;
 use super::reply::{self, Reply};
 
@@ -62,9 +63,10 @@ fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
 pub(crate) fn to_docker(object: &Object) -> Value {
     let (spec, declared) = (&object.spec, Declared::of(object));
     let driver = if declared.bridge { "bridge" } else { "overlay" };
-    let mut shown = with_defaults(&object.id, spec["Name"].as_str().unwrap_or_default(), driver);
+    let mut shown = with_defaults(&object.id, &name::of(object), driver);
     let mut labels = object.labels();
     labels.remove(LABEL);
+    labels.remove(name::LABEL);
     shown["EnableIPv6"] = json!(labels.remove(IPV6_LABEL).is_some_and(|it| it == "true"));
     shown["Scope"] = json!(if declared.local { "local" } else { "swarm" });
     shown["Created"] = json!(object.meta.created_at);
@@ -118,22 +120,21 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 /// Shows one network.
 pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> {
     let predefined = PREDEFINED.iter().find(|(name, _)| *name == network);
-    let (mut shown, object) =
-        match (call.node.get::<Object>(&path("networks", network), &[]).await, predefined) {
-            (Ok(object), _) => (to_docker(&object), Some(object)),
-            (Err(error), Some((name, driver))) if error.is_not_found() => {
-                (with_defaults(name, name, driver), None)
-            }
-            (Err(error), _) => return Err(missing(network, error)),
-        };
+    let (mut shown, object) = match (name::find(&call.node, network).await, predefined) {
+        (Ok(object), _) => (to_docker(&object), Some(object)),
+        (Err(error), Some((name, driver))) if error.is_not_found() => {
+            (with_defaults(name, name, driver), None)
+        }
+        (Err(error), _) => return Err(missing(network, error)),
+    };
     // Clients look for the networks of a service in the scope `swarm`, and services can use every network.
     if call.query.text("scope").is_some_and(|scope| scope != "swarm" && shown["Scope"] != scope) {
         return Err(Error::not_found(format!("network {network} not found")));
     }
-    let name = shown["Name"].as_str().unwrap_or_default().to_owned();
+    let name = object.as_ref().map_or(network, Object::name);
     let prefix = object.as_ref().and_then(Object::subnet).map_or(32, |subnet| subnet.prefix());
     for entry in call.node.get::<Vec<ContainerEntry>>("/v1/containers", &[]).await? {
-        if let Some(address) = entry.addresses.get(&name) {
+        if let Some(address) = entry.addresses.get(name) {
             let ipv6 = object.as_ref().and_then(|it| it.ipv6_address(*address));
             let ipv6 = ipv6.map(|(address, length)| format!("{address}/{length}"));
             let mac =
@@ -173,16 +174,29 @@ pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String
 /// When the network does not exist.
 pub(crate) async fn find_object(node: &Node, network: &str) -> Result<Object, Error> {
     let network = if network == "default" { BRIDGE } else { network };
-    let target = path("networks", network);
+    let target = name::path(network);
     match node.get(&target, &[]).await {
         Err(error) if error.is_not_found() && network == BRIDGE => {
-            match node.post::<Written>("/v1/networks/create", &[], &json!({ "Name": BRIDGE })).await
-            {
-                Err(error) if error.code != "name_taken" => Err(error),
-                _exists => node.get(&target, &[]).await,
-            }
+            create_if_missing(node, BRIDGE).await?;
+            node.get(&target, &[]).await
         }
         other => other.map_err(|error| missing(network, error)),
+    }
+}
+
+/// Creates the network for ingress ports, unless it exists. The cluster would create it only for the first service
+/// that needs it, but scripts expect it in a new swarm.
+///
+/// # Errors
+/// When the node refuses.
+pub(crate) async fn create_ingress(node: &Node) -> Result<(), Error> {
+    create_if_missing(node, INGRESS).await
+}
+
+async fn create_if_missing(node: &Node, name: &str) -> Result<(), Error> {
+    match node.post::<Written>("/v1/networks/create", &[], &json!({ "Name": name })).await {
+        Err(error) if error.code != "name_taken" => Err(error),
+        _exists => Ok(()),
     }
 }
 
@@ -193,8 +207,8 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
         let reason = format!("{network} is a pre-defined network and cannot be removed");
         return Err(Error::forbidden(reason));
     }
-    let (target, end) = (path("networks", network), Instant::now() + REMOVE_TIMEOUT);
-    let id = call.node.get::<Object>(&target, &[]).await.map_err(|it| missing(network, it))?.id;
+    let id = name::find(&call.node, network).await.map_err(|it| missing(network, it))?.id;
+    let (target, end) = (name::path(&id), Instant::now() + REMOVE_TIMEOUT);
     loop {
         let Err(error) = call.node.delete(&target, &[]).await else {
             return Ok(reply::empty(StatusCode::NO_CONTENT));

@@ -7,6 +7,7 @@ use swarm_manifest::docker::NOT_EVERYWHERE;
 use swarm_model::container::{ContainerSpec, Network};
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::ObjectId;
+use swarm_model::name::Name;
 use swarm_model::placement::{Constraint, Preference as Goal};
 use swarm_model::port;
 use swarm_model::resources::ResourceRequirements;
@@ -186,12 +187,12 @@ fn change_template(
     client: &mut Client,
 ) -> Result<(), Error> {
     if !matches!(&*wanted.runtime, "" | "container") {
-        return Err(Error::unsupported(&format!("runtime {}", wanted.runtime), ""));
+        return Err(Error::unsupported(&format!("runtime {}", wanted.runtime), ": use container"));
     }
     let (version, warnings) = (client.version, &mut client.warnings);
     container::change(template, &shown.container_spec, wanted.container_spec, version, warnings)?;
     if wanted.networks != shown.networks {
-        join(template, &wanted.networks, &client.networks)?;
+        join(template, &wanted.networks, &client.networks, warnings)?;
     }
     if wanted.resources != shown.resources {
         change_resources(&mut template.resources, &shown.resources, &wanted.resources);
@@ -216,6 +217,7 @@ fn join(
     template: &mut TaskTemplate,
     wanted: &[Attachment],
     networks: &Networks,
+    warnings: &mut Vec<String>,
 ) -> Result<(), Error> {
     let own = match wanted {
         [one] if one.target == "host" => Some(Network::Host),
@@ -227,8 +229,11 @@ fn join(
         let known = networks.get(target);
         let unknown = || Error::not_found(format!("network {target} not found"));
         let (network, name) = known.cloned().ok_or_else(unknown)?;
-        // Names that are not valid here cannot be looked up in Docker either.
-        let aliases = aliases.iter().filter_map(|alias| alias.parse().ok()).collect();
+        let valid = |alias: &String| {
+            let warn = |why| warnings.push(format!("the alias {alias} has no effect: {why}"));
+            alias.parse::<Name>().map_err(warn).ok()
+        };
+        let aliases = aliases.iter().filter_map(valid).collect();
         // Docker's form has no field for a chosen address, so the service keeps the one it has.
         let before = template.runtime.program().networks.iter().find(|it| it.network == network);
         let address = before.and_then(|it| it.address);

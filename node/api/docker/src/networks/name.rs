@@ -1,0 +1,66 @@
+//! The names of networks, where they differ from those in the cluster.
+//!
+//! Docker allows spaces in a name and the cluster does not, so spaces are escaped. Docker's ingress network
+//! may have any name. The cluster knows it only as `ingress`, so a label has the client's name.
+
+use swarm_model::ingress::INGRESS;
+
+use crate::error::Error;
+use crate::node::{self, Node};
+use crate::objects::Object;
+
+/// The label with the client's name for the ingress network. Docker's clients do not see it.
+pub(super) const LABEL: &str = "swarm.docker.name";
+/// What stands for a space in the cluster.
+const SPACE: &str = "_x20_";
+
+/// The cluster's name for a network that a client names.
+pub(crate) fn native(name: &str) -> String {
+    name.replace(' ', SPACE)
+}
+
+/// The name that clients see.
+pub(crate) fn shown(name: &str) -> String {
+    name.replace(SPACE, " ")
+}
+
+/// The path of a network in the native API, by a client's name or id.
+pub(crate) fn path(reference: &str) -> String {
+    node::path("networks", &native(reference))
+}
+
+/// The name of `network` that clients see.
+pub(super) fn of(network: &Object) -> String {
+    let own = network.spec["Labels"][LABEL].as_str().filter(|_| network.name() == INGRESS);
+    own.map_or_else(|| shown(network.name()), str::to_owned)
+}
+
+/// Reads a network by a client's name or id.
+///
+/// # Errors
+/// When it does not exist, or the node refuses.
+pub(super) async fn find(node: &Node, reference: &str) -> Result<Object, Error> {
+    match node.get(&path(reference), &[]).await {
+        Err(error) if error.is_not_found() => {
+            let ingress = node.get::<Object>(&path(INGRESS), &[]).await;
+            ingress.ok().filter(|it| of(it) == reference).ok_or(error)
+        }
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::name::Name;
+
+    use super::*;
+
+    #[test]
+    fn a_name_with_spaces_is_valid_in_the_cluster_and_comes_back() {
+        for name in ["test 01", "a  b c", "shop_front"] {
+            assert!(native(name).parse::<Name>().is_ok(), "{name}");
+            assert_eq!(shown(&native(name)), name);
+        }
+        assert_eq!(native("shop_front"), "shop_front");
+    }
+}
