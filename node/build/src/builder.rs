@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use swarm_file::RESERVE_BYTES;
 use swarm_images::build::CACHE_AGE;
+use swarm_images::files::{inflate, unpack};
 use swarm_images::{Digest, Images, Reference};
 use swarm_model::clock::Clock;
 use swarm_runtime::blocking::Blocking;
@@ -23,6 +24,10 @@ use crate::options::Options;
 
 /// Size limit of the line with the options.
 const OPTIONS_MAX: u64 = 16 << 20;
+/// The start of the random name that Docker's clients give to a Dockerfile from outside of the context.
+const ADDED_DOCKERFILE: &str = ".dockerfile.";
+/// The longest padding of a file in a tar archive, and the two closing blocks.
+static ARCHIVE_END: [u8; 3 * 512] = [0; 3 * 512];
 /// The directories of running builds, and of their output.
 const WORK: &str = "work";
 const LOGS: &str = "logs";
@@ -111,8 +116,7 @@ impl Builder {
         let made =
             std::fs::create_dir(&context).and_then(|()| std::fs::set_permissions(&context, usual));
         made.map_err(|why| Error::file("create", &context, why))?;
-        let unpacked = swarm_images::files::unpack(request, &context, RESERVE_BYTES);
-        unpacked.map_err(|why| Error::from(why).at("the context"))?;
+        unpack_context(request, &context, options.file()).map_err(|why| why.at("the context"))?;
         let file = match given {
             Some(file) => file,
             None => parse(&take_dockerfile(&context, options.file())?)?,
@@ -150,6 +154,16 @@ fn name(tag: &str) -> Result<Reference, Error> {
         }
         name => Ok(name),
     }
+}
+
+/// Unpacks the context of the Dockerfile `name`. Docker's clients add a Dockerfile from outside of the context
+/// to the archive, and then leave out the last padding and the closing blocks. Other archives have to be complete.
+fn unpack_context(archive: impl Read + Send, into: &Path, name: &str) -> Result<(), Error> {
+    if !name.starts_with(ADDED_DOCKERFILE) {
+        return Ok(unpack(archive, into, RESERVE_BYTES)?);
+    }
+    let archive = inflate(archive).map_err(|why| format!("the archive cannot be read: {why}"))?;
+    Ok(unpack(archive.chain(&ARCHIVE_END[..]), into, RESERVE_BYTES)?)
 }
 
 /// Reads the Dockerfile from a context. Docker's clients always send the Dockerfile and `.dockerignore`, even if
