@@ -150,7 +150,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("tmpfs", Same),
     ("tty", Same),
     ("ulimits", Same),
-    ("use_api_socket", Refused("there is no Docker engine")),
+    ("use_api_socket", Refused("mount `/var/lib/swarm/docker.sock` in `volumes`")),
     ("user", Same),
     ("userns_mode", Differs("only `host` is accepted, which is always the case")),
     ("uts", Refused(NOT_SHARED)),

@@ -12,6 +12,7 @@ mod deploy;
 mod diagnostic;
 mod dotenv;
 mod environment;
+mod external;
 mod files;
 mod health;
 mod host;
@@ -56,6 +57,7 @@ use self::variables::Variables;
 
 pub use self::build::Build;
 pub use self::diagnostic::{Fault, Place, Warning};
+pub use self::external::External;
 pub use self::host::Host;
 
 /// The files of a stack.
@@ -87,6 +89,8 @@ pub struct Stack {
     pub services: Vec<ServiceSpec>,
     /// The images that its services build.
     pub builds: Vec<Build>,
+    /// The external objects that its services use.
+    pub externals: Vec<External>,
     /// Warnings about keys that behave differently from Docker or have no effect.
     pub warnings: Vec<Warning>,
 }
@@ -189,7 +193,8 @@ fn stack(scope: &Scope<'_>, file: &Item, request: &Request<'_>, notes: &mut Note
         services.push(spec);
     }
     let builds = active.iter().filter_map(|field| scope.build(field, file, folder, notes));
-    Stack { builds: builds.collect(), ..created(objects, services) }
+    let externals = external::used(file, &objects, &services);
+    Stack { builds: builds.collect(), externals, ..created(objects, services) }
 }
 
 /// The services, together with the objects that they use. External objects are left out.

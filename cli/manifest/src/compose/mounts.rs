@@ -67,7 +67,11 @@ fn volume(
 ) -> Result<MountSource, Fault> {
     match objects.volumes.get(name) {
         Some(Volume::Named(declared)) => {
-            Ok(MountSource::Volume(VolumeSource { name: declared.name.to_string(), ..options }))
+            // Docker's client puts these labels on the mount too, so its stacks keep their tasks here.
+            let mut labels = declared.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
+            labels.extend(options.labels);
+            let name = declared.name.to_string();
+            Ok(MountSource::Volume(VolumeSource { name, labels, ..options }))
         }
         Some(Volume::Directory(path)) => {
             let (path, read_only) = (path.clone(), options.read_only);

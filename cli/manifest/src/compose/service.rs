@@ -119,6 +119,7 @@ impl Scope<'_> {
     ) -> TaskTemplate {
         let mut container = container(image, service, self.host, notes);
         container.program.env = self.environment(service, notes);
+        container.labels = self.labels(std::mem::take(&mut container.labels));
         if service.flag("stdin_open", notes) {
             container.labels.insert(STDIN_LABEL.to_owned(), "open".to_owned());
         }

@@ -144,7 +144,11 @@ const ISOLATION: &[(&str, &str, &str)] = &[
     ("extra_hosts: ['host:host-gateway']", "%/Hosts/0/Address", r#""169.254.1.2""#),
     ("dns: 10.0.0.1\ndns_search: [a, b]", "%/Dns/Search", r#"["a", "b"]"#),
     ("shm_size: 128mb", "%/ShmSizeBytes", "134217728"),
-    ("labels: [a=b, c]", "%/Labels", r#"{"a": "b", "c": ""}"#),
+    (
+        "labels: [a=b, c]",
+        "%/Labels",
+        r#"{"a": "b", "c": "", "com.docker.stack.namespace": "shop"}"#,
+    ),
     ("network_mode: host", "%/Network", r#""host""#),
     ("network_mode: none", "%/Network", r#""none""#),
     ("healthcheck: {disable: true}", "%/NoHealthcheck", "true"),
@@ -238,7 +242,7 @@ fn deploy_has_the_fields_of_docker_swarm() {
 
 #[test]
 fn chosen_addresses_and_an_open_input_reach_the_spec() {
-    check("stdin_open: true", "%/Labels", &json!({"swarm.stdin": "open"}), &[]);
+    check("stdin_open: true", "%/Labels/swarm.stdin", &json!("open"), &[]);
     let keys = "ports: ['127.0.0.1:80:81', '127.0.0.2:80:81', '90:91']";
     let at = |it| json!({"Protocol": "tcp", "TargetPort": 81, "PublishedPort": 80, "Address": it});
     check(keys, "/TaskTemplate/ListenAddresses", &json!([at("127.0.0.1"), at("127.0.0.2")]), &[]);
@@ -314,7 +318,6 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
         ("command: [a, {b: c}]", "command: an object with fields is not a text"),
         ("restart: sometimes", "restart: sometimes is not one of"),
         ("ports: ['80:http']", "\"http\" is not a port"),
-        ("environment: ['A B']", ""),
         ("image: ${TAGS:?say which}", "occurs twice"),
         ("user: ${TAGS:?say which}", "the variable TAGS has no value: say which"),
         ("stop_grace_period: 10", "\"10\" is not a duration"),
@@ -323,9 +326,7 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
         ("deploy: {mode: sometimes}", "sometimes is not one of replicated"),
     ] {
         let text = format!("services:\n  web:\n    image: web:1\n    {keys}\n");
-        if !said.is_empty() {
-            refused(&[("c.yaml", &text)], &[said]);
-        }
+        refused(&[("c.yaml", &text)], &[said]);
     }
     // All mistakes are shown at once.
     let text = "services:\n  a: {image: a, pid: host}\n  b: {image: b, scale: x}\n  c: {}\n";
@@ -454,6 +455,7 @@ fn objects_have_the_names_of_docker_and_only_used_ones_are_created() {
     assert_eq!(joined[0], (&json!("shop_front"), &json!(["web", "site"])));
     assert_eq!(joined[2], (&json!("company"), &json!(["web"])));
     let mounts: Vec<_> = program["Mounts"].as_array().expect("a list").iter().collect();
+    assert_eq!(mounts[0]["Source"]["Volume"]["Labels"], value["volumes"][0]["Labels"]);
     assert_eq!(mounts[1]["Source"]["Volume"]["Name"], "old-data");
     assert_eq!(mounts[2]["Source"]["Bind"]["Path"], "/shop/disk");
     let file = |at: usize| {
@@ -468,6 +470,15 @@ fn objects_have_the_names_of_docker_and_only_used_ones_are_created() {
     assert_eq!(file(0), (Some("shop_app"), Some("app"), Some(0o444), None));
     assert_eq!(file(1), (Some("shop_text"), Some("/etc/text"), Some(0o440), Some(103)));
     assert_eq!(program["Secrets"][1]["Name"], "other");
+}
+
+#[test]
+fn external_objects_that_are_used_are_listed_with_their_line() {
+    let text = OBJECTS.replace("  unused:\n", "  unused: {external: true}\n");
+    let stack = stack_of(&[("c.yaml", &text), ("app.conf", "x = 1\n")], &[]);
+    let said = |it: &External| format!("{} {} {}", it.kind, it.name, it.place.line);
+    let externals: Vec<_> = stack.externals.iter().map(said).collect();
+    assert_eq!(externals, ["network company 12", "volume old-data 16", "secret other 25"]);
 }
 
 #[test]
@@ -550,7 +561,7 @@ fn later_files_are_merged_into_earlier_ones() {
     assert_eq!(container["Dns"]["Servers"], json!(["10.0.0.1", "10.0.0.2"]));
     assert_eq!(web["Mode"], json!({"Replicated": {"Replicas": 5}}));
     assert_eq!((&web["Labels"]["x"], &web["Labels"]["y"]), (&json!("1"), &json!("2")));
-    assert_eq!(container["Labels"], json!({"m": "2"}));
+    assert_eq!(container["Labels"], json!({"m": "2", "com.docker.stack.namespace": "shop"}));
     assert_eq!(container["CapabilityAdd"], json!([]));
     assert_eq!(web["TaskTemplate"]["HealthCheck"]["Retries"], 7);
     assert!(value["services"]["shop_api"].is_object());

@@ -35,6 +35,13 @@ pub(crate) struct Logs {
     /// Names or ids of services, or of tasks (web.3)
     #[arg(required = true, value_name = "SERVICE|TASK")]
     references: Vec<String>,
+    #[command(flatten)]
+    options: LogOptions,
+}
+
+// Which lines are shown, and how.
+#[derive(Debug, Args)]
+pub(crate) struct LogOptions {
     /// Follow new lines until Ctrl-C
     #[arg(short, long)]
     follow: bool,
@@ -98,13 +105,23 @@ impl Logs {
     /// # Errors
     /// When no service or task has this name, or the node does not answer.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        self.options.run(client, &self.references).await
+    }
+}
+
+impl LogOptions {
+    /// Shows the lines of the services and tasks in `references`.
+    ///
+    /// # Errors
+    /// The same as for [`Logs::run`].
+    pub(crate) async fn run(self, client: &Client, references: &[String]) -> Result<(), Failure> {
         let mut wanted = self.wanted()?;
         let mut tail = None;
         if let Some(Tail::Last(count)) = self.tail {
             wanted.tail = Some(count.to_string());
             let now = Wanted { follow: false, ..wanted.clone() };
             let mut last = LogTail::new(usize::try_from(count).unwrap_or(usize::MAX));
-            let mut entries = self.open(client, &now).await?;
+            let mut entries = open(client, references, &now).await?;
             while let Some(entry) = entries.next().await.transpose()? {
                 match entry.error {
                     // With `--follow`, the error is skipped here, because the second request reports it again.
@@ -118,7 +135,7 @@ impl Logs {
             }
             tail = Some(last);
         }
-        let mut entries = self.open(client, &wanted).await?;
+        let mut entries = open(client, references, &wanted).await?;
         while let Some(entry) = entries.next().await.transpose()? {
             if !tail.as_mut().is_some_and(|tail| tail.passes_over(&entry)) {
                 self.show(&entry)?;
@@ -135,24 +152,6 @@ impl Logs {
         };
         let (since, until) = (time(&self.since)?, time(&self.until)?);
         Ok(Wanted { since, until, tail: None, follow: self.follow })
-    }
-
-    /// The lines of all given services and tasks, sorted by time.
-    async fn open(&self, client: &Client, wanted: &Wanted) -> Result<Entries, Failure> {
-        let mut streams = Vec::new();
-        for reference in &self.references {
-            let lines = lines(client, reference, &wanted.query()).await?;
-            let entries = stream::try_unfold(lines, |mut lines| async move {
-                let next = lines.next::<LogEntry>().await?;
-                Ok::<_, Failure>(next.map(|entry| (entry, lines)))
-            });
-            streams.push(entries.boxed());
-        }
-        // Errors get the time zero, so they are sorted before all lines.
-        let at = |entry: &Result<LogEntry, Failure>| {
-            entry.as_ref().map(|entry| entry.at).unwrap_or_default()
-        };
-        Ok(merge_by_time(streams, WINDOW, at))
     }
 
     fn show(&self, entry: &LogEntry) -> Result<(), Failure> {
@@ -204,6 +203,24 @@ impl Logs {
     }
 }
 
+/// The lines of all given services and tasks, sorted by time.
+async fn open(client: &Client, references: &[String], wanted: &Wanted) -> Result<Entries, Failure> {
+    let mut streams = Vec::new();
+    for reference in references {
+        let lines = lines(client, reference, &wanted.query()).await?;
+        let entries = stream::try_unfold(lines, |mut lines| async move {
+            let next = lines.next::<LogEntry>().await?;
+            Ok::<_, Failure>(next.map(|entry| (entry, lines)))
+        });
+        streams.push(entries.boxed());
+    }
+    // Errors get the time zero, so they are sorted before all lines.
+    let at = |entry: &Result<LogEntry, Failure>| {
+        entry.as_ref().map(|entry| entry.at).unwrap_or_default()
+    };
+    Ok(merge_by_time(streams, WINDOW, at))
+}
+
 /// Opens the log of a service or a task.
 async fn lines(client: &Client, reference: &str, query: Query<'_>) -> Result<Lines, Failure> {
     match client.stream(&format!("{}/logs", path(reference)), query).await {
@@ -224,9 +241,8 @@ mod tests {
     use swarm_model::id::{NodeId, TaskId};
     use swarm_model::units::Timestamp;
 
-    fn logs(raw: bool, timestamps: bool) -> Logs {
-        Logs {
-            references: vec!["web".to_owned()],
+    fn logs(raw: bool, timestamps: bool) -> LogOptions {
+        LogOptions {
             follow: false,
             since: None,
             until: None,
@@ -260,7 +276,7 @@ mod tests {
         let want = "node alpha (000000000000): it cannot be reached; \
                     lines of 5 tasks there are missing";
         assert_eq!(logs(false, false).gap(&gap, "it cannot be reached"), want);
-        let follower = Logs { follow: true, ..logs(false, false) };
+        let follower = LogOptions { follow: true, ..logs(false, false) };
         assert_eq!(follower.gap(&gap, "it cannot be reached"), format!("{want} until it is back"));
         let removed = LogEntry { node_removed: true, ..gap };
         assert_eq!(follower.gap(&removed, "it cannot be reached"), want);

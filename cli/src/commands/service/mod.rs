@@ -44,6 +44,7 @@ use crate::args::Global;
 use crate::exit::Failure;
 
 pub(crate) use diff::difference_lines;
+pub(crate) use logs::LogOptions;
 pub(crate) use ls::Ls;
 pub(crate) use options::with_registry_auth;
 pub(crate) use ps::Ps;

@@ -13,6 +13,7 @@ use crate::args::Global;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::interrupt;
+use crate::output;
 use crate::output::progress::{Group, Progress};
 
 /// A service that has to run.
@@ -27,7 +28,7 @@ pub(crate) struct Awaited {
 }
 
 /// Waits until all `services` run. Ctrl-C ends only this command. If a service fails, the command stops waiting
-/// for the services that depend on it.
+/// for the services that depend on it, and a warning names the updates that stay in effect.
 ///
 /// # Errors
 /// The first failure, together with the messages of the others.
@@ -44,19 +45,29 @@ pub(crate) async fn wait_for_all(
         let expect = update.map_or(Expect::RUNNING, Expect::update);
         async move { (at, watch_beside(client, &hint, id, options, expect, progress).await) }
     });
-    let work = all(client, services, each.collect());
+    let mut kept = (0..services.len()).filter(|at| services[*at].update.is_some()).collect();
+    let work = all(client, services, each.collect(), &mut kept);
     let rest = "the changes continue without this command: see `swarm service ls`";
     let mut failed = interrupt::watch(Box::pin(work), rest).await?.into_iter();
     let Some(mut first) = failed.next() else { return Ok(()) };
+    if !kept.is_empty() {
+        let kept: Vec<&str> = kept.iter().map(|at| services[*at].name.as_str()).collect();
+        output::warning(&format!(
+            "the updates of {} stay in effect: `{} service rollback NAME` undoes one",
+            kept.join(", "),
+            global.invocation()
+        ));
+    }
     first.others.extend(failed.map(|failure| failure.message));
     Err(first)
 }
 
-/// The failures of the services.
+/// The failures of the services. Each service that fails itself is removed from `updated`.
 async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
     client: &Client,
     services: &[Awaited],
     mut running: FuturesUnordered<F>,
+    updated: &mut BTreeSet<usize>,
 ) -> Vec<Failure> {
     let mut open: BTreeSet<usize> = (0..services.len()).collect();
     let mut failed = Vec::new();
@@ -67,6 +78,7 @@ async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
             open.remove(&at);
             continue;
         };
+        updated.remove(&at);
         if !open.remove(&at) {
             continue;
         }

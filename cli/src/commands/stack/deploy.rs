@@ -5,7 +5,7 @@ use swarm_model::meta::Revision;
 use swarm_model::name::Name;
 
 use super::builds::Builds;
-use super::sources::Sources;
+use super::sources::{Content, Sources};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::apply::Change;
@@ -117,7 +117,8 @@ impl DeployOptions {
         how: How<'_>,
         again: fn(Revision) -> String,
     ) -> Result<(), Failure> {
-        let (mut request, builds) = self.sources.objects(&self.stack)?;
+        let Content { mut request, builds, externals } = self.sources.objects(&self.stack)?;
+        super::externals::check(client, &externals).await?;
         self.builds.run(client, builds, &mut request.services, how.dry_run).await?;
         let pull = self.resolve_image == Resolve::Always;
         let switches = [("prune", self.prune), ("pull", pull), ("dry-run", how.dry_run)];

@@ -6,6 +6,8 @@
 mod builds;
 mod config;
 mod deploy;
+mod externals;
+mod logs;
 mod lookup;
 mod ls;
 mod ps;
@@ -30,6 +32,7 @@ pub(crate) enum Stack {
     Config(config::Config),
     #[command(visible_alias = "up")]
     Deploy(deploy::Deploy),
+    Logs(logs::Logs),
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
     Ps(ps::Ps),
@@ -51,6 +54,7 @@ impl Stack {
         match self {
             Self::Config(_) => Ok(()),
             Self::Deploy(command) => command.run(client, global).await,
+            Self::Logs(command) => command.run(client).await,
             Self::Ls(command) => command.run(client).await,
             Self::Ps(command) => command.run(client).await,
             Self::Rm(command) => command.run(client, global).await,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use swarm_manifest::compose::{self, Build, Host, Request, Warning};
+use swarm_manifest::compose::{self, Build, External, Host, Request, Warning};
 use swarm_model::name::Name;
 use swarm_node::api::types::ApplyRequest;
 
@@ -23,13 +23,22 @@ const DEFAULTS: [(&str, &str); 4] = [
 // The options that select the files of a stack and the parts of them to use.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Sources {
-    /// Compose file; - is stdin. Further files are merged into the first [default: compose.yaml in this directory]
+    /// Compose file; - is stdin. Further files are merged into the first. -f is the same
+    /// [default: compose.yaml in this directory]
     #[arg(short = 'c', long = "compose-file", value_name = "FILE", value_delimiter = ',')]
+    #[arg(short_alias = 'f', alias = "file")]
     files: Vec<PathBuf>,
     /// Also include the services of this profile; may be repeated; '*' is all [default: $COMPOSE_PROFILES]
     #[arg(long = "profile", value_name = "NAME", env = "COMPOSE_PROFILES", hide_env = true)]
     #[arg(value_delimiter = ',')]
     profiles: Vec<String>,
+}
+
+/// What the files of a stack declare.
+pub(super) struct Content {
+    pub(super) request: ApplyRequest,
+    pub(super) builds: Vec<Build>,
+    pub(super) externals: Vec<External>,
 }
 
 /// The machine of the user.
@@ -54,11 +63,11 @@ impl Host for Machine {
 }
 
 impl Sources {
-    /// The objects that the files declare, and their builds. Prints warnings about keys without effect.
+    /// The content of the files. Prints warnings about keys without effect.
     ///
     /// # Errors
     /// All mistakes in the files, with their lines.
-    pub(super) fn objects(&self, stack: &Name) -> Result<(ApplyRequest, Vec<Build>), Failure> {
+    pub(super) fn objects(&self, stack: &Name) -> Result<Content, Failure> {
         let translated = self.read(stack, |request| compose::translate(request, &Machine))?;
         warn(&translated.warnings);
         let request = ApplyRequest {
@@ -69,7 +78,7 @@ impl Sources {
             services: translated.services,
             ..ApplyRequest::default()
         };
-        Ok((request, translated.builds))
+        Ok(Content { request, builds: translated.builds, externals: translated.externals })
     }
 
     /// The files merged into one. Variables are only substituted if `replaces` is set.

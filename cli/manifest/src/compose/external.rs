@@ -1,0 +1,52 @@
+//! The objects with `external: true` that services use. The translation cannot tell whether they exist.
+
+use swarm_model::kind::Kind;
+use swarm_model::name::Name;
+use swarm_model::runtime::Program;
+use swarm_model::service::ServiceSpec;
+
+use super::diagnostic::Place;
+use super::item::Item;
+use super::objects::{Declared, Network, Objects, Volume};
+
+/// An object that a service of the stack uses, and that the stack does not create.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct External {
+    /// Its kind.
+    pub kind: Kind,
+    /// Its name in the cluster.
+    pub name: Name,
+    /// The position of its key `external`.
+    pub place: Place,
+}
+
+/// The external objects of `file` that `services` use.
+pub(super) fn used(file: &Item, objects: &Objects, services: &[ServiceSpec]) -> Vec<External> {
+    let programs = || services.iter().map(|spec| spec.task_template.runtime.program());
+    let mut found = Vec::new();
+    for (key, network) in &objects.networks {
+        if let Network::Cluster(network) = network
+            && programs().flat_map(|it| &it.networks).any(|it| it.name == network.name.as_str())
+        {
+            found.extend(external(file, Kind::Network, key, network));
+        }
+    }
+    for (key, volume) in &objects.volumes {
+        if let Volume::Named(volume) = volume
+            && programs().flat_map(Program::volumes).any(|it| it.name == volume.name.as_str())
+        {
+            found.extend(external(file, Kind::Volume, key, volume));
+        }
+    }
+    // `objects` has only the configs and secrets that are used.
+    found
+        .extend(objects.configs.iter().flat_map(|(key, it)| external(file, Kind::Config, key, it)));
+    found
+        .extend(objects.secrets.iter().flat_map(|(key, it)| external(file, Kind::Secret, key, it)));
+    found
+}
+
+fn external<S>(file: &Item, kind: Kind, key: &str, object: &Declared<S>) -> Option<External> {
+    let place = file.field(&format!("{kind}s"))?.field(key)?.field("external")?.place.clone();
+    object.spec.is_none().then(|| External { kind, name: object.name.clone(), place })
+}

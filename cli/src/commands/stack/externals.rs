@@ -1,0 +1,36 @@
+//! Checks that the external objects of a stack exist. The node checks that too, but cannot name the line.
+
+use swarm_manifest::compose::External;
+use swarm_model::kind::Kind;
+
+use crate::client::{Client, encode};
+use crate::exit::Failure;
+use crate::output;
+
+/// Looks the objects up. A missing volume causes only a warning: as in Docker Swarm, a task creates it.
+///
+/// # Errors
+/// All other missing objects with their lines, or when no node answers.
+pub(super) async fn check(client: &Client, externals: &[External]) -> Result<(), Failure> {
+    let mut missing = Vec::new();
+    for External { kind, name, place } in externals {
+        let path = format!("/v1/{kind}s/{}", encode(name.as_str()));
+        match client.get::<serde_json::Value>(&path, &[]).await {
+            Ok(_object) => {}
+            Err(failure) if failure.is_not_found() => {
+                let absent = format!("{place}: external: the {kind} {name} does not exist");
+                if *kind == Kind::Volume {
+                    output::warning(&format!(
+                        "{absent}, so its first task creates it without data"
+                    ));
+                } else {
+                    missing.push(format!("{absent}: create it with `swarm {kind} create`"));
+                }
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    let mut missing = missing.into_iter();
+    let Some(first) = missing.next() else { return Ok(()) };
+    Err(Failure { others: missing.collect(), ..Failure::usage(first) })
+}
