@@ -38,12 +38,17 @@ pub(crate) enum Home {
     },
 }
 
+/// The number under which the data of `slot` is recorded; `None` if the slot is tied to a node anyway.
+pub(crate) fn slot_number(slot: Slot) -> Option<u32> {
+    match slot {
+        Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
+        Slot::Node(_) | Slot::JobNode { .. } => None,
+    }
+}
+
 /// The location of the data for a task of `slot` that is created from `template`.
 pub(crate) fn home(view: &View, template: &TaskTemplate, slot: Slot) -> Home {
-    let number = match slot {
-        Slot::Replica(number) | Slot::Job { index: number, .. } => number,
-        Slot::Node(_) | Slot::JobNode { .. } => return Home::Anywhere,
-    };
+    let Some(number) = slot_number(slot) else { return Home::Anywhere };
     let mut found = Home::Anywhere;
     for volume in template.runtime.program().volumes().filter_map(|volume| volume.volume) {
         let data = view.volume_data.get(&volume);

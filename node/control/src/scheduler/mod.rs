@@ -8,6 +8,7 @@ mod balance;
 mod class;
 pub(crate) mod explain;
 mod filter;
+mod first_use;
 mod node_info;
 mod pending_reason;
 mod preempt;
@@ -35,6 +36,7 @@ pub(crate) use balance::{Balance, Gain, Pair};
 use class::Class;
 pub(crate) use class::{REJECTIONS_MAX, is_rejection};
 use filter::Refusal;
+use first_use::FirstUses;
 use node_info::NodeSet;
 use preempt::Preemption;
 pub(crate) use preempt::PreemptionResult;
@@ -47,18 +49,24 @@ pub(crate) struct Wish {
     pub(crate) only: Option<NodeId>,
     /// The node that has its data: no other node is acceptable.
     pub(crate) home: Home,
+    /// The number of its slot, if it has volumes and none of them has data for that slot yet.
+    without_data: Option<u32>,
 }
 
 impl Wish {
     /// Only `node` is acceptable.
     pub(crate) fn on(node: NodeId) -> Self {
-        Self { only: Some(node), home: Home::Anywhere }
+        Self { only: Some(node), ..Self::default() }
     }
 
     /// Only the node with the data of `slot` is acceptable.
     pub(crate) fn at_home(view: &View, service: &Service, slot: Slot) -> Self {
         let home = volume_affinity::home(view, &service.template, slot);
-        Self { only: home.node(), home }
+        let has_volumes =
+            service.template.runtime.program().volumes().any(|it| it.volume.is_some());
+        let without_data =
+            volume_affinity::slot_number(slot).filter(|_| has_volumes && home == Home::Anywhere);
+        Self { only: home.node(), home, without_data }
     }
 
     /// Describes why the only acceptable node is not suitable.
@@ -104,6 +112,8 @@ pub(crate) struct Scheduler<'a> {
     preemption: Preemption,
     /// Computed when a reason has to name the node on which room is being made.
     node_names: OnceCell<NodeNames<'a>>,
+    /// Computed when a task has a volume without data.
+    first_uses: Option<FirstUses>,
 }
 
 impl<'a> Scheduler<'a> {
@@ -115,7 +125,7 @@ impl<'a> Scheduler<'a> {
     ) -> Self {
         let preemption = Preemption::new(demand.len());
         let (nodes, classes, node_names) = Default::default();
-        Self { facts, nodes, classes, demand, gone, preemption, node_names }
+        Self { facts, nodes, classes, demand, gone, preemption, node_names, first_uses: None }
     }
 
     /// The facts of the round.
@@ -133,7 +143,7 @@ impl<'a> Scheduler<'a> {
     /// # Errors
     /// Why no node is suitable.
     pub(crate) fn place(&mut self, service: &'a Service, wish: &Wish) -> Result<NodeId, Rc<str>> {
-        let view = self.facts.view;
+        let (view, wish) = (self.facts.view, self.with_first_use(service, wish));
         if let Home::Apart { .. } = wish.home {
             return Err(volume_affinity::tell(view, wish.home).into());
         }
@@ -143,7 +153,22 @@ impl<'a> Scheduler<'a> {
             None => class.place_anywhere(nodes),
         }?;
         self.tell_of(service, placed);
+        self.note_first_use(service, &wish, placed);
         Ok(placed)
+    }
+
+    /// `wish`, limited to the node on which another service is about to create the data of the slot.
+    fn with_first_use(&mut self, service: &Service, wish: &Wish) -> Wish {
+        let Some(number) = wish.without_data else { return *wish };
+        let uses = self.first_uses.get_or_insert_with(|| FirstUses::of(self.facts.view));
+        let home = uses.home(service, number);
+        Wish { only: home.node().or(wish.only), home, ..*wish }
+    }
+
+    fn note_first_use(&mut self, service: &Service, wish: &Wish, node: NodeId) {
+        if let Some((uses, number)) = self.first_uses.as_mut().zip(wish.without_data) {
+            uses.add(service.id, &service.template, number, node);
+        }
     }
 
     /// Records a placement in the class for the other template of the same service.
@@ -167,6 +192,7 @@ impl<'a> Scheduler<'a> {
         service: &'a Service,
         wish: &Wish,
     ) -> Result<NodeId, Rc<str>> {
+        let wish = &self.with_first_use(service, wish);
         let (nodes, class) = self.class(service);
         if let Some((at, _)) = nodes.held_for(task.id) {
             let fits = preempt::fits_by_itself(nodes, class, task, at);
@@ -174,6 +200,7 @@ impl<'a> Scheduler<'a> {
                 nodes.release(task.id);
                 let placed = class.take_held(nodes, at);
                 self.tell_of(service, placed);
+                self.note_first_use(service, wish, placed);
                 return Ok(placed);
             }
         }
@@ -196,7 +223,7 @@ impl<'a> Scheduler<'a> {
         wish: &Wish,
         fate: &dyn Fn(&Task) -> Fate,
     ) -> PreemptionResult<'a> {
-        let facts = self.facts;
+        let (facts, wish) = (self.facts, self.with_first_use(service, wish));
         let nodes = self.nodes.get_or_insert_with(|| NodeSet::new(facts.view, &self.gone));
         let Some(class) = self.classes.get_mut(&key(service)) else {
             return PreemptionResult::None;
@@ -238,6 +265,7 @@ impl<'a> Scheduler<'a> {
 
     /// The reason why `task` has no node after all placements of the round.
     pub(crate) fn refusal(&mut self, task: &Task, service: &Service, wish: &Wish) -> Rc<str> {
+        let wish = self.with_first_use(service, wish);
         let Some(nodes) = &self.nodes else { return "".into() };
         if let Some((at, ending)) = nodes.held_for(task.id) {
             let node_names = self.node_names.get_or_init(|| NodeNames::of(self.facts.view));

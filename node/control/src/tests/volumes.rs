@@ -82,6 +82,30 @@ fn slot_stays_on_the_node_with_its_data_through_updates_restarts_and_a_new_servi
 }
 
 #[test]
+fn services_that_start_together_share_the_node_of_a_new_volume() {
+    let mut cluster = Cluster::new(3);
+    let users = ["app", "worker", "mailer"]
+        .map(|name| cluster.create(spec(name, Some(1), with_volumes("ok", &["files"]))));
+    let other = cluster.create(db(1));
+    cluster.settle();
+    let nodes = users.map(|service| node_of(&cluster, service));
+    assert_eq!(nodes, [nodes[0]; 3]);
+    assert_ne!(node_of(&cluster, other), nodes[0], "services with other volumes are still spread");
+}
+
+#[test]
+fn service_follows_another_one_that_has_not_started_with_their_volume_yet() {
+    let mut cluster = Cluster::new(3);
+    let first = cluster.create(spec("app", Some(1), with_volumes("ok", &["files"])));
+    cluster.round();
+    let assigned = cluster.view().tasks_of(first).next().and_then(|task| task.node);
+    assert!(assigned.is_some() && cluster.view().volume_data.is_empty());
+    let second = cluster.create(spec("worker", Some(1), with_volumes("ok", &["files"])));
+    cluster.round();
+    assert_eq!(cluster.view().tasks_of(second).next().and_then(|task| task.node), assigned);
+}
+
+#[test]
 fn update_stops_a_task_that_writes_to_a_volume_before_the_next_one_starts() {
     let mut cluster = Cluster::new(2);
     let db = cluster.create(db(1));
