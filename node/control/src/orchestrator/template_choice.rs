@@ -54,8 +54,14 @@ pub(super) fn assess<'a>(
     before.turn = Some(Box::new(plan));
     if standing == Standing::Down {
         before.fell_back = true;
-        if let Next::Create { seed, .. } = &mut before.next {
-            mark(&mut seed.record, service);
+        match &mut before.next {
+            Next::Create { seed, .. } => mark(&mut seed.record, service),
+            // A task without a node leaves no history. It stays as the record of the failure until a task with
+            // the mark can replace it.
+            Next::Wait => {
+                before.stop.retain(|task| task.node.is_some() || !is_current(task, service))
+            }
+            Next::Nothing | Next::Finished { .. } => {}
         }
     }
     before

@@ -358,9 +358,8 @@ impl World {
     }
 
     /// Runs a round, and another one for the whole view right after it. The second round must have nothing left to
-    /// decide, with two exceptions. First, a task that got its node in the first round may now start, because a
-    /// plan changes an object only once. Second, during an update, one more slot may have its turn if the first
-    /// round found no node for the previous slot.
+    /// decide, except for the cases in `follows`. These are consequences of the first plan, which changes an object
+    /// only once and does not see its own placements. For example, a task that has just got its node may now start.
     fn round(&mut self) {
         let before = self.cluster.view().clone();
         let plan = self.cluster.round();

@@ -12,6 +12,7 @@ use swarm_model::service::ServiceMode;
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::update::{FailureAction, Order};
 
 use crate::testing::{Cluster, spec, template};
 use crate::{Scope, reconcile};
@@ -127,4 +128,34 @@ fn task_that_a_plan_gives_up_is_the_newest_in_the_history_of_its_slot() {
     }
     cluster.apply(Op::RemoveNode { id: silent, force: true }).expect("a member");
     decide(&mut cluster);
+}
+
+#[test]
+fn start_timeout_is_remembered_while_the_old_task_is_still_stopping() {
+    let mut cluster = Cluster::new(1);
+    let web = cluster.create(spec("web", Some(1), template("ok")));
+    decide(&mut cluster);
+    cluster.settle();
+    // The second task gets a node, and is not running yet when the update begins.
+    cluster.scale(web, 2);
+    decide(&mut cluster);
+    let mut large = template("ok");
+    large.resources.reservations.memory.0 = u64::MAX / 2;
+    cluster.update(web, |spec| {
+        spec.task_template = large;
+        spec.update.parallelism = 0;
+        spec.update.order = Some(Order::StartFirst);
+        spec.update.failure_action = Some(FailureAction::Continue);
+        spec.update.start_timeout_ms = 30_000;
+    });
+    decide(&mut cluster);
+    cluster.now = cluster.now.after(Duration::from_secs(30));
+    decide(&mut cluster);
+    cluster.agents();
+    let falls_back = |change: &Change| match change {
+        Change::CreateTask(new) => new.node.is_some() && new.restart.failed_update.is_some(),
+        _other => false,
+    };
+    let changes = decide(&mut cluster);
+    assert!(changes.iter().any(falls_back), "the previous version starts: {changes:#?}");
 }
