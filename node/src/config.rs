@@ -36,7 +36,7 @@ pub struct NodeConfig {
     pub listen: SocketAddr,
     /// The address at which peers reach it.
     pub advertise: SocketAddr,
-    /// Log entries between snapshots; updated from the cluster's setting at each start.
+    /// The cluster's snapshot interval when the node joined. It determines how many old log entries are kept.
     pub snapshot_interval: u64,
     /// The settings of a new cluster. Set only on the node that ran `swarm init`, and only until the cluster
     /// exists.

@@ -61,10 +61,13 @@ impl StateMachine {
                 (revision, Ok(Done::Nothing))
             }
             EntryPayload::Normal(encoded) => {
-                self.schedule.applied(1, encoded.command().len() as u64);
                 let command = codec::decode_command(encoded.command()).map_err(io::Error::other)?;
                 let term = Term(at.leader_id.term);
                 let (outcome, new) = self.machine.apply(revision, term, &command);
+                if let Some(cluster) = &self.machine.view().cluster {
+                    self.schedule.set_interval(cluster.spec.snapshot_interval);
+                }
+                self.schedule.applied(1, encoded.command().len() as u64);
                 events.extend(new.into_iter().map(Arc::new));
                 (self.machine.applied_at(&command).unwrap_or(revision), outcome)
             }

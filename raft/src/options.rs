@@ -31,7 +31,8 @@ pub struct Options {
     pub node_id: NodeId,
     /// The timeouts of elections.
     pub timing: Timing,
-    /// Records between two snapshots. Each snapshot allows older records to be purged.
+    /// Records between two snapshots until the state contains the cluster's settings. Each snapshot allows older
+    /// records to be purged; a quarter of this number is kept.
     pub snapshot_interval: u64,
     /// The tables on disk; consensus is their only user.
     pub tables: Tables,

@@ -48,6 +48,11 @@ impl SnapshotSchedule {
         change(&mut self.count.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Changes the interval. Records that were already counted still count.
+    pub(crate) fn set_interval(&self, interval: u64) {
+        self.with(|count| count.interval = interval);
+    }
+
     /// Counts applied records.
     pub(crate) fn applied(&self, records: u64, bytes: u64) {
         let due = self.with(|count| {

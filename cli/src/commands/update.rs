@@ -38,7 +38,7 @@ struct Changes {
     /// Number of ended tasks kept in each slot
     #[arg(long, value_name = "N")]
     task_history_limit: Option<u32>,
-    /// Number of log entries between two snapshots; applies only to nodes that join afterwards
+    /// Number of log entries between two snapshots
     #[arg(long, value_name = "N")]
     snapshot_interval: Option<u64>,
     /// Validity of node certificates, at least 1h; takes effect at their next renewal

@@ -179,6 +179,23 @@ async fn command_that_a_member_cannot_read_is_refused_until_its_upgrade() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn changed_snapshot_interval_applies_to_running_nodes() {
+    let cluster = Cluster::of(2, 29).await;
+    let found = sample::ops().into_iter().find(|op| matches!(op, Op::InitCluster { .. }));
+    let spec = ClusterSpec { snapshot_interval: 100, ..ClusterSpec::default() };
+    for op in [found.expect("a sample"), Op::UpdateCluster { version: None, spec }] {
+        let command = Command { request: None, ..sample::command(op) };
+        cluster.node(1).propose(&command).await.expect("a quorum").outcome.expect("is valid");
+    }
+    for number in 1..=100 {
+        cluster.write(&[1], number).await;
+    }
+    for node in [cluster.node(1), cluster.node(2)] {
+        wait_until("a snapshot", || node.status_now().snapshot).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn retried_command_is_applied_once() {
     let cluster = Cluster::of(3, 26).await;
     let first = cluster.write(&[1, 2, 3], 1).await;
