@@ -1,6 +1,9 @@
 //! Every route of the API: method, path, handler.
 
 use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
 use http::{Method, Uri};
 
@@ -138,10 +141,25 @@ pub(super) fn all() -> Vec<Route> {
 pub(super) fn router(api: Api) -> Router {
     all()
         .into_iter()
+        .map(share_with_reference)
         .fold(Router::new(), |router, route| router.route(&route.path, route.handler))
         .fallback(unknown)
         .method_not_allowed_fallback(wrong_method)
         .with_state(api)
+}
+
+/// Serves `POST KIND/create` at `KIND/{ref}`. As a path of its own, it would hide an object that is named `create`.
+fn share_with_reference(route: Route) -> Route {
+    let Some(kind) = route.path.strip_suffix("/create") else { return route };
+    let path = format!("{kind}/{{ref}}");
+    Route { path, handler: route.handler.route_layer(from_fn(only_at_create)), ..route }
+}
+
+async fn only_at_create(request: Request, next: Next) -> Response {
+    if request.uri().path().ends_with("/create") {
+        return next.run(request).await;
+    }
+    wrong_method(request.method().clone(), request.uri().clone()).await.into_response()
 }
 
 async fn unknown(method: Method, uri: Uri) -> ApiError {

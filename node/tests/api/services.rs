@@ -49,6 +49,15 @@ async fn a_service_counts_slots_that_run() {
 }
 
 #[tokio::test]
+async fn a_service_can_be_named_create() {
+    let it = Fixture::new(1);
+    let spec = replicated("create", 1);
+    assert_eq!(it.client.post("/v1/services/web", &spec).await.status, 405);
+    assert_eq!(it.client.post("/v1/services/create", &spec).await.status, 201);
+    assert_eq!(it.client.get("/v1/services/create").await.body["Spec"]["Name"], "create");
+}
+
+#[tokio::test]
 async fn a_global_service_wants_a_task_on_each_suitable_node() {
     let it = Fixture::new(3);
     it.client.post("/v1/services/create", &spec("agent", json!({"Global": {}}))).await;
