@@ -52,6 +52,7 @@ mod tests {
     use swarm_model::edit::Edit;
     use swarm_model::fuzz::sample;
     use swarm_model::meta::{Revision, Term};
+    use swarm_model::task_template::TaskTemplate;
 
     use crate::codec;
     use crate::machine::Machine;
@@ -118,6 +119,14 @@ mod tests {
             assert!(reason.contains(&format!("0.5.2, which cannot read {part};")), "{reason}");
             assert_eq!(refused(env!("CARGO_PKG_VERSION")), None);
         }
+    }
+
+    #[test]
+    fn waiting_for_readiness_needs_the_seventh_format() {
+        let template = TaskTemplate { wait_for_ready: true, ..TaskTemplate::default() };
+        let all =
+            |other| all_read(cluster(&["0.6.0", other]).view(), NodeId::from_raw(1), &template);
+        assert!(all(env!("CARGO_PKG_VERSION")) && !all("0.5.2"));
     }
 
     #[test]

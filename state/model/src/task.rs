@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::meta::{Meta, Revision, Version};
 use crate::port::{self, PORTS_MAX, Port};
-use crate::probe::{Health, PROBE_TEXT_MAX};
+use crate::probe::{Health, HealthState, PROBE_TEXT_MAX};
 use crate::resources::Resources;
 use crate::restart::RestartRecord;
 use crate::slot::Slot;
@@ -225,6 +225,15 @@ impl Task {
         self.desired == DesiredState::Running && self.status.is_ready()
     }
 
+    /// Whether its program runs and is healthy, and only its first readiness is missing before it counts as running.
+    pub fn awaits_readiness(&self) -> bool {
+        let is_well = |it: &Health| matches!(it.status, HealthState::None | HealthState::Healthy);
+        self.template.wait_for_ready
+            && self.status.state == ObservedState::Starting
+            && self.status.exit.is_none()
+            && self.status.health.as_ref().is_some_and(is_well)
+    }
+
     /// Whether it occupies its slot: it is desired, or may still have a process.
     pub fn takes_slot(&self) -> bool {
         self.is_active() || self.holds_node()
@@ -254,7 +263,6 @@ impl Task {
 mod tests {
     use super::*;
     use crate::port::{Protocol, PublishMode};
-    use crate::probe::HealthState;
 
     #[test]
     fn long_status_is_refused_until_it_is_shortened() {

@@ -53,7 +53,7 @@ pub struct TaskTemplate {
     /// Health probe. The task counts as running after the first success, and is stopped when it becomes unhealthy.
     #[serde(default, rename = "HealthCheck")]
     pub health: Option<Probe>,
-    /// Readiness probe: whether the task may receive traffic. It has no other effect.
+    /// Readiness probe: whether the task may receive traffic.
     #[serde(default, rename = "ReadyCheck")]
     pub ready: Option<Probe>,
     /// Time between marking a stopping task as not ready and sending its stop signal.
@@ -74,6 +74,10 @@ pub struct TaskTemplate {
     /// addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listen_addresses: Vec<ListenAddress>,
+    /// Whether a task only counts as running after the first success of its readiness probe, so that updates wait
+    /// for that success.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_ready: bool,
 }
 
 /// The effect of a new version of a config or secret on the running tasks that use it.
@@ -120,6 +124,7 @@ impl Default for TaskTemplate {
             on_change: OnChange::default(),
             reload_signal: None,
             listen_addresses: Vec::new(),
+            wait_for_ready: false,
         }
     }
 }
