@@ -92,3 +92,14 @@ stays "^${old#pod/} +1/1 +Running" kubectl get pods
 kubectl exec "$(kubectl get pods -l app=warm -o name | grep -v "$old")" -- sh -c ': >/ready'
 says 'successfully rolled out' kubectl rollout status deploy/warm --timeout 60s
 says deleted kubectl delete --timeout 60s deploy/warm
+
+# The pods of a StatefulSet find each other before they are ready, and its rollout stops at a pod that is not ready.
+probes='readinessProbe: {exec: {command: [sh, -c, "test $WORD != one || exec busybox nslookup -type=a quorum-1.quorum.default.svc.cluster.local; false"]}, periodSeconds: 1}'
+says created apply <<<'{apiVersion: v1, kind: Service, metadata: {name: quorum}, spec: {clusterIP: None, publishNotReadyAddresses: true, selector: {app: quorum}}}'
+quorum=$(workload StatefulSet quorum 'replicas: 2, serviceName: quorum')
+says created apply <<<"${quorum/env: /$probes, env: }"
+rolled_out sts/quorum
+says updated kubectl set env sts/quorum WORD=two
+says '^quorum-0 +0/1 +Running' kubectl get pods
+stays '^two one$' words quorum
+says deleted kubectl delete --timeout 60s sts/quorum svc/quorum

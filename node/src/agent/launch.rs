@@ -18,7 +18,7 @@ use swarm_model::template::{self, Context};
 
 use super::container::isolation;
 use super::devices;
-use super::probe::{Probes, STARTS_WHEN_READY_LABEL};
+use super::probe::Probes;
 use super::record::Record;
 use crate::proxy;
 use crate::standalone_options::{MAC_ADDRESS, StandaloneOptions};
@@ -335,12 +335,11 @@ pub(super) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes,
         Ok(probe)
     };
     let template = &assignment.template;
-    let labels = template.runtime.container().map(|it| &it.labels);
     Ok(Probes {
         health: expand(&template.health)?,
         ready: expand(&template.ready)?,
         only_report: template.standalone().is_some(),
-        starts_when_ready: labels.is_some_and(|it| it.contains_key(STARTS_WHEN_READY_LABEL)),
+        wait_for_ready: template.wait_for_ready,
     })
 }
 

@@ -68,8 +68,10 @@ fn members(
     spec: &BalancerSpec,
     is_ready: &dyn Fn(&Task) -> bool,
 ) -> Vec<(TaskId, Endpoint)> {
-    let tasks =
-        view.tasks.values().filter(|task| task.status.runs() && spec.selects(&task.template));
+    // Members of a quorum have to find each other before they can become ready.
+    let names_peers = spec.include_unready || spec.mode == EndpointMode::Dnsrr;
+    let runs = |task: &Task| task.status.runs() || names_peers && task.awaits_readiness();
+    let tasks = view.tasks.values().filter(|task| runs(task) && spec.selects(&task.template));
     let member = |task: &Task| {
         let endpoint = Endpoint {
             slot: task.slot.to_string(),

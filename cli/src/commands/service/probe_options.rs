@@ -101,6 +101,10 @@ pub(super) struct ProbeOptions {
     /// Longest time between readiness probes before the first success [default: 1s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ready_start_interval: Option<Duration>,
+    /// Count a task as running only once it has been ready, so that updates wait for that [default: false]
+    #[arg(long, value_name = "true|false", num_args = 0..=1)]
+    #[arg(require_equals = true, default_missing_value = "true")]
+    wait_for_ready: Option<bool>,
     /// Time between marking a task as not ready and sending its stop signal [default: 0s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     drain_delay: Option<Duration>,
@@ -196,6 +200,7 @@ impl ProbeOptions {
             start_interval: self.ready_start_interval,
         }
         .apply(&mut template.ready)?;
+        template.wait_for_ready = self.wait_for_ready.unwrap_or(template.wait_for_ready);
         if let Some(delay) = self.drain_delay {
             template.drain_delay_ms = duration::millis(delay);
         }

@@ -547,6 +547,9 @@ mod tests {
         assert_eq!((&probe.check, probe.interval_ms), (&Check::Command(words), 1000));
         let back = ["--no-healthcheck", "--no-readycheck", "--drain-delay", "0"];
         assert_eq!(probed(&back, &other), Ok(old()));
+        let waits = probed(&["--wait-for-ready"], &old()).expect("is valid");
+        assert!(waits.task_template.wait_for_ready);
+        assert_eq!(probed(&["--wait-for-ready=false"], &waits), Ok(old()));
         let refused = probed(&["--health-retries", "2"], &old()).expect_err("there is none");
         assert_eq!(refused.exit, Exit::Usage);
         let anew = probed(&["--no-healthcheck", "--health-tcp", "8"], &other).expect("is valid");

@@ -27,9 +27,6 @@ const SLACK: Duration = Duration::from_secs(5);
 /// state.
 const MESSAGE_PAUSE: Duration = Duration::from_secs(5);
 
-/// The container label that sets [`Probes::starts_when_ready`]. The pods of Kubernetes workloads have it.
-pub(super) const STARTS_WHEN_READY_LABEL: &str = "swarm.starts-when-ready";
-
 /// The probes of a task, with expanded templates.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Probes {
@@ -40,7 +37,7 @@ pub(super) struct Probes {
     /// Whether health is only reported: the task counts as running at once, and is never stopped.
     pub(super) only_report: bool,
     /// Whether the task only counts as running once its readiness probe has succeeded, too.
-    pub(super) starts_when_ready: bool,
+    pub(super) wait_for_ready: bool,
 }
 
 /// One of the two probes.
@@ -103,10 +100,11 @@ impl Watcher {
             Origin::Adopted => clock.now().since(started.at),
         };
         let fresh = |probe: &Option<Probe>| probe.as_ref().map(|it| Health::new(it, head_start));
+        let waits = probes.health.is_some() || probes.wait_for_ready && probes.ready.is_some();
         let seen = Seen {
             health: fresh(&probes.health),
             ready: fresh(&probes.ready),
-            runs_since: (probes.health.is_none() || probes.only_report).then_some(started.at),
+            runs_since: (!waits || probes.only_report).then_some(started.at),
             draining: false,
             posted: None,
         };
@@ -189,7 +187,7 @@ impl Watcher {
         }
         let passes = |it: &Health| it.standing == Standing::Passing;
         if seen.runs_since.is_none()
-            && seen.health.as_ref().is_some_and(passes)
+            && seen.health.as_ref().is_none_or(passes)
             && (!self.waits_for_readiness() || seen.ready.as_ref().is_none_or(passes))
         {
             seen.runs_since = Some(self.runs_since());
@@ -202,12 +200,12 @@ impl Watcher {
     fn waits_for_readiness(&self) -> bool {
         let views = self.views.borrow();
         let state = views.tasks.get(&self.task).map(|task| task.status.state);
-        self.probes.starts_when_ready
+        self.probes.wait_for_ready
             && (self.origin == Origin::Started || state != Some(ObservedState::Running))
     }
 
-    /// The time since which the task counts as running. Called when this daemon sees the task's first successful
-    /// health probe. An adopted task may have passed its first probe much earlier, under a previous daemon.
+    /// The time since which the task counts as running. Called when this daemon sees the first success of
+    /// the probes that the task waits for. An adopted task may have passed them much earlier.
     fn runs_since(&self) -> Timestamp {
         let now = self.clock.now();
         match (self.origin, self.views.borrow().tasks.get(&self.task)) {
@@ -272,7 +270,7 @@ impl Watcher {
             (Some(since), Origin::Adopted) => (ObservedState::Running, since, "adopted"),
             (None, _) => {
                 let is_healthy =
-                    seen.health.as_ref().map(|it| it.standing) == Some(Standing::Passing);
+                    seen.health.as_ref().is_none_or(|it| it.standing == Standing::Passing);
                 let message = match is_healthy {
                     true => "started, its readiness probe has not succeeded yet",
                     false => "started, its health probe has not succeeded yet",

@@ -167,6 +167,26 @@ async fn readiness_only_affects_traffic() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn task_that_waits_for_readiness_runs_from_its_first_success_on() {
+    let machine = Machine::new();
+    machine.runtime.condition("web", Condition::Ill);
+    let mut daemon = machine.boot().await;
+    let waits = |template: &mut TaskTemplate| {
+        (template.ready, template.wait_for_ready) = (Some(probe()), true);
+    };
+    daemon.assign(vec![with("web", waits)]).await;
+    tokio::time::sleep(Duration::from_secs(600)).await;
+    let status = daemon.board.status(id(1)).expect("known");
+    assert_eq!(Some(status.state), STARTING);
+    assert_eq!(status.message, "started, its readiness probe has not succeeded yet");
+    machine.runtime.condition("web", Condition::Well);
+    daemon.sees("ready", TaskStatus::is_ready).await;
+    machine.runtime.condition("web", Condition::Ill);
+    assert!(daemon.sees("not ready", |it| !it.is_ready()).await.runs());
+    assert_eq!(machine.starts(1), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_ready_task_is_drained_before_its_stop_signal() {
     let drained = |template: &mut TaskTemplate| template.drain_delay_ms = 5000;
     let machine = Machine::new();

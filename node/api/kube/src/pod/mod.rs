@@ -61,7 +61,6 @@ impl<'a> Pod<'a> {
         pod.probes(first, &mut task);
         let mut container = pod.first(own);
         container.companions = companions;
-        container.labels.extend(pod.readiness_label(first));
         container.tty = first.get("tty").is_true();
         if first.get("stdin").is_true() {
             let mode = if first.get("stdinOnce").is_true() { "once" } else { "open" };

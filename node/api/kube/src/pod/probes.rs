@@ -1,7 +1,6 @@
 //! The probes and lifecycle hooks of a pod's first container.
 
 use swarm_model::probe::{Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe};
-use swarm_model::service::ServiceMode;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::literal;
 
@@ -9,39 +8,18 @@ use super::draft::Pod;
 use super::network::named_port;
 use crate::cursor::Cursor;
 
-/// A container label. With it, a task only counts as running once both its health and its readiness probe have
-/// succeeded.
-const STARTS_WHEN_READY_LABEL: &str = "swarm.starts-when-ready";
-
 impl Pod<'_> {
-    /// The label that makes updates wait for a readiness probe that is not the health check.
-    pub(super) fn readiness_label(&self, container: &Cursor<'_>) -> Option<(String, String)> {
-        let has = |probe| container.get(probe).node.is_some();
-        let is_needed = has("readinessProbe") && (has("livenessProbe") || has("startupProbe"));
-        let may_wait = !self.mode.is_job() && self.root.key().kind != "StatefulSet";
-        (is_needed && may_wait).then(|| (STARTS_WHEN_READY_LABEL.to_owned(), String::new()))
-    }
-
     pub(super) fn probes(&self, container: &Cursor<'_>, task: &mut TaskTemplate) {
         let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
             .map(|it| probe(container, &container.get(it)));
-        // Updates wait only for the health check. If there is no liveness probe, the startup or readiness probe
-        // becomes the health check. A StatefulSet's readiness probe is never used that way: its pods may need
-        // their DNS names to become ready.
-        let gate =
-            start.as_ref().or(ready.as_ref().filter(|_| self.root.key().kind != "StatefulSet"));
-        let gate = gate.map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });
+        // Without a liveness probe, the startup probe becomes the health check, so that updates wait for it.
+        let gate = start.as_ref().map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });
         task.health = live.or(gate.filter(|_| !self.mode.is_job()));
         if let (Some(health), Some(start)) = (&mut task.health, start) {
             let time = start.start_period_ms + start.interval_ms * u64::from(start.retries);
             health.start_period_ms = (health.start_period_ms + time).min(PROBE_TIME_MAX_MS);
         }
-        let has_peers = self.mode != (ServiceMode::Replicated { replicas: 1 });
-        if ready.is_some() && self.root.key().kind == "StatefulSet" && has_peers {
-            container.get("readinessProbe").warn(
-                "rollouts of a StatefulSet do not wait for it: use `minReadySeconds` or `partition` to pace them",
-            );
-        }
+        task.wait_for_ready = ready.is_some() && !self.mode.is_job();
         task.ready = ready;
         let hook = container.get("lifecycle.preStop");
         let command = hook.get("exec.command").texts().join(" ");

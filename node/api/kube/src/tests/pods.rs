@@ -58,11 +58,12 @@ fn updates_wait_for_readiness_and_the_startup_probe_gives_time() {
         "ports: [{name: p, containerPort: 81}], readinessProbe: {httpGet: {port: p, path: ok}}";
     let task = service(&web(ready, "")).task_template;
     let want = Check::Http { path: "/ok".to_owned(), port: 81 };
-    assert_eq!(task.health.map(|it| (it.check, it.retries)), Some((want, 10_000)));
-    let waits =
-        |text: &str| container(&service(text)).labels.contains_key("swarm.starts-when-ready");
+    assert_eq!((task.health, task.ready.map(|it| it.check)), (None, Some(want)));
+    let waits = |text: &str| service(text).task_template.wait_for_ready;
     let both = web(&format!("{ready}, livenessProbe: {{tcpSocket: {{port: 1}}}}"), "");
-    assert!(waits(&both) && !waits(&both.replace("Deployment", "StatefulSet")));
+    assert!(
+        task.wait_for_ready && waits(&both) && waits(&both.replace("Deployment", "StatefulSet"))
+    );
     let slow = "livenessProbe: {tcpSocket: {port: 1}}, startupProbe: {tcpSocket: {port: 1}, failureThreshold: 30}";
     let health = service(&web(slow, "")).task_template.health.expect("has one");
     assert_eq!((health.retries, health.start_period_ms), (3, 300_000));
