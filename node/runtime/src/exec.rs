@@ -51,7 +51,7 @@ pub enum Entrance {
 impl ExecRequest {
     /// Copies files in the task's working directory, as the task's user.
     pub fn copy(transfer: Transfer) -> Self {
-        let input = matches!(transfer, Transfer::Unpack { .. });
+        let input = matches!(transfer, Transfer::Unpack { .. } | Transfer::Restore { .. });
         Self { errand: Errand::Copy(transfer), input, ..Self::run([""; 0]) }
     }
 

@@ -64,7 +64,7 @@ fn printable(character: char) -> char {
 
 impl ArchiveError {
     /// The error for a refused entry.
-    pub(super) fn refused(entry: &Path, why: impl Into<String>) -> Self {
+    pub(crate) fn refused(entry: &Path, why: impl Into<String>) -> Self {
         Self::Refused { entry: plain(entry), why: why.into() }
     }
 

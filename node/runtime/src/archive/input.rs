@@ -5,13 +5,40 @@
 use std::cell::Cell;
 use std::io::{self, Read};
 
+use tar::{Archive, Entry};
+
+use super::ArchiveError;
+
 /// Maximum number of bytes between the contents of two entries: headers, long names, attributes, and unread
 /// contents.
 const HEADS_MAX: u64 = 1 << 20;
 
+/// Calls `each` with every entry of the tar stream `input`.
+///
+/// # Errors
+/// The first error of `each`, and if the archive is damaged or its end is missing.
+pub(super) fn entries<R: Read>(
+    input: R,
+    mut each: impl FnMut(Entry<'_, Watched<'_, R>>) -> Result<(), ArchiveError>,
+) -> Result<(), ArchiveError> {
+    let watch = Watch::default();
+    let mut archive = Archive::new(watch.over(input));
+    let mut entries = archive.entries().map_err(ArchiveError::Damaged)?;
+    loop {
+        watch.head();
+        let Some(entry) = entries.next() else { break };
+        watch.contents();
+        each(entry.map_err(ArchiveError::Damaged)?)?;
+    }
+    if watch.is_cut() {
+        return Err(ArchiveError::Damaged(io::Error::other("it is truncated")));
+    }
+    Ok(())
+}
+
 /// Counts the bytes that are read from an archive.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+struct Watch {
     /// How many more bytes may be read.
     left: Cell<u64>,
     is_over: Cell<bool>,
@@ -19,22 +46,22 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Wraps `inner`, so that its bytes are counted.
-    pub(super) fn over<R: Read>(&self, inner: R) -> Watched<'_, R> {
+    fn over<R: Read>(&self, inner: R) -> Watched<'_, R> {
         Watched { watch: self, inner }
     }
 
     /// Called before the header of an entry is read.
-    pub(super) fn head(&self) {
+    fn head(&self) {
         self.left.set(HEADS_MAX);
     }
 
     /// Called before the content of an entry is read. The content goes to the disk, so its size is not limited.
-    pub(super) fn contents(&self) {
+    fn contents(&self) {
         self.left.set(u64::MAX);
     }
 
     /// Whether the input ended before the end mark of the archive.
-    pub(super) fn is_cut(&self) -> bool {
+    fn is_cut(&self) -> bool {
         self.is_over.get()
     }
 }

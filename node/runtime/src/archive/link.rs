@@ -9,15 +9,24 @@ use tar::Entry;
 use super::ArchiveError;
 use super::error::plain;
 
-/// The target of a link.
-pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<PathBuf, ArchiveError> {
+/// The target of a link, which may be absolute.
+pub(super) fn any_target<R: Read>(
+    entry: &Entry<'_, R>,
+    shown: &Path,
+) -> Result<PathBuf, ArchiveError> {
     let target = entry.link_name().map_err(ArchiveError::Damaged)?;
     let target =
         target.ok_or_else(|| ArchiveError::refused(shown, "it is a link without a target"))?;
+    Ok(target.into_owned())
+}
+
+/// The target of a link, which must be relative.
+pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<PathBuf, ArchiveError> {
+    let target = any_target(entry, shown)?;
     if target.is_absolute() {
         return Err(refused(shown, &target, ", an absolute path"));
     }
-    Ok(target.into_owned())
+    Ok(target)
 }
 
 /// Refuses a link at `path` whose target is not allowed, regardless of which files exist along the target path now

@@ -1,5 +1,5 @@
 //! Copies files from and to one directory as a tar stream, for `swarm cp`. Files outside of the directory are
-//! never accessed.
+//! never accessed. For [`Transfer::Restore`], that directory is the root of a container.
 //!
 //! The kernel confines every path lookup to the directory (`openat2`), so no link can lead outside, even if links
 //! change during the copy. The error names the first refused entry, and nothing after it is read or written.
@@ -12,6 +12,7 @@ mod link;
 mod metadata;
 mod pack;
 mod partial_file;
+mod restore;
 #[cfg(test)]
 mod tests;
 mod unpack;
@@ -26,6 +27,8 @@ pub use metadata::FileFacts;
 pub(crate) use metadata::look;
 pub(crate) use pack::pack_entry;
 pub use pack::{pack, pack_as};
+pub use restore::Owners;
+pub(crate) use restore::{Ownership, restore};
 pub use unpack::{Naming, unpack};
 
 /// A transfer. Paths are relative to a directory; `/` is the directory itself.
@@ -53,5 +56,13 @@ pub enum Transfer {
     PackEntry {
         /// A file, a directory or a link.
         path: String,
+    },
+    /// Writes the files of a tar stream with their owners and modes, and links with any target. Only for
+    /// containers.
+    Restore {
+        /// An existing directory. Absolute names in the archive are relative to it.
+        path: String,
+        /// Who owns the files.
+        owners: Owners,
     },
 }

@@ -1,6 +1,7 @@
 //! Copies of directory trees in both directions, and incomplete archives.
 
 mod hostile;
+mod restored;
 
 use std::fs::{self, File};
 use std::os::unix::fs::{PermissionsExt as _, symlink};

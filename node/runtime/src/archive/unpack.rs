@@ -12,12 +12,11 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use tar::{Archive, Entry, EntryType};
+use tar::{Entry, EntryType};
 use utoipa::ToSchema;
 
-use super::input::Watch;
 use super::partial_file::Part;
-use super::{ArchiveError, LeftOut, confined_path, link};
+use super::{ArchiveError, LeftOut, confined_path, input, link};
 
 /// How the names in an archive are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -34,7 +33,7 @@ pub enum Naming {
 ///
 /// Symbolic links that could lead out of the directory are never created: later programs would follow them
 /// (CVE-2019-11251). With [`Naming::Copied`], such links inside a copied directory are skipped and returned. With
-/// [`Naming::Kept`], they are always refused, because the Docker API has no way to return a warning.
+/// [`Naming::Kept`], they are always refused.
 ///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
@@ -56,18 +55,7 @@ pub fn unpack(
         (Err(error), _) => return Err(failed(error)),
     };
     let mut unpacker = Unpacker { base, top, first: None, naming, left_out: LeftOut::default() };
-    let watch = Watch::default();
-    let mut archive = Archive::new(watch.over(input));
-    let mut entries = archive.entries().map_err(ArchiveError::Damaged)?;
-    loop {
-        watch.head();
-        let Some(entry) = entries.next() else { break };
-        watch.contents();
-        unpacker.entry(entry.map_err(ArchiveError::Damaged)?)?;
-    }
-    if watch.is_cut() {
-        return Err(ArchiveError::Damaged(io::Error::other("it is truncated")));
-    }
+    input::entries(input, |entry| unpacker.entry(entry))?;
     Ok(unpacker.left_out)
 }
 
@@ -113,14 +101,7 @@ impl Unpacker {
                 let target = self.renamed(&link::target(&entry, &shown)?)?;
                 self.hard_link(&path, &target, &shown)
             }
-            EntryType::Char | EntryType::Block => {
-                Err(ArchiveError::refused(&shown, "it is a device"))
-            }
-            EntryType::Fifo => Err(ArchiveError::refused(&shown, "it is a named pipe")),
-            other => {
-                let why = format!("entries of type {other:?} are not known");
-                Err(ArchiveError::refused(&shown, why))
-            }
+            other => Err(unsupported(&shown, other)),
         }
     }
 
@@ -170,10 +151,7 @@ impl Unpacker {
         let part = Part::new(&dir).map_err(failed)?;
         let mode = entry.header().mode().unwrap_or(0o644) & 0o777;
         let new = part.file(Mode::from_raw_mode(mode)).map_err(failed)?;
-        fill(&new.file, entry).map_err(|error| match error {
-            Filling::Reading(error) => ArchiveError::Damaged(error),
-            Filling::Writing(error) => failed(error),
-        })?;
+        fill(&new.file, entry, path)?;
         part.take(&new).and_then(|()| part.replace(&name)).map_err(failed)
     }
 
@@ -214,26 +192,35 @@ impl Unpacker {
     }
 }
 
-/// Which side of a copy failed: the archive or the file.
-enum Filling {
-    Reading(io::Error),
-    Writing(Errno),
+/// The error for an entry that is no file, directory or link.
+pub(super) fn unsupported(shown: &Path, kind: EntryType) -> ArchiveError {
+    match kind {
+        EntryType::Char | EntryType::Block => ArchiveError::refused(shown, "it is a device"),
+        EntryType::Fifo => ArchiveError::refused(shown, "it is a named pipe"),
+        other => ArchiveError::refused(shown, format!("entries of type {other:?} are not known")),
+    }
 }
 
-fn fill<R: Read>(mut file: &File, entry: &mut Entry<'_, R>) -> Result<(), Filling> {
+/// Writes the content and the time of `entry` to a new file for `path`.
+pub(super) fn fill<R: Read>(
+    mut file: &File,
+    entry: &mut Entry<'_, R>,
+    path: &Path,
+) -> Result<(), ArchiveError> {
+    let failed =
+        |error| ArchiveError::at("write", path, Errno::from_io_error(&error).unwrap_or(Errno::IO));
     let at = i64::try_from(entry.header().mtime().unwrap_or_default()).unwrap_or_default();
     let (mut part, mut left) = (vec![0; 64 << 10], entry.size());
     loop {
-        let count = entry.read(&mut part).map_err(Filling::Reading)?;
+        let count = entry.read(&mut part).map_err(ArchiveError::Damaged)?;
         if count == 0 {
             break;
         }
         left = left.saturating_sub(count as u64);
-        io::Write::write_all(&mut file, &part[..count])
-            .map_err(|error| Filling::Writing(Errno::from_io_error(&error).unwrap_or(Errno::IO)))?;
+        io::Write::write_all(&mut file, &part[..count]).map_err(failed)?;
     }
     if left > 0 {
-        return Err(Filling::Reading(io::ErrorKind::UnexpectedEof.into()));
+        return Err(ArchiveError::Damaged(io::ErrorKind::UnexpectedEof.into()));
     }
     let moment = Timespec { tv_sec: at, tv_nsec: 0 };
     let times = Timestamps { last_access: moment, last_modification: moment };

@@ -204,7 +204,7 @@ fn begin(
     drop(beside);
     // No descriptor of the host may be open when names in the image are looked up.
     descriptors::keep_stdio_and(line, stdin, stdout, stderr).map_err(at(Step::Fork))?;
-    let Found { account, identity } = whom(inside)?;
+    let Found { account, identity } = whom(inside.user.as_deref(), &inside.groups)?;
     let (arguments, mut env) =
         container::with_variables(&inside.spec.mounts, &launch.arguments, &launch.env)?;
     if !env.iter().any(|(name, _)| name == "HOME") {
@@ -238,7 +238,8 @@ fn begin(
     if copy.is_some() || launch.kept().is_some_and(|kept| kept.is_idle) {
         last.load()?;
         *report = None;
-        leave(copy.map_or_else(|| idle(), |transfer| copy::run(&transfer)))
+        let place = copy::Place::Container { ids_of };
+        leave(copy.map_or_else(|| idle(), |transfer| copy::run(&transfer, place)))
     }
     let program = program(launch, &env)?;
     let mut command = Command::new(program);
@@ -378,14 +379,14 @@ fn enter(program: &OwnedFd, first: bool) -> Result<(), Errno> {
 }
 
 /// The user of the program, according to the image's own `/etc/passwd` and `/etc/group`.
-fn whom(inside: &Inside) -> Result<Found, StartError> {
+fn whom(user: Option<&str>, groups: &[String]) -> Result<Found, StartError> {
     let read = |path| without_numbers(&container::read(path));
     let (passwd, group) = (read("/etc/passwd"), read("/etc/group"));
-    let user = inside.user.as_deref().filter(|user| !user.is_empty()).unwrap_or("0");
+    let user = user.filter(|user| !user.is_empty()).unwrap_or("0");
     // As in Docker, a uid that the image does not list gets the root group.
     let is_unknown = user.parse().is_ok_and(|uid| account::name_of(uid, &passwd) == user);
     let user = if is_unknown { format!("{user}:0") } else { user.to_owned() };
-    let found = account::look_up(&user, &inside.groups, &passwd, &group);
+    let found = account::look_up(&user, groups, &passwd, &group);
     // The kernel treats the highest id as "leave unchanged".
     let is_id = |id: &u32| *id != u32::MAX;
     let found = found.and_then(|found| match &found.account {
@@ -401,6 +402,11 @@ fn whom(inside: &Inside) -> Result<Found, StartError> {
         };
         container::SetupError { part, errno: libc::ENOENT }.into()
     })
+}
+
+/// The user id and the group id of a user of the image.
+fn ids_of(user: &str) -> Option<(u32, u32)> {
+    whom(Some(user), &[]).ok().map(|found| (found.account.uid, found.account.gid))
 }
 
 /// Drops the entries with numeric names from a list of users or groups. Such an entry would let an image define

@@ -12,13 +12,28 @@ use rustix::stdio;
 
 use super::descriptors;
 use super::fork::SpawnOptions;
-use crate::archive::{ArchiveError, LeftOut, Transfer, enter, look, pack, pack_entry, unpack};
+use crate::archive::{
+    ArchiveError, LeftOut, Owners, Ownership, Transfer, enter, look, pack, pack_entry, restore,
+    unpack,
+};
 
 /// Bytes per read and write.
 const PART: usize = 64 << 10;
 
 /// The exit code after a panic.
 const PANICKED: i32 = 101;
+
+/// Where the copy runs.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Place {
+    /// In the file system of the host.
+    Host,
+    /// In a container, whose root is the root directory of this process.
+    Container {
+        /// Looks up the user id and the group id of a user of the container.
+        ids_of: fn(&str) -> Option<(u32, u32)>,
+    },
+}
 
 /// Closes all other descriptors that were inherited from the keeper: the connections to the daemon and to the
 /// task, and the writing end of this process's own input. With that end open, the input would never end.
@@ -32,10 +47,10 @@ pub(super) fn let_go(options: SpawnOptions) -> Result<(), Errno> {
 }
 
 /// Copies between standard input and output, and reports errors on standard error; returns the exit code.
-pub(super) fn run(transfer: &Transfer) -> i32 {
+pub(super) fn run(transfer: &Transfer, place: Place) -> i32 {
     // A panic must not unwind into the stack frames inherited from the keeper, because this process does not own
     // their values.
-    panic::catch_unwind(|| tell(carry(transfer))).unwrap_or(PANICKED)
+    panic::catch_unwind(|| tell(carry(transfer, place))).unwrap_or(PANICKED)
 }
 
 fn tell(carried: Result<LeftOut, ArchiveError>) -> i32 {
@@ -53,8 +68,8 @@ fn tell(carried: Result<LeftOut, ArchiveError>) -> i32 {
     }
 }
 
-/// Only the working directory is accessible.
-fn carry(transfer: &Transfer) -> Result<LeftOut, ArchiveError> {
+/// Only the working directory is accessible, or the root of a container.
+fn carry(transfer: &Transfer, place: Place) -> Result<LeftOut, ArchiveError> {
     let here = enter(Path::new("."))?;
     match transfer {
         Transfer::Pack { path } => {
@@ -74,6 +89,23 @@ fn carry(transfer: &Transfer) -> Result<LeftOut, ArchiveError> {
             let input = file(stdio::stdin()).map_err(ArchiveError::Damaged)?;
             let input = BufReader::with_capacity(PART, input);
             unpack(here, path, *naming, input)
+        }
+        Transfer::Restore { path, owners } => {
+            let refused = |why: String| ArchiveError::refused(Path::new(path), why);
+            let Place::Container { ids_of } = place else {
+                return Err(refused("only copies into containers keep owners and links".into()));
+            };
+            let ids = match owners {
+                Owners::Preferred | Owners::Required => None,
+                Owners::User(user) => {
+                    let unknown = || refused(format!("the container has no user {user}"));
+                    Some(ids_of(user).ok_or_else(unknown)?)
+                }
+            };
+            let owners = Ownership { ids, is_required: *owners != Owners::Preferred };
+            let input = file(stdio::stdin()).map_err(ArchiveError::Damaged)?;
+            let input = BufReader::with_capacity(PART, input);
+            restore(enter(Path::new("/"))?, path, owners, input).map(|()| LeftOut::default())
         }
     }
 }

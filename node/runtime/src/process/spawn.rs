@@ -42,7 +42,7 @@ pub(super) fn spawn(launch: &LaunchRecord, mut options: SpawnOptions) -> Result<
                 Some(transfer) => match copy::let_go(options) {
                     // The error pipe has been closed along with all other descriptors. To the parent, that signals
                     // success.
-                    Ok(()) => leave(copy::run(&transfer)),
+                    Ok(()) => leave(copy::run(&transfer, copy::Place::Host)),
                     Err(error) => Step::Execute.failed(&error.into()),
                 },
                 None => Step::Execute.failed(&execute(launch, options)),

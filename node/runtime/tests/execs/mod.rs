@@ -11,7 +11,7 @@ use swarm_runtime::chunk::{Chunk, Ended};
 use swarm_runtime::{ExecRequest, ExecSession, TaskRuntime};
 
 use bytes::Bytes;
-use swarm_runtime::archive::{Naming, Transfer, pack};
+use swarm_runtime::archive::{Naming, Owners, Transfer, pack};
 
 use super::conformance::within;
 use super::probes::{ends, long_sleep, sleepers, stays};
@@ -99,6 +99,15 @@ async fn an_additional_program_has_the_namespaces_of_the_task() {
 /// The result of copying these bytes as an archive into a task's directory.
 pub(super) async fn copied(bench: &ProcessBench, task: TaskId, archive: &[u8]) -> (Ended, String) {
     let transfer = Transfer::Unpack { path: "/".to_owned(), naming: Naming::Kept };
+    transferred(bench, task, transfer, archive).await
+}
+
+async fn transferred(
+    bench: &ProcessBench,
+    task: TaskId,
+    transfer: Transfer,
+    archive: &[u8],
+) -> (Ended, String) {
     let session = within(bench.runtime.exec(task, ExecRequest::copy(transfer))).await.unwrap();
     let ExecSession { mut input, mut output } = session;
     for part in archive.chunks(4096) {
@@ -117,6 +126,16 @@ pub(super) async fn copied(bench: &ProcessBench, task: TaskId, archive: &[u8]) -
     };
     let ended = within(ended).await;
     (ended, String::from_utf8(said).unwrap())
+}
+
+#[tokio::test]
+async fn owners_and_links_are_not_restored_on_the_host() {
+    let bench = ProcessBench::new();
+    let task = stays(&bench, &[]).await;
+    let transfer = Transfer::Restore { path: "/".to_owned(), owners: Owners::Preferred };
+    let (ended, said) = transferred(&bench, task, transfer, &[0; 1024]).await;
+    assert!(ended.code == 1 && said.contains("only copies into containers"), "{said}");
+    ends(&bench, task).await;
 }
 
 #[tokio::test]

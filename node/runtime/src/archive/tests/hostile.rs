@@ -42,7 +42,7 @@ fn raw(builder: &mut Builder<Vec<u8>>, kind: EntryType, name: &str, link: &str) 
 }
 
 /// An archive of such entries, without contents.
-fn of(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
+pub(super) fn of(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
     for (kind, name, link) in entries {
         raw(&mut builder, *kind, name, link);

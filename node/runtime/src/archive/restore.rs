@@ -1,0 +1,246 @@
+//! Unpacks a tar stream into a container as Docker does: with owners, modes, and links to any target.
+//!
+//! Unlike [`unpack`](super::unpack), this is confined to the container's root directory, not to the destination.
+//! The kernel resolves every path as the container's programs would (`RESOLVE_IN_ROOT`). The last component of a
+//! path is never followed, and owners and modes are only changed through descriptors.
+
+use std::ffi::OsString;
+use std::io::Read;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{
+    AtFlags, FileType, Gid, Mode, OFlags, Uid, chownat, fchmod, fstat, linkat, mkdirat, openat,
+    symlinkat,
+};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+use tar::{Entry, EntryType, Header};
+use utoipa::ToSchema;
+
+use super::partial_file::Part;
+use super::unpack::{fill, unsupported};
+use super::{ArchiveError, confined_path, input, link};
+use crate::container::{make_dir_inside, open_inside};
+
+/// The set-user-ID and set-group-ID bits.
+const SET_ID: u32 = 0o6000;
+
+/// Who owns the unpacked files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub enum Owners {
+    /// The owners in the archive, or root if the container lacks the capability `CHOWN`.
+    Preferred,
+    /// The owners in the archive.
+    Required,
+    /// This user of the container, as in `--user`.
+    User(String),
+}
+
+/// [`Owners`] with the ids of the user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Ownership {
+    /// The user and the group of all files; `None` for those in the archive.
+    pub(crate) ids: Option<(u32, u32)>,
+    /// Whether it is an error if a file cannot get its owner.
+    pub(crate) is_required: bool,
+}
+
+/// Writes the tar stream `input` to the directory `path` of a container. `root` is the container's root
+/// directory. Absolute names in the archive are relative to `path`. Existing files are replaced atomically.
+///
+/// # Errors
+/// At the first entry that is refused or cannot be written, and if the archive's end is missing.
+pub(crate) fn restore(
+    root: impl AsFd,
+    path: &str,
+    owners: Ownership,
+    input: impl Read,
+) -> Result<(), ArchiveError> {
+    let base = Path::new("/").join(confined_path::of_person(path)?);
+    open_inside(&root, &base).map_err(|error| ArchiveError::at("open", &base, error))?;
+    let mut restorer = Restorer { root, base, owners, open: Vec::new() };
+    input::entries(input, |entry| restorer.entry(entry))?;
+    restorer.close_directories(Path::new("/"))
+}
+
+/// The owner and the mode that an entry gets.
+#[derive(Debug, Clone, Copy)]
+struct Rights {
+    uid: Uid,
+    gid: Gid,
+    mode: u32,
+    is_required: bool,
+}
+
+impl Rights {
+    /// Sets the owner. Returns whether the file has it now.
+    fn give(&self, file: impl AsFd, path: &Path) -> Result<bool, ArchiveError> {
+        match chownat(file, "", Some(self.uid), Some(self.gid), AtFlags::EMPTY_PATH) {
+            Ok(()) => Ok(true),
+            Err(Errno::PERM) if self.is_required => {
+                let why =
+                    "its owner cannot be set, which needs the capability CHOWN in the container";
+                Err(ArchiveError::refused(path, why))
+            }
+            Err(Errno::PERM) => Ok(false),
+            Err(error) => Err(ArchiveError::at("set the owner of", path, error)),
+        }
+    }
+
+    /// Sets the mode and the owner of a file or a directory. The mode is first, because only `FOWNER` allows
+    /// changing it afterwards.
+    fn apply(&self, file: impl AsFd, path: &Path) -> Result<(), ArchiveError> {
+        let set_mode = |mode| match fchmod(&file, Mode::from_raw_mode(mode)) {
+            // The file belongs to another user, or its file system has no modes.
+            Ok(()) | Err(Errno::PERM) => Ok(()),
+            Err(error) => Err(ArchiveError::at("set the mode of", path, error)),
+        };
+        set_mode(self.mode & !SET_ID)?;
+        // A file must not become set-user-ID root because it could not get its owner.
+        if self.give(&file, path)? && self.mode & SET_ID != 0 {
+            set_mode(self.mode)?;
+        }
+        Ok(())
+    }
+}
+
+struct Restorer<Root> {
+    root: Root,
+    /// The absolute path of the destination.
+    base: PathBuf,
+    owners: Ownership,
+    /// The directories that contain the current entry, the outermost first. They get their rights when they are
+    /// complete, because root may lack the capability to write to directories of other users.
+    open: Vec<(PathBuf, OwnedFd, Rights)>,
+}
+
+impl<Root: AsFd> Restorer<Root> {
+    fn entry<R: Read>(&mut self, mut entry: Entry<'_, R>) -> Result<(), ArchiveError> {
+        let kind = entry.header().entry_type();
+        let path = self.destination(&entry.path().map_err(ArchiveError::Damaged)?)?;
+        if kind.is_pax_global_extensions() || kind.is_dir() && path == self.base {
+            return Ok(());
+        }
+        if path == self.base {
+            return Err(ArchiveError::at("write", &path, Errno::ISDIR));
+        }
+        self.close_directories(&path)?;
+        let rights = self.rights(entry.header(), &path)?;
+        match kind {
+            EntryType::Directory => self.directory(path, rights),
+            EntryType::Regular | EntryType::Continuous => self.file(&path, rights, &mut entry),
+            EntryType::Symlink => self.symlink(&path, rights, &link::any_target(&entry, &path)?),
+            EntryType::Link => {
+                self.hard_link(&path, &self.destination(&link::any_target(&entry, &path)?)?)
+            }
+            other => Err(unsupported(&path, other)),
+        }
+    }
+
+    /// The absolute path for a name in the archive.
+    fn destination(&self, name: &Path) -> Result<PathBuf, ArchiveError> {
+        let (_here, names) = confined_path::of_archive(name.strip_prefix("/").unwrap_or(name))?;
+        Ok(self.base.components().chain(names.components()).collect())
+    }
+
+    fn rights(&self, header: &Header, path: &Path) -> Result<Rights, ArchiveError> {
+        let (uid, gid) = match self.owners.ids {
+            Some((uid, gid)) => (uid.into(), gid.into()),
+            // Some programs leave these fields blank.
+            None => (header.uid().unwrap_or_default(), header.gid().unwrap_or_default()),
+        };
+        // The kernel treats the highest id as "leave unchanged".
+        let id = |id: u64| {
+            let valid = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
+            valid.ok_or_else(|| ArchiveError::refused(path, format!("{id} is not a valid owner")))
+        };
+        Ok(Rights {
+            uid: Uid::from_raw(id(uid)?),
+            gid: Gid::from_raw(id(gid)?),
+            mode: header.mode().unwrap_or(0o755) & 0o7777,
+            is_required: self.owners.is_required,
+        })
+    }
+
+    /// Gives their rights to the open directories that do not contain `next`.
+    fn close_directories(&mut self, next: &Path) -> Result<(), ArchiveError> {
+        let above = next.parent().unwrap_or(next);
+        while let Some((path, dir, rights)) = self.open.pop_if(|it| !above.starts_with(&it.0)) {
+            rights.apply(dir, &path)?;
+        }
+        Ok(())
+    }
+
+    /// The parent directory of `path`, created if necessary, and the last part of the path.
+    fn parent(&self, path: &Path) -> Result<(OwnedFd, OsString), Errno> {
+        let (above, name) = path.parent().zip(path.file_name()).ok_or(Errno::ISDIR)?;
+        Ok((make_dir_inside(&self.root, above)?, name.to_owned()))
+    }
+
+    fn directory(&mut self, path: PathBuf, rights: Rights) -> Result<(), ArchiveError> {
+        let failed = |error| ArchiveError::at("make", &path, error);
+        let (above, name) = self.parent(&path).map_err(failed)?;
+        match mkdirat(&above, &name, Mode::from_raw_mode(rights.mode & 0o755 | 0o700)) {
+            Ok(()) | Err(Errno::EXIST) => {}
+            Err(error) => return Err(failed(error)),
+        }
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        match openat(&above, &name, flags, Mode::empty()) {
+            Ok(dir) => self.open.push((path, dir, rights)),
+            // A link to a directory stays, and that directory keeps its rights.
+            Err(Errno::NOTDIR | Errno::LOOP | Errno::ACCESS) => {
+                let found = open_inside(&self.root, &path).and_then(fstat).map_err(failed)?;
+                if !FileType::from_raw_mode(found.st_mode).is_dir() {
+                    return Err(failed(Errno::NOTDIR));
+                }
+            }
+            Err(error) => return Err(failed(error)),
+        }
+        Ok(())
+    }
+
+    /// Writes a file; it only gets its name when it is complete and has its rights.
+    fn file<R: Read>(
+        &self,
+        path: &Path,
+        rights: Rights,
+        entry: &mut Entry<'_, R>,
+    ) -> Result<(), ArchiveError> {
+        let failed = |error| ArchiveError::at("write", path, error);
+        let (dir, name) = self.parent(path).map_err(failed)?;
+        let part = Part::new(&dir).map_err(failed)?;
+        let new = part.file(Mode::from_raw_mode(0o600)).map_err(failed)?;
+        fill(&new.file, entry, path)?;
+        part.take(&new).map_err(failed)?;
+        rights.apply(&new.file, path)?;
+        part.replace(&name).map_err(failed)
+    }
+
+    fn symlink(&self, path: &Path, rights: Rights, target: &Path) -> Result<(), ArchiveError> {
+        let failed = |error| ArchiveError::at("link", path, error);
+        let (dir, name) = self.parent(path).map_err(failed)?;
+        let part = Part::new(&dir).map_err(failed)?;
+        symlinkat(target, &dir, part.name()).map_err(failed)?;
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let made = openat(&dir, part.name(), flags, Mode::empty()).map_err(failed)?;
+        // A program of the container may have put another file in its place.
+        if FileType::from_raw_mode(fstat(&made).map_err(failed)?.st_mode).is_symlink() {
+            rights.give(made, path)?;
+        }
+        part.replace(&name).map_err(failed)
+    }
+
+    /// The file keeps its rights.
+    fn hard_link(&self, path: &Path, target: &Path) -> Result<(), ArchiveError> {
+        let failed = |error| ArchiveError::at("link", path, error);
+        let missing = |error| ArchiveError::at("link to", target, error);
+        let (above, old) =
+            target.parent().zip(target.file_name()).ok_or_else(|| missing(Errno::ISDIR))?;
+        let from = open_inside(&self.root, above).map_err(missing)?;
+        let (dir, name) = self.parent(path).map_err(failed)?;
+        let part = Part::new(&dir).map_err(failed)?;
+        linkat(from, old, &dir, part.name(), AtFlags::empty()).map_err(missing)?;
+        part.replace(&name).map_err(failed)
+    }
+}
