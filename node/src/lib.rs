@@ -26,6 +26,7 @@ pub mod recovery;
 mod router;
 mod session;
 pub mod setup;
+mod sockets;
 pub mod standalone;
 pub mod standalone_options;
 mod volumes;

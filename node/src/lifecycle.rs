@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use swarm_model::clock::Clock;
 use swarm_model::id::IdSource;
 use swarm_net::ca::Identity;
@@ -140,6 +141,9 @@ async fn serve(
     if core.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
     }
+    let remount = crate::sockets::remount(core.runtimes.clone(), server.paths());
+    tasks
+        .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));
     let closing = server.closing();
     tasks.spawn("api", server.run(Arc::new(node), tasks.clone()));
     if let Some(mesh) = mesh.clone() {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -204,6 +205,12 @@ impl TaskRuntime for Fallback {
 
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>> {
         self.clone().find().boxed()
+    }
+
+    fn remount_sockets(&self, sockets: Vec<PathBuf>) -> BoxFuture<'static, Result<(), Failure>> {
+        let memory = self.0.memory.remount_sockets(sockets.clone());
+        let both = futures::future::join(self.0.disk.remount_sockets(sockets), memory);
+        both.map(|(disk, memory)| disk.and(memory)).boxed()
     }
 
     fn processes(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, Samples> {

@@ -28,6 +28,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -229,6 +230,16 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// # Errors
     /// When the runtime's directory cannot be read.
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>>;
+
+    /// Gives the Unix `sockets` to the running containers that have mounted earlier sockets with these paths. May
+    /// be repeated, and may overlap with any other call.
+    ///
+    /// # Errors
+    /// When the runtime's directory cannot be read.
+    fn remount_sockets(&self, sockets: Vec<PathBuf>) -> BoxFuture<'static, Result<(), Failure>> {
+        let _new = sockets;
+        Box::pin(async { Ok(()) })
+    }
 
     /// The current resource usage of each process in the running `tasks`, collected in one pass. Unknown tasks are
     /// left out. The result is [`Failure::Unsupported`] if the runtime's tasks have no processes.

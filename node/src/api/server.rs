@@ -79,6 +79,11 @@ impl Server {
         }
     }
 
+    /// The paths of its sockets.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.sockets.iter().map(|socket| socket.path.clone()).collect()
+    }
+
     /// A handle for closing this server while it runs.
     pub fn closing(&self) -> Closing {
         self.closing.clone()

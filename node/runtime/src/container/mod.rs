@@ -25,6 +25,7 @@ mod remove;
 mod root;
 mod seccomp;
 mod setup_error;
+mod sockets;
 mod spec;
 mod volumes;
 
@@ -61,6 +62,7 @@ pub use remove::remove;
 pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept, without_devices};
 pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
+pub(crate) use sockets::NewSocket;
 pub use spec::{
     Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
     Propagation, Seccomp, Sharing, Source, StandaloneState, Ulimit,

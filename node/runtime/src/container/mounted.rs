@@ -30,17 +30,20 @@ pub(super) fn name(index: usize) -> String {
 
 /// How a mount is recognised.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Spot {
+pub(super) enum Spot {
     /// A file of this name on a container's stage.
     File(String),
     /// The file system at this path.
     Directory(PathBuf),
+    /// A removed file that had this path in the file system of this device.
+    Removed { device: String, path: PathBuf },
 }
 
 /// One line of the kernel's list of mounts.
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     id: u64,
+    device: String,
     /// The mounted part of the file system.
     root: PathBuf,
     at: PathBuf,
@@ -54,6 +57,7 @@ impl Row {
         let fields: Vec<&str> = mount.split(' ').collect();
         Some(Self {
             id: fields.first()?.parse().ok()?,
+            device: (*fields.get(2)?).to_owned(),
             root: unescaped(fields.get(3)?),
             at: unescaped(fields.get(4)?),
             kind: system.split(' ').next()?.to_owned(),
@@ -61,11 +65,15 @@ impl Row {
     }
 
     fn is(&self, spot: &Spot) -> bool {
-        let found = match spot {
-            Spot::File(name) => self.root == Path::new("/").join(name),
-            Spot::Directory(path) => self.at == *path,
-        };
-        found && self.kind == "tmpfs"
+        match spot {
+            Spot::File(name) => self.kind == "tmpfs" && self.root == Path::new("/").join(name),
+            Spot::Directory(path) => self.kind == "tmpfs" && self.at == *path,
+            Spot::Removed { device, path } => {
+                // No path of an existing file has two slashes in a row.
+                let root = self.root.as_os_str().as_encoded_bytes().strip_suffix(b"//deleted");
+                self.device == *device && root == Some(path.as_os_str().as_encoded_bytes())
+            }
+        }
     }
 }
 
@@ -92,13 +100,13 @@ fn unescaped(field: &str) -> PathBuf {
 /// The mount namespace of this process, and the process's directory in the host's `/proc`. The directory is kept
 /// because a container's `/proc` does not show this process.
 #[derive(Debug)]
-struct Home {
+pub(super) struct Home {
     proc: OwnedFd,
     namespace: OwnedFd,
 }
 
 impl Home {
-    fn open() -> io::Result<Self> {
+    pub(super) fn open() -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let proc = open("/proc/self", flags, Mode::empty())?;
         let read = OFlags::RDONLY | OFlags::CLOEXEC;
@@ -107,7 +115,11 @@ impl Home {
     }
 
     /// Runs `work` in another mount namespace. This process must have one thread.
-    fn away<T>(&self, namespace: &OwnedFd, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    pub(super) fn away<T>(
+        &self,
+        namespace: &OwnedFd,
+        work: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
         move_into_thread_name_spaces(namespace.as_fd(), ThreadNameSpaceType::MOUNT)?;
         let worked = work();
         move_into_thread_name_spaces(self.namespace.as_fd(), ThreadNameSpaceType::MOUNT)?;
@@ -122,24 +134,53 @@ impl Home {
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 
+    /// The id of the mount that contains `file`.
+    fn mount_id(&self, file: &OwnedFd) -> io::Result<Option<u64>> {
+        let about = self.read(&format!("fdinfo/{}", file.as_raw_fd()))?;
+        let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"));
+        Ok(id.and_then(|id| id.trim().parse().ok()))
+    }
+
+    /// The device of `file`, and its path in the file system of that device. `path` leads to it without links.
+    pub(super) fn in_file_system(
+        &self,
+        file: &OwnedFd,
+        path: &Path,
+    ) -> io::Result<(String, PathBuf)> {
+        let (id, list) = (self.mount_id(file)?, self.read("mountinfo")?);
+        let row = list.lines().filter_map(Row::parse).find(|row| Some(row.id) == id);
+        let found =
+            row.and_then(|row| Some((row.device, row.root.join(path.strip_prefix(row.at).ok()?))));
+        found.ok_or_else(|| io::Error::other(format!("no mount contains {}", path.display())))
+    }
+
     /// The mount at `spot` in the current mount namespace; `None` if there is none.
     fn find(&self, spot: &Spot) -> io::Result<Option<OwnedFd>> {
+        Ok(self.find_with_path(spot)?.map(|(found, _path)| found))
+    }
+
+    /// The same, with the path of the mount relative to the root.
+    pub(super) fn find_with_path(&self, spot: &Spot) -> io::Result<Option<(OwnedFd, PathBuf)>> {
         let list = self.read("mountinfo")?;
         let rows: Vec<Row> = list.lines().filter_map(Row::parse).filter(|it| it.is(spot)).collect();
         let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
         for row in &rows {
             let Some(path) = row.at.strip_prefix("/").ok().and_then(Path::to_str) else { continue };
             let Some(found) = path_lookup::existing(&root, path)? else { continue };
-            let about = self.read(&format!("fdinfo/{}", found.as_raw_fd()))?;
-            let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"));
-            let id = id.and_then(|id| id.trim().parse().ok());
+            let id = self.mount_id(&found)?;
             // Check that the path leads to the mount. Another mount may cover it, or the path may lead elsewhere
             // by now.
             if rows.iter().any(|row| Some(row.id) == id) {
-                return Ok(Some(found));
+                return Ok(Some((found, path.into())));
             }
         }
         Ok(None)
+    }
+
+    /// Removes a mount. A path could lead to another mount, so it is identified by its descriptor.
+    pub(super) fn unmount(&self, mount: &OwnedFd) -> io::Result<()> {
+        fchdir(&self.proc)?;
+        Ok(unmount(format!("fd/{}", mount.as_raw_fd()), UnmountFlags::DETACH)?)
     }
 
     /// Replaces the mount `old` with `new`. At every moment, programs see either the old mount or the new one.
@@ -147,11 +188,7 @@ impl Home {
         let both =
             MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
         match move_mount(new, "", old, "", both | MoveMountFlags::MOVE_MOUNT_BENEATH) {
-            Ok(()) => {
-                // A path could lead to another mount, so the old one is identified by its descriptor.
-                fchdir(&self.proc)?;
-                Ok(unmount(format!("fd/{}", old.as_raw_fd()), UnmountFlags::DETACH)?)
-            }
+            Ok(()) => self.unmount(old),
             // Before Linux 6.5, the old mount stays hidden under the new one.
             Err(Errno::INVAL) => Ok(attach(new, old)?),
             Err(error) => Err(error.into()),
@@ -269,5 +306,20 @@ mod tests {
         let other = Row::parse(&line.replace("tmpfs", "ext4")).unwrap();
         assert!(!other.is(&Spot::File(name(3))));
         assert_eq!(Row::parse("junk"), None);
+    }
+
+    #[test]
+    fn a_removed_file_is_recognised_by_its_device_and_its_whole_path() {
+        let spot = Spot::Removed { device: "8:1".into(), path: "/d/a.sock".into() };
+        let is = |mount| Row::parse(&format!("9 8 {mount} /s rw - ext4 x rw")).unwrap().is(&spot);
+        assert!(is("8:1 /d/a.sock//deleted"));
+        for other in [
+            "8:2 /d/a.sock//deleted",
+            "8:1 /d/a.sock",
+            "8:1 /d/a.sock/deleted",
+            "8:1 /e/d/a.sock//deleted",
+        ] {
+            assert!(!is(other), "{other}");
+        }
     }
 }

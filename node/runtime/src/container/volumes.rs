@@ -194,7 +194,8 @@ fn tmpfs(
     fresh("tmpfs", &options, flags)
 }
 
-fn change(read_only: bool, propagation: Propagation, has_devices: bool) -> MountChange {
+/// The attributes of a bind mount.
+pub(super) fn change(read_only: bool, propagation: Propagation, has_devices: bool) -> MountChange {
     let mut attributes = MountAttrFlags::empty();
     attributes.set(MountAttrFlags::MOUNT_ATTR_RDONLY, read_only);
     attributes.set(MountAttrFlags::MOUNT_ATTR_NODEV, !has_devices);

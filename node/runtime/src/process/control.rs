@@ -193,7 +193,7 @@ pub(super) fn resume(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
 }
 
 /// All tasks that have a run directory. Blocking.
-fn known(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
+pub(super) fn known(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
     let root = &inner.config.root;
     tasks_in(root).map_err(|source| Failure::at("read task directory", root, source))
 }

@@ -44,6 +44,7 @@ mod role;
 mod search_permission;
 mod secrets;
 mod shutdown;
+mod sockets;
 mod source;
 mod spawn;
 mod staged;
@@ -243,6 +244,10 @@ impl TaskRuntime for ProcessRuntime {
 
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>> {
         self.run(control::adopt)
+    }
+
+    fn remount_sockets(&self, sockets: Vec<PathBuf>) -> BoxFuture<'static, Result<(), Failure>> {
+        self.run(move |inner| sockets::remount(inner, &sockets))
     }
 
     fn processes(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, Samples> {

@@ -105,22 +105,22 @@ fn replace(dir: &RunDir) -> io::Result<()> {
         // This mounts a file system over the run directory, so the directory's files are not accessible
         // afterwards.
         let new = Replacement::of_container(dir.path(), &inside.spec.mounts)?;
-        return replace_everywhere(&new, supervisor, &launch, host);
+        return replace_everywhere(|namespace| new.apply(namespace), supervisor, &launch, host);
     }
     let Some(secrets) = &mut launch.secrets else { return Ok(()) };
     container::unpack(&mut secrets.files, sent)?;
     if geteuid().is_root() && secrets.mount(launch.account.as_ref())? {
         let new = Replacement::of_directory(&secrets.dir)?;
-        return replace_everywhere(&new, supervisor, &launch, host);
+        return replace_everywhere(|namespace| new.apply(namespace), supervisor, &launch, host);
     }
     let files = secrets.contents();
     files::replace(&secrets.dir, &files, launch.account.as_ref()).map_err(io::Error::other)
 }
 
-/// Replaces the files in all mount namespaces of the task except `host`. A task may have several: programs with
+/// Calls `replace` for all mount namespaces of the task except `host`. A task may have several: programs with
 /// private namespaces have their own copies of the mounts, as do hooks and sidecars with their own images.
-fn replace_everywhere(
-    new: &Replacement,
+pub(super) fn replace_everywhere(
+    replace: impl Fn(&OwnedFd) -> io::Result<()>,
     supervisor: i32,
     launch: &LaunchRecord,
     host: Option<(u64, OwnedFd)>,
@@ -134,7 +134,7 @@ fn replace_everywhere(
         let before = known.len();
         for (id, namespace) in processes.into_iter().filter_map(container::namespace_of) {
             if let Entry::Vacant(entry) = known.entry(id) {
-                new.apply(&namespace)?;
+                replace(&namespace)?;
                 entry.insert(namespace);
             }
         }
