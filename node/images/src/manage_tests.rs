@@ -113,6 +113,7 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
     let registry = Registry::new(&Layout::default(), |_request| None);
     let there = registry.name("v1");
     images.tag(&name("one"), &there).unwrap();
+    assert!(!images.follows_registry(&there, one));
     for uploads in [3, 3] {
         assert_eq!(images.push(&there, None, None).await.unwrap(), one);
         let seen = registry.seen("/uploads/1");
@@ -120,6 +121,10 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
     }
     assert_eq!(registry.tag("v1"), Some(one));
     assert!(registry.blob(one).is_some());
+    // A task that starts under the other name changes nothing.
+    images.pull(&name("one").pinned(one), &Pull::default()).await.unwrap();
+    assert!(images.follows_registry(&there, one), "a newer push of the tag is noticed");
+    assert!(!images.follows_registry(&name("one"), one), "Docker Hub is not asked");
     let (_dir, other) = crate::testing::images();
     let pulled = other.pull(&there, &Pull::default()).await.unwrap();
     assert_eq!(pulled.digest, one);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::manifest::{Document, Manifest, OCI_INDEX, OCI_MANIFEST};
 use crate::pull::{Progress, blocking};
 use crate::registry::{Credentials, Session};
+use crate::store::Way;
 use crate::{Digest, Error, Images, Reference};
 
 /// Called with the progress of each blob. It must not block.
@@ -12,7 +13,8 @@ pub type Report = Arc<dyn Fn(Progress) + Send + Sync>;
 
 impl Images {
     /// Pushes the image `name` to its registry, under its tag. Blobs that the registry has are not sent again. If
-    /// not all platforms of an index are stored here, only the image for this node's platform is pushed.
+    /// not all platforms of an index are stored here, only the image for this node's platform is pushed. Afterwards the
+    /// image counts as pulled, so the registry decides what the name refers to.
     ///
     /// # Errors
     /// Why the push failed.
@@ -25,13 +27,13 @@ impl Images {
         credentials: Option<Credentials>,
         report: Option<Report>,
     ) -> Result<Digest, Error> {
-        let digest = self.find(name)?;
+        let own = self.find(name)?;
         let mut lease = self.lease();
-        lease.add(digest);
+        lease.add(own);
         let session = self.registries().origin(name, credentials.into(), "pull,push").await?;
-        let reference = name.tag().map_or_else(|| digest.to_string(), str::to_owned);
+        let reference = name.tag().map_or_else(|| own.to_string(), str::to_owned);
         let images = self.clone();
-        let (digest, document) = blocking(move || images.to_push(digest)).await?;
+        let (digest, document) = blocking(move || images.to_push(own)).await?;
         for (inner, manifest) in self.manifests(digest) {
             self.push_blobs(&session, &manifest, report.as_ref()).await?;
             if inner != digest {
@@ -46,7 +48,17 @@ impl Images {
         };
         let bytes = self.blobs().document("manifest", digest)?;
         session.put_manifest(&reference, kind, &bytes).await?;
+        let (images, name) = (self.clone(), name.clone());
+        blocking(move || images.note_pushed(&name, own)).await?;
         Ok(digest)
+    }
+
+    /// Records that the registry of `name` has the image. No tag is set, because it may have moved meanwhile.
+    fn note_pushed(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
+        if self.follows_registry(name, digest) {
+            return Ok(());
+        }
+        self.names().add(&[(Some(name.pinned(digest)), digest)], Way::Pulled)
     }
 
     /// Chooses what to push: the index if all its images are stored here, or else the manifest for this node's

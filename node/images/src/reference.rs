@@ -37,6 +37,11 @@ impl Reference {
         &self.registry
     }
 
+    /// Whether its registry is Docker Hub, the default.
+    pub(crate) fn is_on_docker_hub(&self) -> bool {
+        self.registry() == DOCKER_HUB
+    }
+
     /// The repository in that registry.
     pub fn repository(&self) -> &str {
         &self.repository

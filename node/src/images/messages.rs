@@ -25,7 +25,7 @@ impl Named {
     /// The image `name` in `images`.
     pub(super) fn find(images: &Images, name: &Reference) -> Option<Self> {
         let digest = images.find(name).ok()?;
-        Some(Self { is_pulled: images.is_pulled(digest), digest })
+        Some(Self { is_pulled: images.follows_registry(name, digest), digest })
     }
 }
 

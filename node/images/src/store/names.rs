@@ -23,7 +23,7 @@ const PINS: &[u8] = b"p";
 /// The origin of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// Pulled from a registry, which resolved its name.
+    /// Pulled from a registry, which resolved its name, or pushed to one.
     Pulled,
     /// Fetched by digest from any source. An image that was loaded here earlier still counts as loaded.
     Copied,
@@ -45,7 +45,7 @@ pub(crate) struct Known {
     /// The name with which it was pulled or loaded, with its digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<Reference>,
-    /// Whether it came from a registry or another node, and was not loaded here.
+    /// Whether it came from a registry or another node, or was pushed after it was loaded here.
     pub(crate) is_pulled: bool,
 }
 
@@ -128,7 +128,10 @@ impl Names {
         for (name, digest) in images {
             let known = known.get(digest);
             let source = name.as_ref().map(|name| name.pinned(*digest));
-            let source = source.or_else(|| known.and_then(|known| known.source.clone()));
+            let before = known.and_then(|known| known.source.clone());
+            // A copy by digest says nothing about the registry that an image is in.
+            let stays = way == Way::Copied && known.is_some_and(|known| known.is_pulled);
+            let source = if stays { before.or(source) } else { source.or(before) };
             let is_pulled = match way {
                 Way::Pulled => true,
                 Way::Copied => known.is_none_or(|known| known.is_pulled),
