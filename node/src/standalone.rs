@@ -43,6 +43,23 @@ impl LocalContainers {
         self.0.board.get().into_iter().for_each(|board| board.set_stop(task, stop));
     }
 
+    /// Stops a task of a service without the leader, so that its end counts like any other exit. Without `how`,
+    /// the task's own signal and grace period apply. The stop continues if the future is dropped.
+    pub(crate) async fn stop(
+        &self,
+        task: TaskId,
+        how: Option<(Signal, Duration)>,
+    ) -> Result<(), String> {
+        let (runtime, (done, stopped)) = (self.runtime()?, tokio::sync::oneshot::channel());
+        let stop = match how {
+            Some((signal, grace)) => runtime.stop(task, signal, grace),
+            None => runtime.end(task),
+        };
+        self.spawn("stop of a task", async move { drop(done.send(stop.await)) });
+        let stopped = stopped.await.map_err(|_dropped| "the daemon is stopping")?;
+        stopped.map_err(|failure| failure.to_line())
+    }
+
     /// Sends a signal to the program of `task`.
     pub(crate) async fn signal(&self, task: TaskId, signal: Signal) -> Result<(), String> {
         self.runtime()?.signal(task, signal).await.map_err(|failure| failure.to_line())

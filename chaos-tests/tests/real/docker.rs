@@ -147,7 +147,7 @@ async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
         containers.lines().find(|name| name.starts_with("web.1.")).context("no web.1")?;
     ensure!(docker.run(&format!("logs {container}")).await? == "ready red\n");
     ensure!(docker.run(&format!("exec {container} cat /version")).await? == "app");
-    let refused = docker.try_run(&format!("stop {container}")).await?;
+    let refused = docker.try_run(&format!("rm -f {container}")).await?;
     ensure!(refused.stderr.contains("task of the service web"), "{refused:?}");
 
     docker.run("service update --env-add COLOUR=blue web").await?;

@@ -8,13 +8,14 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::{FutureExt as _, stream};
 use http::{HeaderValue, StatusCode, header};
-use swarm_images::{Digest, ImageConfig, Progress, Pull, Reference, Report};
+use swarm_images::{Credentials, Digest, ImageConfig, Login, Progress, Pull, Reference, Report};
 use tokio::sync::mpsc;
 
 use super::answer;
 use super::archives::{BodyReader, written};
 use super::errors::ApiError;
 use super::image_names::{failed, images, named, with_images};
+use super::registries::credentials;
 use super::registry_access::{self, Access};
 use super::request::{Json, Params, Write};
 use super::state::Api;
@@ -31,6 +32,8 @@ fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
 ///
 /// The pull is cancelled when the client disconnects; the next pull reuses the downloaded parts.
 #[utoipa::path(post, path = "/v1/images/pull", tag = "images", request_body = ImageRequest,
+    params(("fresh" = Option<bool>, Query,
+        description = "fail if the registry does not provide an image that was loaded on this node")),
     responses((status = 200, description = "progress; the last line is the image, or an error",
             body = ImageLine, content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -40,12 +43,16 @@ pub(super) async fn pull(
     write: Write,
     Json(wanted): Json<ImageRequest>,
 ) -> Result<Response, ApiError> {
-    params.allow(&[])?;
+    let is_fresh = params.allow(&["fresh"])?.switch("fresh")?.unwrap_or(false);
     let access = Access::of(&api, &write.caller);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, move |report| async move {
-        let how = Pull { progress: Some(report), ..access.pull(&images, &name).await };
-        let pulled = images.fetch(&name, &how).await;
+        let how = match own_login(wanted, &name) {
+            Some(login) => images.pull_as(&name, Login::Given(login)),
+            None => access.pull(&images, &name).await,
+        };
+        let how = Pull { progress: Some(report), ..how };
+        let pulled = images.fetch(&name, &how, is_fresh).await;
         let digest = pulled.map_err(|error| access.failed(&name, error))?;
         Ok(image(Some(&name), digest))
     }))
@@ -67,10 +74,18 @@ pub(super) async fn push(
     registry_access::check(&api, &write.caller, what)?;
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, |report| async move {
-        let login = images.login(&name).await;
+        let login = match own_login(wanted, &name) {
+            Some(login) => Some(login),
+            None => images.login(&name).await,
+        };
         let digest = images.here().push(&name, login, Some(report)).await.map_err(failed)?;
         Ok(image(Some(&name), digest))
     }))
+}
+
+/// The login in a request, if it is for the registry of `name`.
+fn own_login(request: ImageRequest, name: &Reference) -> Option<Credentials> {
+    request.login.filter(|login| login.registry == name.registry()).map(credentials)
 }
 
 fn parse(name: &str) -> Result<Reference, ApiError> {

@@ -18,6 +18,14 @@ use super::types::{ErrorBody, RegistryLogin};
 /// Maximum time for the registry's answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// The credentials of a login.
+pub(super) fn credentials(login: RegistryLogin) -> Credentials {
+    match login.identity_token {
+        Some(token) => Credentials::Identity(token),
+        None => Credentials::Password { user: login.username, password: login.password },
+    }
+}
+
 /// Asks a registry whether it accepts a login. Stores nothing.
 #[utoipa::path(post, path = "/v1/registries/check", tag = "images", request_body = RegistryLogin,
     responses((status = 200, description = "the registry accepts it, or needs none"),
@@ -29,11 +37,7 @@ pub(super) async fn check(
     Json(login): Json<RegistryLogin>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let RegistryLogin { registry, username: user, password, identity_token } = login;
-    let login = match identity_token {
-        Some(token) => Credentials::Identity(token),
-        None => Credentials::Password { user, password },
-    };
+    let (registry, login) = (login.registry.clone(), credentials(login));
     let images = images(&api)?;
     let Ok(checked) = timeout(PATIENCE, images.here().check_login(&registry, login)).await else {
         let message = format!("{registry} does not answer within {} s", PATIENCE.as_secs());

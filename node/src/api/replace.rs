@@ -7,7 +7,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use swarm_model::command::Op;
-use swarm_model::id::RequestId;
+use swarm_model::id::{RequestId, TaskId};
 use swarm_model::node::Reachability;
 use swarm_model::outcome::{Done, Rejection};
 use swarm_model::plan::Change;
@@ -44,19 +44,30 @@ pub(super) async fn replace(
     let is_dry = params.switch("dry-run")?.unwrap_or(false);
     let keeps_available = params.switch("keep-available")?.unwrap_or(false);
     let id = api.settle(&reference, |view| Ok(resolve::task(view, &reference)?.id)).await?;
-    let changed = |is_changed: bool| Ok(answer::json(StatusCode::OK, &is_changed));
+    let is_changed = give_up(&api, &write, id, keeps_available, is_dry).await?;
+    Ok(answer::json(StatusCode::OK, &is_changed))
+}
+
+/// Makes the task `id` give up its slot. Returns `false` if it was stopping already, or has ended.
+pub(super) async fn give_up(
+    api: &Api,
+    write: &Write,
+    id: TaskId,
+    keeps_available: bool,
+    is_dry: bool,
+) -> Result<bool, ApiError> {
     for attempt in 0..ATTEMPTS {
         // If there is no majority, the change itself will report that.
         api.barrier().await.ok();
         let view = api.backend.view();
         let Some(task) = view.tasks.get(&id).filter(|task| task.is_active()) else {
-            return changed(false);
+            return Ok(false);
         };
         if keeps_available {
             check_minimum(&view, task)?;
         }
         if is_dry {
-            return changed(true);
+            return Ok(true);
         }
         // The change is refused if any task of the service has changed since `base`. This keeps two concurrent
         // requests from each stopping a task when the service can spare only one.
@@ -64,8 +75,8 @@ pub(super) async fn replace(
         let op = Op::ApplyPlan { term: api.backend.consensus().term, base: view.revision, changes };
         // The cluster remembers the result of a request id, so each attempt has its own id.
         let request = RequestId::from_raw(write.request.raw().wrapping_add(attempt));
-        match api.try_propose(&write, request, op).await {
-            Ok(Applied { done: Done::Plan { applied: 1.., .. }, .. }) => return changed(true),
+        match api.try_propose(write, request, op).await {
+            Ok(Applied { done: Done::Plan { applied: 1.., .. }, .. }) => return Ok(true),
             Ok(_) | Err(ProposeError::Rejected(Rejection::StaleTerm { .. })) => {}
             Err(error) => return Err(api.refused(error)),
         }

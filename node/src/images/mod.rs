@@ -182,15 +182,23 @@ impl NodeImages {
     }
 
     /// Pulls the image `name` to this node. If the registry does not provide it, copies an image with that name
-    /// that was loaded on a manager.
+    /// that was loaded on a manager. With `is_fresh`, an image that was loaded on this node does not count.
     ///
     /// # Errors
     /// The registry's error, if no manager has such an image.
-    pub async fn fetch(&self, name: &Reference, how: &Pull) -> Result<Digest, Error> {
+    pub async fn fetch(
+        &self,
+        name: &Reference,
+        how: &Pull,
+        is_fresh: bool,
+    ) -> Result<Digest, Error> {
         let error = match self.here().pull(name, how).await {
             Ok(pulled) => return Ok(pulled.digest),
             Err(error) => error,
         };
+        if is_fresh && Named::find(self.here(), name).is_some_and(|named| !named.is_pulled) {
+            return Err(error);
+        }
         let known = if name.digest().is_none() { self.known(name).await } else { None };
         // Only a loaded image is copied: an image from a registry may be outdated.
         let Some(Named { digest, is_pulled: false }) = known else { return Err(error) };

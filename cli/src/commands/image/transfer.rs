@@ -21,7 +21,7 @@ pub(super) async fn registry(
     let progress = Progress::new(is_quiet);
     progress.show(&name);
     let mut parts = BTreeMap::new();
-    let mut lines = client.follow(path, &ImageRequest { name: name.clone() }).await?;
+    let mut lines = client.follow(path, &ImageRequest { name: name.clone(), login: None }).await?;
     while let Some(line) = lines.next().await? {
         match line {
             ImageLine::Done(image) => return Ok(image),

@@ -1,6 +1,6 @@
 //! An incoming request, split into API version, path, query and body.
 
-use http::{Method, Request};
+use http::{HeaderMap, Method, Request};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
@@ -24,6 +24,7 @@ pub(crate) struct Call {
     /// The path segments after the version.
     pub(crate) path: Vec<String>,
     pub(crate) query: Query,
+    pub(crate) headers: HeaderMap,
     /// The API version of the client.
     pub(crate) version: Version,
     /// The exec instances of this node.
@@ -57,6 +58,7 @@ impl Call {
             path,
             query: Query::parse(parts.uri.query()),
             version: version.unwrap_or(NEWEST).check().map_err(Error::invalid)?,
+            headers: parts.headers,
             execs,
             upgrade: parts.extensions.remove(),
             body: Some(body),

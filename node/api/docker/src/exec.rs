@@ -96,7 +96,12 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
         (was_started, exec.task, exec.config.clone(), exec.size.subscribe())
     })?;
     if was_started {
-        return Err(Error::conflict(format!("exec {id} has already run")));
+        let message = format!("exec {id} has already run");
+        if detach || call.upgrade.is_some() {
+            return Err(Error::conflict(message));
+        }
+        // Docker reports this in the output. `compose watch` relies on that: it starts each instance twice.
+        return Ok(reply::with_body(StatusCode::OK, "application/vnd.docker.raw-stream", message));
     }
     let streams = Streams {
         stdin: config.attach_stdin && !detach,

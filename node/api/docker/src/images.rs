@@ -6,12 +6,14 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use swarm_model::clock::Clock as _;
+use swarm_model::service::Service;
 use swarm_node::api::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
 use swarm_node::clock::SystemClock;
 
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
+use super::in_use;
 use super::node::{Node, read};
 use super::reply::{self, Reply};
 
@@ -166,7 +168,14 @@ fn removals(removed: &ImagesRemoved) -> Vec<Value> {
 pub(crate) async fn remove(call: &Call, name: &str) -> Result<Reply, Error> {
     let answer =
         call.node.send(Method::DELETE, "/v1/images", &[("name", name)], Bytes::new()).await;
-    reply::ok(&removals(&read(answer.map_err(missing(name))?).await?))
+    let error = match answer {
+        Ok(answer) => return reply::ok(&removals(&read(answer).await?)),
+        Err(error) => missing(name)(error),
+    };
+    let Ok(ImageDetails { image, .. }) = find(&call.node, name).await else { return Err(error) };
+    let uses =
+        |service: &Service| service.template.runtime.images().any(|it| it.ends_with(&image.id));
+    Err(in_use::explain(&call.node, error, &format!("image {name}"), uses).await)
 }
 
 /// Removes unused images; by default only untagged ones.

@@ -12,15 +12,12 @@ use super::containers::{archive, create, layer, lifecycle, list, streams, update
 use super::error::Error;
 use super::execs::Execs;
 use super::reply::{self, Reply};
-use super::{cleanup, events, exec, images, transfers};
+use super::{cleanup, events, exec, images, logins, transfers};
 use super::{networks, nodes, objects, services, system, tasks, volumes};
 
 /// Hints for unsupported routes, by the first path segment.
-const HINTS: &[(&str, &str)] = &[
-    ("auth", ": use `swarm registry login`, once for all nodes"),
-    ("grpc", ": set DOCKER_BUILDKIT=0"),
-    ("plugins", ": there are no plugins"),
-];
+const HINTS: &[(&str, &str)] =
+    &[("grpc", ": set DOCKER_BUILDKIT=0"), ("plugins", ": there are no plugins")];
 
 /// Answers a request.
 pub(crate) async fn answer(native: Native, execs: Execs, request: Request<Incoming>) -> Reply {
@@ -144,6 +141,7 @@ fn node_route<'a>(
 ) -> Result<Answer<'a>, Error> {
     Ok(match (method, path) {
         ("GET", ["events"]) => events::stream(call).boxed(),
+        ("POST", ["auth"]) => logins::check(call).boxed(),
         ("GET", ["system", "df"]) => cleanup::usage(call).boxed(),
         ("POST", ["networks", "prune"]) => cleanup::networks(call).boxed(),
         ("POST", ["networks", network, "connect"]) => update::connect(call, network, true).boxed(),
@@ -200,7 +198,7 @@ mod tests {
     #[test]
     fn a_route_that_does_not_exist_is_refused_with_an_alternative() {
         let message = |method, path: &[&str]| unknown(method, path).message;
-        assert!(message("POST", &["auth"]).contains("`swarm registry login`"));
+        assert!(message("POST", &["grpc"]).contains("DOCKER_BUILDKIT=0"));
         assert_eq!(message("GET", &["nothing"]), "GET /nothing is not supported by swarm");
     }
 }

@@ -14,6 +14,7 @@ use super::body::{self, Parsed};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
+use super::logins;
 use super::logs::{self, Source};
 use super::node::{Node, path};
 use super::reply::{self, Reply};
@@ -148,7 +149,25 @@ async fn requested(
         }
     };
     round_trip::remember(&mut spec, &whole);
+    if is_exposed(&spec) && !before.is_some_and(is_exposed) {
+        client.warnings.push(EXPOSED.to_owned());
+    }
+    if let Some(container) = spec.task_template.runtime.container() {
+        client.warnings.extend(logins::unshared(call, &container.image).await);
+    }
     Ok((spec, client.warnings))
+}
+
+/// The warning for a service that Docker would isolate.
+const EXPOSED: &str = "the service has no network, so it shares that of its node, and other machines reach every \
+    port that it listens on: isolate it with --network NAME, or confirm this with --network host";
+
+/// Whether a service shares the network of its node without having asked for that.
+fn is_exposed(spec: &service::ServiceSpec) -> bool {
+    let template = &spec.task_template;
+    template.runtime.container().is_some_and(|container| container.network.is_none())
+        && template.runtime.program().networks.is_empty()
+        && !template.ports.iter().any(|port| port.is_ingress())
 }
 
 /// If a service sets network parameters, attaches it to a network, because it would otherwise share its node's

@@ -1,6 +1,6 @@
 //! Pulls, pushes, loads, imports and saves images.
 //!
-//! Logins that clients send are not used: the cluster has its own, for all nodes.
+//! A pull or a push uses the login that the client sends. Without one, it uses the logins of the cluster.
 
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
@@ -12,7 +12,8 @@ use super::call::Call;
 use super::error::Error;
 use super::images::{find, missing, tagged};
 use super::lines::{failure, translated};
-use super::node::read;
+use super::logins;
+use super::node::{Pairs, read};
 use super::reply::{self, Reply};
 
 /// Pulls an image, or imports one from the body.
@@ -58,9 +59,14 @@ enum Transfer {
 }
 
 async fn transfer(call: &Call, transfer: Transfer, name: String) -> Result<Reply, Error> {
-    let body = Bytes::from(json!({ "Name": name }).to_string());
-    let path = if transfer == Transfer::Pull { "/v1/images/pull" } else { "/v1/images/push" };
-    let answer = call.node.send(Method::POST, path, &[], body).await?;
+    let body = Bytes::from(
+        json!({ "Name": name, "Login": logins::sent(&call.headers, &name) }).to_string(),
+    );
+    let (path, query): (_, Pairs<'_>) = match transfer {
+        Transfer::Pull => ("/v1/images/pull", &[("fresh", "true")]),
+        Transfer::Push { .. } => ("/v1/images/push", &[]),
+    };
+    let answer = call.node.send(Method::POST, path, query, body).await?;
     let messages = translated(answer.into_body(), move |line, out| {
         let lines = line.map(|line| progress(line, transfer)).unwrap_or_default();
         lines.iter().for_each(|line| out.extend_from_slice(format!("{line}\r\n").as_bytes()));

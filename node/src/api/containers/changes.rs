@@ -7,15 +7,16 @@ use std::time::Duration;
 use http::StatusCode;
 use swarm_model::command::Op;
 use swarm_model::event::Event;
-use swarm_model::id::RequestId;
+use swarm_model::id::{RequestId, TaskId};
 use swarm_model::runtime::Signal;
 use swarm_model::service::ServiceSpec;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::find;
 use super::target::Target;
 use crate::agent::status_table::Stop;
 use crate::api::errors::ApiError;
+use crate::api::replace;
 use crate::api::request::Write;
 use crate::api::state::write_deadline;
 use crate::standalone_options::StandaloneOptions;
@@ -23,6 +24,9 @@ use crate::standalone_options::StandaloneOptions;
 /// The number of checks of a port, and the pause between them. The data plane frees the port of an ended task with
 /// a short delay.
 const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
+
+/// How long to wait until the cluster shows the exit of a task that has ended.
+const EXIT_SHOWN: Duration = Duration::from_secs(5);
 
 /// An attribute of an event.
 pub(super) fn attribute<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
@@ -87,6 +91,44 @@ impl Target {
         // Another client may start the container again at once, so only the current tasks count.
         let tasks: Vec<_> = self.found.tasks.iter().map(|task| task.id).collect();
         while tasks.iter().filter_map(|id| self.view.tasks.get(id)).any(|task| task.takes_slot()) {
+            self.advance().await?;
+        }
+        Ok(())
+    }
+
+    /// Stops the container of a service's task, and waits for it to exit. The service's restart policy applies.
+    pub(super) async fn end_task(&mut self, stop: Stop) -> Result<(), ApiError> {
+        let Some(task) = self.found.running().cloned() else {
+            let name = self.found.name();
+            return Err(ApiError::conflict(format!(
+                "container {name} is still starting: try again"
+            )));
+        };
+        let grace = Duration::from_millis(task.template.stop_grace_ms);
+        let signal = stop.signal.unwrap_or(task.template.stop_signal);
+        let is_chosen = stop.signal.is_some() || stop.grace.is_some();
+        let how = is_chosen.then(|| (signal, stop.grace.unwrap_or(grace)));
+        self.local()?.stop(task.id, how).await.map_err(ApiError::conflict)?;
+        // Without a quorum, the view does not show the exit.
+        timeout(EXIT_SHOWN, self.exited()).await.unwrap_or(Ok(()))
+    }
+
+    /// Replaces the service's task `id` with a new task, and waits for the old one to exit.
+    pub(super) async fn replace_task(
+        &mut self,
+        write: &Write,
+        id: TaskId,
+        stop: Stop,
+    ) -> Result<(), ApiError> {
+        let local = self.local()?;
+        local.set_stop(id, stop);
+        let replaced = replace::give_up(&self.api, write, id, false, false).await;
+        replaced.inspect_err(|_error| local.set_stop(id, Stop::default()))?;
+        self.exited().await
+    }
+
+    async fn exited(&mut self) -> Result<(), ApiError> {
+        while self.state().is_active() {
             self.advance().await?;
         }
         Ok(())

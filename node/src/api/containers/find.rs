@@ -72,7 +72,7 @@ pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Containe
 
 impl Container {
     /// The task, if this is the container of a service's task.
-    fn of_service(&self) -> Option<&Arc<Task>> {
+    pub(super) fn of_service(&self) -> Option<&Arc<Task>> {
         self.tasks.first().filter(|_task| self.service.template.standalone().is_none())
     }
 

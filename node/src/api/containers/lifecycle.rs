@@ -36,7 +36,7 @@ fn changed(is_changed: bool) -> Result<Response, ApiError> {
     Ok(answer::json(StatusCode::OK, &is_changed))
 }
 
-/// Starts a standalone container.
+/// Starts a standalone container. With `restart`, the container of a service is replaced by a new task.
 #[utoipa::path(post, path = "/v1/containers/{ref}/start", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("restart" = Option<bool>, Query, description = "if it runs, stop it first"),
@@ -50,11 +50,15 @@ pub(in crate::api) async fn start(
     mut target: Target,
 ) -> Result<Response, ApiError> {
     let stop = stop_of(params.allow(&["grace-ms", "restart", "signal"])?)?;
-    target.found.check_standalone("start")?;
     let is_active = target.state().is_active();
     if is_active && params.switch("restart")? != Some(true) {
         return changed(false);
     }
+    if let Some(task) = target.found.of_service().map(|task| task.id).filter(|_task| is_active) {
+        Box::pin(target.replace_task(&write, task, stop)).await?;
+        return changed(true);
+    }
+    target.found.check_standalone("start")?;
     let ports = if is_active { Ok(()) } else { target.check_ports().await };
     let refusal = match ports.and_then(|()| target.check_peers()) {
         Ok(()) => match Box::pin(target.launch(&write, stop)).await {
@@ -72,7 +76,8 @@ pub(in crate::api) async fn start(
     Err(ApiError::invalid(format!("container {} did not start: {reason}", target.found.name())))
 }
 
-/// Stops a standalone container. Its restart policy does not start it again.
+/// Stops a standalone container. Its restart policy does not start it again. The container of a service exits,
+/// and the service's restart policy decides whether a new task follows.
 #[utoipa::path(post, path = "/v1/containers/{ref}/stop", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("signal" = Option<String>, Query, description = "default: its stop signal"),
@@ -85,9 +90,10 @@ pub(in crate::api) async fn stop(
     mut target: Target,
 ) -> Result<Response, ApiError> {
     let stop = stop_of(params.allow(&["grace-ms", "signal"])?)?;
-    target.found.check_standalone("stop")?;
     let is_active = target.state().is_active();
-    if is_active {
+    if is_active && target.found.of_service().is_some() {
+        Box::pin(target.end_task(stop)).await?;
+    } else if is_active {
         Box::pin(target.halt(&write, stop)).await?;
     }
     changed(is_active)

@@ -70,6 +70,9 @@ pub struct ImageStep {
 pub struct ImageRequest {
     /// Its name, such as `nginx:1.27` or `registry.example/team/app:2`.
     pub name: String,
+    /// A login for this transfer, instead of the stored ones. It is ignored if it is for another registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<RegistryLogin>,
 }
 
 /// A request to add a name to an image.

@@ -8,10 +8,10 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::json;
 use swarm_model::units::Timestamp;
-use swarm_runtime::archive::{FileFacts, Naming, Transfer};
+use swarm_runtime::archive::{FileFacts, Owners, Transfer};
 use swarm_runtime::chunk::{Chunk, DATA_MAX};
 
-use super::{missing, route};
+use super::{find, image, missing, route};
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
@@ -125,16 +125,27 @@ pub(crate) async fn get(call: &Call, container: &str) -> Result<Reply, Error> {
     )
 }
 
-/// Unpacks an archive into a directory.
+/// The user of a container, if it or its image names one.
+async fn user(node: &Node, container: &str) -> Result<Option<String>, Error> {
+    let entry = find(node, container).await?;
+    let user = match entry.task_template.runtime.program().user.clone() {
+        Some(user) => user,
+        None => image(node, &entry).await?.config.user,
+    };
+    Ok(Some(user).filter(|user| !user.is_empty()))
+}
+
+/// Unpacks an archive into a directory. As in Docker, `copyUIDGID` gives the files to the container's user.
 pub(crate) async fn put(call: &mut Call, container: &str) -> Result<Reply, Error> {
-    if call.query.flag("copyUIDGID") {
-        return Err(Error::unsupported("cp --archive", ": copied files belong to root"));
-    }
+    let owners = match call.query.flag("copyUIDGID") {
+        true => user(&call.node, container).await?.map_or(Owners::Required, Owners::User),
+        false => Owners::Preferred,
+    };
     let (path, facts) = stat_path(call, container, "/").await?;
     if facts.mode & TYPE != DIRECTORY {
         return Err(Error::invalid(format!("extraction point {path} is not a directory")));
     }
-    let unpack = Transfer::Unpack { path: facts.resolved, naming: Naming::Kept };
+    let unpack = Transfer::Restore { path: facts.resolved, owners };
     let (mut input, mut output) = open(&call.node, container, unpack).await?;
     let mut archive = call.take_body().into_data_stream();
     let feed = async {

@@ -7,7 +7,7 @@ use swarm_model::runtime::Signal;
 use swarm_node::api::types::{ContainerEnd, ContainerEntry};
 
 use super::template::grace_ms;
-use super::{find, missing, route, running};
+use super::{find, image, missing, route, running};
 use crate::call::Call;
 use crate::error::Error;
 use crate::lines::{failure, translated};
@@ -42,10 +42,23 @@ pub(crate) async fn stop(call: &Call, container: &str, again: bool) -> Result<Re
     let seconds = call.query.text("t").map(str::parse::<i64>).transpose();
     let seconds = seconds.map_err(|_text| Error::invalid("the parameter t is not a number"))?;
     let grace = seconds.map(|seconds| grace_ms(seconds).to_string()).unwrap_or_default();
-    let mut query =
-        vec![("grace-ms", &*grace), ("signal", call.query.text("signal").unwrap_or_default())];
+    let signal = match call.query.text("signal") {
+        None if seconds.is_some() && !again => signal_of_task(&call.node, container).await,
+        given => given.map(str::to_owned),
+    };
+    let mut query = vec![("grace-ms", &*grace), ("signal", signal.as_deref().unwrap_or_default())];
     query.extend(again.then_some(("restart", "true")));
     act(call, container, if again { "start" } else { "stop" }, &query).await
+}
+
+/// The stop signal that the container of a service has from its image.
+async fn signal_of_task(node: &Node, container: &str) -> Option<String> {
+    let entry = find(node, container).await.ok()?;
+    let template = &entry.task_template;
+    if template.standalone().is_some() || template.stop_signal != Signal::TERM {
+        return None;
+    }
+    image(node, &entry).await.ok()?.config.stop_signal
 }
 
 /// Sends a signal. After SIGKILL, a standalone container is not restarted.

@@ -25,7 +25,7 @@ pub(crate) mod update;
 pub(crate) mod usage;
 
 use swarm_model::id::TaskId;
-use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
 
 use super::error::Error;
 use super::node::{Node, path};
@@ -69,6 +69,12 @@ fn reworded(mut error: Error) -> Error {
 /// When this node has no container with this name or id.
 pub(crate) async fn find(node: &Node, container: &str) -> Result<ContainerEntry, Error> {
     node.get(&route(container, ""), &[]).await.map_err(missing(container))
+}
+
+/// Reads the image of a container.
+async fn image(node: &Node, entry: &ContainerEntry) -> Result<ImageDetails, Error> {
+    let name = entry.task_template.runtime.container().map_or("", |container| &container.image);
+    super::images::find(node, name).await
 }
 
 /// The task of a running container.

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use swarm_manifest::docker::IPV6_LABEL;
 use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS;
+use swarm_model::service::Service;
 use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
 use swarm_node::standalone_options::MAC_ADDRESS;
 use tokio::time::{Instant, sleep};
@@ -24,6 +25,7 @@ use self::settings::{Declared, LABEL};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
+use super::in_use;
 use super::node::Node;
 use super::objects::Object;
 use super::reply::{self, Reply};
@@ -207,7 +209,8 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
         let reason = format!("{network} is a pre-defined network and cannot be removed");
         return Err(Error::forbidden(reason));
     }
-    let id = name::find(&call.node, network).await.map_err(|it| missing(network, it))?.id;
+    let found = name::find(&call.node, network).await.map_err(|it| missing(network, it))?;
+    let (shown, id) = (format!("network {}", name::of(&found)), found.id);
     let (target, end) = (name::path(&id), Instant::now() + REMOVE_TIMEOUT);
     loop {
         let Err(error) = call.node.delete(&target, &[]).await else {
@@ -215,7 +218,11 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
         };
         let is_stopping = error.code == "in_use" && !used(&call.node).await?.contains(&id);
         if !is_stopping || Instant::now() > end {
-            return Err(error);
+            let uses = |service: &Service| {
+                let joined = &service.template.runtime.program().networks;
+                joined.iter().any(|it| it.network.to_string() == id)
+            };
+            return Err(in_use::explain(&call.node, error, &shown, uses).await);
         }
         sleep(RETRY_INTERVAL).await;
     }

@@ -1,0 +1,52 @@
+//! Says which containers use an object that cannot be removed. The native errors call them services or tasks.
+
+use swarm_model::service::Service;
+use swarm_node::api::types::{ContainerEntry, ServiceEntry};
+
+use super::error::Error;
+use super::node::Node;
+
+/// Maximum number of names of one kind in a message.
+const NAMES_MAX: usize = 5;
+
+/// Rewords `error` if it says that `object` is in use, and a container or a service `uses` it.
+pub(crate) async fn explain(
+    node: &Node,
+    error: Error,
+    object: &str,
+    uses: impl Fn(&Service) -> bool,
+) -> Error {
+    if error.code != "in_use" {
+        return error;
+    }
+    let services: Vec<ServiceEntry> = node.get("/v1/services", &[]).await.unwrap_or_default();
+    let here: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await.unwrap_or_default();
+    let (mut own, mut others, mut plain) = (Vec::new(), Vec::new(), Vec::new());
+    for service in services.iter().map(|it| &it.service).filter(|it| !it.removing && uses(it)) {
+        let names = match service.template.standalone() {
+            None => &mut plain,
+            Some(_) if here.iter().any(|it| it.service == service.id) => &mut own,
+            Some(_) => &mut others,
+        };
+        names.push(service.spec.name.to_string());
+    }
+    let parts = [
+        part("container", &own, "", "docker rm --force"),
+        part("container", &others, " of another node", "swarm service rm"),
+        part("service", &plain, "", "docker service rm"),
+    ];
+    match parts.into_iter().flatten().collect::<Vec<_>>().join(", and by ") {
+        users if users.is_empty() => error,
+        users => Error { message: format!("{object} is in use by {users}"), ..error },
+    }
+}
+
+fn part(kind: &str, names: &[String], place: &str, command: &str) -> Option<String> {
+    let shown = &names[..names.len().min(NAMES_MAX)];
+    let more = if shown.len() < names.len() { " …" } else { "" };
+    let (plural, them) = if names.len() > 1 { ("s", "them") } else { ("", "it") };
+    let (list, words) = (shown.join(", "), shown.join(" "));
+    (!names.is_empty()).then(|| {
+        format!("{kind}{plural} {list}{more}{place} (`{command} {words}{more}` removes {them})")
+    })
+}
