@@ -13,8 +13,8 @@ pub type Report = Arc<dyn Fn(Progress) + Send + Sync>;
 
 impl Images {
     /// Pushes the image `name` to its registry, under its tag. Blobs that the registry has are not sent again. If
-    /// not all platforms of an index are stored here, only the image for this node's platform is pushed. Afterwards the
-    /// image counts as pulled, so the registry decides what the name refers to.
+    /// not all platforms of an index are stored here, only the image for this node's platform is pushed. The
+    /// image then counts as pulled, so the registry decides what the name refers to.
     ///
     /// # Errors
     /// Why the push failed.
