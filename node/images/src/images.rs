@@ -218,14 +218,12 @@ impl Images {
 
     /// Whether the registry decides which image `name` refers to. `digest` is its image on this node.
     ///
-    /// A name without a registry is only looked up at Docker Hub if the image was pulled from that repository or
-    /// pushed to it. Otherwise, a stranger's image could replace `app:1` after a push under another name.
+    /// A name like `app:1` is only looked up at Docker Hub if the image came from that repository. Otherwise, a
+    /// public image could replace it after a push under another name.
     pub fn follows_registry(&self, name: &Reference, digest: Digest) -> bool {
         let Some(known) = self.names().images().remove(&digest) else { return false };
-        let is_same = |source: Reference| {
-            source.is_on_docker_hub() && source.repository() == name.repository()
-        };
-        known.is_pulled && (!name.is_on_docker_hub() || known.source.is_none_or(is_same))
+        let is_its_source = known.source.is_none_or(|source| source.shares_repository(name));
+        known.is_pulled && (is_its_source || !name.is_bare())
     }
 
     /// Unpacks the image `digest`; layers that are already unpacked are reused. May be called concurrently.

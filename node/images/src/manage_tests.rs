@@ -113,7 +113,11 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
     let registry = Registry::new(&Layout::default(), |_request| None);
     let there = registry.name("v1");
     images.tag(&name("one"), &there).unwrap();
-    assert!(!images.follows_registry(&there, one));
+    let elsewhere = name("other.example/one");
+    images.tag(&there, &elsewhere).unwrap();
+    images.push(&there, None, None).await.unwrap();
+    assert!(!images.follows_registry(&elsewhere, one), "that registry may have an older image");
+    images.remove(&elsewhere).unwrap();
     for uploads in [3, 3] {
         assert_eq!(images.push(&there, None, None).await.unwrap(), one);
         let seen = registry.seen("/uploads/1");

@@ -55,7 +55,11 @@ impl Images {
 
     /// Records that the registry of `name` has the image. No tag is set, because it may have moved meanwhile.
     fn note_pushed(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
-        if self.follows_registry(name, digest) {
+        // The record applies to all names of the image, but other repositories may not have it.
+        let is_elsewhere = |(tag, image): (Reference, Digest)| {
+            image == digest && !tag.is_bare() && !tag.shares_repository(name)
+        };
+        if self.is_pulled(digest) || self.names().tags().into_iter().any(is_elsewhere) {
             return Ok(());
         }
         self.names().add(&[(Some(name.pinned(digest)), digest)], Way::Pulled)

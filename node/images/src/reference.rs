@@ -37,9 +37,14 @@ impl Reference {
         &self.registry
     }
 
-    /// Whether its registry is Docker Hub, the default.
-    pub(crate) fn is_on_docker_hub(&self) -> bool {
-        self.registry() == DOCKER_HUB
+    /// Whether it has neither a registry nor a namespace, like `app:1`. Users cannot push such names.
+    pub(crate) fn is_bare(&self) -> bool {
+        self.registry() == DOCKER_HUB && self.repository().starts_with("library/")
+    }
+
+    /// Whether both names have the same registry and repository.
+    pub(crate) fn shares_repository(&self, other: &Self) -> bool {
+        (self.registry(), self.repository()) == (other.registry(), other.repository())
     }
 
     /// The repository in that registry.

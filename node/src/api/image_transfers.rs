@@ -47,7 +47,8 @@ pub(super) async fn pull(
     let access = Access::of(&api, &write.caller);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, move |report| async move {
-        let how = match own_login(wanted, &name) {
+        // A given login also unlocks this machine's logins for mirrors.
+        let how = match own_login(wanted, &name).filter(|_login| access == Access::Logins) {
             Some(login) => images.pull_as(&name, Login::Given(login)),
             None => access.pull(&images, &name).await,
         };

@@ -129,8 +129,15 @@ impl Names {
             let known = known.get(digest);
             let source = name.as_ref().map(|name| name.pinned(*digest));
             let before = known.and_then(|known| known.source.clone());
-            // A copy by digest says nothing about the registry that an image is in.
-            let stays = way == Way::Copied && known.is_some_and(|known| known.is_pulled);
+            // A copy by digest says nothing about the registry that an image is in. A name like `nginx` only
+            // follows its registry while it is the source.
+            let is_bare = |name: &Option<Reference>| name.as_ref().is_some_and(Reference::is_bare);
+            let stays = known.is_some_and(|known| known.is_pulled)
+                && match way {
+                    Way::Pulled => is_bare(&before) && !is_bare(&source),
+                    Way::Copied => true,
+                    Way::Loaded => false,
+                };
             let source = if stays { before.or(source) } else { source.or(before) };
             let is_pulled = match way {
                 Way::Pulled => true,

@@ -16,6 +16,7 @@ mod restore;
 #[cfg(test)]
 mod tests;
 mod unpack;
+mod walk;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,8 +1,8 @@
 //! Unpacks a tar stream into a container as Docker does: with owners, modes, and links to any target.
 //!
 //! Unlike [`unpack`](super::unpack), this is confined to the container's root directory, not to the destination.
-//! The kernel resolves every path as the container's programs would (`RESOLVE_IN_ROOT`). The last component of a
-//! path is never followed, and owners and modes are only changed through descriptors.
+//! `walk` opens all directories. The last component of a path is never followed, and owners and modes are only
+//! changed through descriptors.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{
     AtFlags, FileType, Gid, Mode, OFlags, Uid, chownat, fchmod, fstat, linkat, mkdirat, openat,
-    symlinkat,
+    statat, symlinkat, unlinkat,
 };
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
@@ -20,8 +20,8 @@ use utoipa::ToSchema;
 
 use super::partial_file::Part;
 use super::unpack::{fill, unsupported};
+use super::walk::{self, Missing};
 use super::{ArchiveError, confined_path, input, link};
-use crate::container::{make_dir_inside, open_inside};
 
 /// The set-user-ID and set-group-ID bits.
 const SET_ID: u32 = 0o6000;
@@ -58,7 +58,7 @@ pub(crate) fn restore(
     input: impl Read,
 ) -> Result<(), ArchiveError> {
     let base = Path::new("/").join(confined_path::of_person(path)?);
-    open_inside(&root, &base).map_err(|error| ArchiveError::at("open", &base, error))?;
+    walk::directory(root.as_fd(), &base, Missing::Fail)?;
     let mut restorer = Restorer { root, base, owners, open: Vec::new() };
     input::entries(input, |entry| restorer.entry(entry))?;
     restorer.close_directories(Path::new("/"))
@@ -172,15 +172,21 @@ impl<Root: AsFd> Restorer<Root> {
         Ok(())
     }
 
-    /// The parent directory of `path`, created if necessary, and the last part of the path.
-    fn parent(&self, path: &Path) -> Result<(OwnedFd, OsString), Errno> {
-        let (above, name) = path.parent().zip(path.file_name()).ok_or(Errno::ISDIR)?;
-        Ok((make_dir_inside(&self.root, above)?, name.to_owned()))
+    /// The parent directory of `path`, and the last part of the path.
+    fn parent(&self, path: &Path, missing: Missing) -> Result<(OwnedFd, OsString), ArchiveError> {
+        let is_root = || ArchiveError::at("write", path, Errno::ISDIR);
+        let (above, name) = path.parent().zip(path.file_name()).ok_or_else(is_root)?;
+        Ok((walk::directory(self.root.as_fd(), above, missing)?, name.to_owned()))
     }
 
     fn directory(&mut self, path: PathBuf, rights: Rights) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("make", &path, error);
-        let (above, name) = self.parent(&path).map_err(failed)?;
+        let (above, name) = self.parent(&path, Missing::Create)?;
+        if statat(&above, &name, AtFlags::SYMLINK_NOFOLLOW)
+            .is_ok_and(|it| walk::is_foreign_link(&it))
+        {
+            unlinkat(&above, &name, AtFlags::empty()).map_err(failed)?;
+        }
         match mkdirat(&above, &name, Mode::from_raw_mode(rights.mode & 0o755 | 0o700)) {
             Ok(()) | Err(Errno::EXIST) => {}
             Err(error) => return Err(failed(error)),
@@ -188,12 +194,9 @@ impl<Root: AsFd> Restorer<Root> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match openat(&above, &name, flags, Mode::empty()) {
             Ok(dir) => self.open.push((path, dir, rights)),
-            // A link to a directory stays, and that directory keeps its rights.
+            // Root's link to a directory stays, and that directory keeps its rights.
             Err(Errno::NOTDIR | Errno::LOOP | Errno::ACCESS) => {
-                let found = open_inside(&self.root, &path).and_then(fstat).map_err(failed)?;
-                if !FileType::from_raw_mode(found.st_mode).is_dir() {
-                    return Err(failed(Errno::NOTDIR));
-                }
+                walk::directory(self.root.as_fd(), &path, Missing::Fail)?;
             }
             Err(error) => return Err(failed(error)),
         }
@@ -208,7 +211,7 @@ impl<Root: AsFd> Restorer<Root> {
         entry: &mut Entry<'_, R>,
     ) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("write", path, error);
-        let (dir, name) = self.parent(path).map_err(failed)?;
+        let (dir, name) = self.parent(path, Missing::Create)?;
         let part = Part::new(&dir).map_err(failed)?;
         let new = part.file(Mode::from_raw_mode(0o600)).map_err(failed)?;
         fill(&new.file, entry, path)?;
@@ -219,7 +222,7 @@ impl<Root: AsFd> Restorer<Root> {
 
     fn symlink(&self, path: &Path, rights: Rights, target: &Path) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("link", path, error);
-        let (dir, name) = self.parent(path).map_err(failed)?;
+        let (dir, name) = self.parent(path, Missing::Create)?;
         let part = Part::new(&dir).map_err(failed)?;
         symlinkat(target, &dir, part.name()).map_err(failed)?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -235,10 +238,8 @@ impl<Root: AsFd> Restorer<Root> {
     fn hard_link(&self, path: &Path, target: &Path) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("link", path, error);
         let missing = |error| ArchiveError::at("link to", target, error);
-        let (above, old) =
-            target.parent().zip(target.file_name()).ok_or_else(|| missing(Errno::ISDIR))?;
-        let from = open_inside(&self.root, above).map_err(missing)?;
-        let (dir, name) = self.parent(path).map_err(failed)?;
+        let (from, old) = self.parent(target, Missing::Fail)?;
+        let (dir, name) = self.parent(path, Missing::Create)?;
         let part = Part::new(&dir).map_err(failed)?;
         linkat(from, old, &dir, part.name(), AtFlags::empty()).map_err(missing)?;
         part.replace(&name).map_err(failed)

@@ -56,7 +56,6 @@ pub use fill::is_half_filled;
 pub(crate) use kernel::fork_sibling;
 pub(crate) use mount_points::make as make_mount_points;
 pub(crate) use mounted::{Replacement, namespace_of, shared, shared_memory};
-pub(crate) use path_lookup::{inside as open_inside, made_directory as make_dir_inside};
 pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};
 pub use remove::remove;
 pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept, without_devices};

@@ -74,18 +74,13 @@ pub(super) fn existing(root: impl AsFd, path: &str) -> Result<Option<OwnedFd>> {
 }
 
 /// Opens an absolute path as a program in the container would see it.
-pub(crate) fn inside(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
+pub(super) fn inside(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
     find(root, path, INSIDE)
 }
 
 /// The same, but the path and its parent directories are created if missing.
 pub(super) fn made(root: impl AsFd, path: &Path, kind: Kind) -> Result<OwnedFd> {
     make(&root, path, kind, &mut { STEPS })
-}
-
-/// The same, for a directory.
-pub(crate) fn made_directory(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
-    made(root, path, Kind::Directory)
 }
 
 fn make(root: &impl AsFd, path: &Path, kind: Kind, steps: &mut u32) -> Result<OwnedFd> {

@@ -63,8 +63,11 @@ impl NewSocket {
         let read_only = fstatvfs(&old)?.f_flag.contains(StatVfsMountFlags::RDONLY);
         change_mount(new, volumes::change(read_only, Propagation::Private, false), false)?;
         let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+        let (above, name) = path.parent().zip(path.file_name()).ok_or(Errno::NOENT)?;
+        let above =
+            path_lookup::existing(root, &format!("./{}", above.display()))?.ok_or(Errno::NOENT)?;
         self.home.unmount(&old)?;
-        let place = path_lookup::existing(root, &path.to_string_lossy())?.ok_or(Errno::NOENT)?;
+        let place = path_lookup::existing(above, &name.to_string_lossy())?.ok_or(Errno::NOENT)?;
         Ok(attach(new, place)?)
     }
 }

@@ -104,3 +104,24 @@ fn owners_and_modes_are_restored() {
         assert!(error.to_string().contains("not a valid owner"), "{error}");
     }
 }
+
+#[test]
+fn a_link_of_another_user_is_never_followed() {
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let (home, root) = dir();
+    let (private, planted) = (home.path().join("private"), home.path().join("conf"));
+    fs::create_dir(&private).unwrap();
+    fs::write(private.join("key"), "old").unwrap();
+    symlink("/private", &planted).unwrap();
+    std::os::unix::fs::lchown(&planted, Some(5), Some(6)).unwrap();
+    for entry in [(Regular, "conf/key", ""), (Link, "hard", "conf/key")] {
+        let error = restore(&root, "/", own(), &of(&[entry])[..]).unwrap_err();
+        assert!(error.to_string().contains("does not belong to root"), "{error}");
+    }
+    let tree = of(&[(Directory, "conf", ""), (Regular, "conf/key", "")]);
+    restore(&root, "/", own(), &tree[..]).unwrap();
+    assert!(planted.symlink_metadata().unwrap().is_dir() && planted.join("key").is_file());
+    assert_eq!(fs::read_to_string(private.join("key")).unwrap(), "old");
+}
