@@ -1,7 +1,7 @@
 //! Runs process tasks with their run directories on the disk. If the disk is not writable when a task starts, its
 //! run directory is in memory instead. A task keeps its directory until it ends.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 
 use super::{
     Adopted, AdoptedState, Answer, Cpu, CpuTimes, ExecRequest, ExecSession, Exit, Failure,
-    FileDirs, Launch, Samples, Started, TaskRuntime,
+    FileDirs, Launch, Samples, SidecarRun, Started, TaskRuntime,
 };
 use crate::logs::LogLimits;
 
@@ -164,6 +164,14 @@ impl TaskRuntime for Fallback {
         cpu: Cpu,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         self.of(task).limit(task, limits, cpu)
+    }
+
+    fn sidecar_runs(
+        &self,
+        task: TaskId,
+        names: Vec<String>,
+    ) -> BoxFuture<'static, BTreeMap<String, SidecarRun>> {
+        self.of(task).sidecar_runs(task, names)
     }
 
     fn probe(

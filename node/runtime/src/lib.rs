@@ -24,7 +24,7 @@ pub mod process;
 mod registry;
 mod sample;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
@@ -53,7 +53,7 @@ pub use fallback::Fallback;
 pub use interface::{Interface, MAC_VARIABLE, parse_mac};
 pub use launch::{Beside, Companion, ConfigFile, FileDirs, Launch};
 pub use mock::{Behaviour, Condition, MockEvent, MockEventKind, MockRuntime};
-pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, Started};
+pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, SidecarRun, Started};
 pub use probe::Answer;
 pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
@@ -190,6 +190,16 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         check: Arc<Check>,
         within: Duration,
     ) -> BoxFuture<'static, Answer>;
+
+    /// The latest runs of the sidecars `names` of a running task. If the runtime has no processes, they never end.
+    fn sidecar_runs(
+        &self,
+        task: TaskId,
+        names: Vec<String>,
+    ) -> BoxFuture<'static, BTreeMap<String, SidecarRun>> {
+        let _running = task;
+        Box::pin(async { names.into_iter().map(|it| (it, SidecarRun::Running(0))).collect() })
+    }
 
     /// Sends `signal`, waits up to `grace`, then kills everything that the task has started. The post hook has a
     /// time limit of its own. If the program is still waiting for its pre hook, it is never started. Returns when

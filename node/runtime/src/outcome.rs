@@ -26,6 +26,17 @@ pub struct Started {
     pub at: Timestamp,
 }
 
+/// The latest run of a sidecar.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SidecarRun {
+    /// It is running. Each run of the sidecar has another number.
+    Running(u64),
+    /// It has ended, and waits for its restart.
+    Ended,
+    /// It has never been started, or its record cannot be read.
+    Unknown,
+}
+
 /// How a run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {

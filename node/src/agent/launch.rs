@@ -335,7 +335,9 @@ pub(super) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes,
         Ok(probe)
     };
     let template = &assignment.template;
+    let companions = template.runtime.container().into_iter().flat_map(|it| &it.companions);
     Ok(Probes {
+        companions: companions.filter(|it| !it.runs_first).map(|it| it.name.to_string()).collect(),
         health: expand(&template.health)?,
         ready: expand(&template.ready)?,
         only_report: template.standalone().is_some(),

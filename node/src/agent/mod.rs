@@ -2,6 +2,7 @@
 //!
 //! It stores its assignments on disk before it acts on them, and makes no decisions about other nodes.
 
+pub mod companion_health;
 pub mod container;
 mod devices;
 pub(crate) mod idle;

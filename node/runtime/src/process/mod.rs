@@ -56,7 +56,7 @@ mod usage;
 mod watch;
 mod zygote;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -75,7 +75,7 @@ use tokio::sync::Semaphore;
 use self::inner::{Inner, blocking};
 use super::{
     Adopted, Answer, Cpu, CpuTimes, Entrance, ExecRequest, ExecSession, Exit, Failure, FileDirs,
-    Launch, Samples, Started, TaskRuntime, free_ports,
+    Launch, Samples, SidecarRun, Started, TaskRuntime, free_ports,
 };
 pub use config::{DATA_PLANE, ProcessConfig};
 pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
@@ -214,6 +214,23 @@ impl TaskRuntime for ProcessRuntime {
         cpu: Cpu,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         self.run(move |inner| adjust::limit(inner, task, &limits, &cpu))
+    }
+
+    fn sidecar_runs(
+        &self,
+        task: TaskId,
+        names: Vec<String>,
+    ) -> BoxFuture<'static, BTreeMap<String, SidecarRun>> {
+        let found = self.run(move |inner| {
+            let dir = inner.run_dir(task);
+            let run = |name: String| {
+                let run = dir.companion(&name).map_or(SidecarRun::Unknown, |it| it.sidecar_run());
+                (name, run)
+            };
+            Ok(names.into_iter().map(run).collect())
+        });
+        // The result is empty if the daemon is ending.
+        async move { found.await.unwrap_or_default() }.boxed()
     }
 
     fn probe(

@@ -42,6 +42,20 @@ impl ProcessRef {
         Some(Self { pid: stat.pid, start_ticks: stat.start_ticks })
     }
 
+    /// Its state, if it is the main process of a sidecar.
+    pub(super) fn sidecar_run(self) -> crate::SidecarRun {
+        match Stat::read(self.pid) {
+            Some(stat) if stat.start_ticks == self.start_ticks && !stat.zombie => {
+                crate::SidecarRun::Running(self.start_ticks)
+            }
+            // The daemon may have run out of descriptors.
+            None if fs::exists(format!("/proc/{}", self.pid)).unwrap_or(true) => {
+                crate::SidecarRun::Unknown
+            }
+            Some(_) | None => crate::SidecarRun::Ended,
+        }
+    }
+
     /// A handle for it, if it still exists.
     pub(super) fn open(self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;

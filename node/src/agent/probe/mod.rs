@@ -18,9 +18,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::health::{Health, Standing};
+use super::companion_health::CompanionHealth;
 use super::status_table::StatusTable;
 use swarm_runtime::{Answer, Started, TaskRuntime};
 
+/// The interval at which the companions of a running task are checked.
+const COMPANION_PAUSE: Duration = Duration::from_secs(1);
+/// The same until the task counts as running.
+const COMPANION_PAUSE_FIRST: Duration = Duration::from_millis(250);
 /// Additional time for a runtime to end a probe after its time limit.
 const SLACK: Duration = Duration::from_secs(5);
 /// Minimum time between two updates that only change the message, because each update changes the replicated
@@ -30,6 +35,8 @@ const MESSAGE_PAUSE: Duration = Duration::from_secs(5);
 /// The probes of a task, with expanded templates.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Probes {
+    /// The names of the companions that have to run beside the program.
+    pub(super) companions: Vec<String>,
     /// The health probe.
     pub(super) health: Option<Probe>,
     /// The readiness probe.
@@ -77,6 +84,7 @@ pub(super) struct Watcher {
 /// The results so far.
 #[derive(Debug)]
 struct Seen {
+    companions: CompanionHealth,
     health: Option<Health>,
     ready: Option<Health>,
     /// The time since which the task has counted as running.
@@ -101,7 +109,12 @@ impl Watcher {
         };
         let fresh = |probe: &Option<Probe>| probe.as_ref().map(|it| Health::new(it, head_start));
         let waits = probes.health.is_some() || probes.wait_for_ready && probes.ready.is_some();
+        let recorded = (origin == Origin::Adopted).then(|| {
+            let running = || TaskStatus::new(ObservedState::Running, started.at, "");
+            views.borrow().tasks.get(&task).map_or_else(running, |it| it.status.clone())
+        });
         let seen = Seen {
+            companions: CompanionHealth::new(&probes.companions, recorded.as_ref()),
             health: fresh(&probes.health),
             ready: fresh(&probes.ready),
             runs_since: (!waits || probes.only_report).then_some(started.at),
@@ -138,6 +151,25 @@ impl Watcher {
         tokio::select! {
             why = self.ask(Which::Health) => why,
             why = self.ask(Which::Ready) => why,
+            never = self.watch_companions(), if !self.probes.companions.is_empty() => match never {},
+        }
+    }
+
+    /// Checks the companions repeatedly. A crashing companion never stops its task.
+    async fn watch_companions(&self) -> std::convert::Infallible {
+        loop {
+            let runs = self.runtime.sidecar_runs(self.task, self.probes.companions.clone()).await;
+            let pause = {
+                let mut seen = self.lock();
+                let had_started = seen.companions.have_started();
+                seen.companions.step(self.began.elapsed(), &runs);
+                if !had_started {
+                    seen.runs_since = seen.runs_since.map(|_earlier| self.clock.now());
+                }
+                self.post(&mut seen);
+                if had_started { COMPANION_PAUSE } else { COMPANION_PAUSE_FIRST }
+            };
+            tokio::time::sleep(pause).await;
         }
     }
 
@@ -266,6 +298,11 @@ impl Watcher {
 
     fn status(&self, seen: &Seen) -> TaskStatus {
         let (state, since, message) = match (seen.runs_since, self.origin) {
+            _ if !seen.companions.have_started() => (
+                ObservedState::Starting,
+                self.started.at,
+                "started, waiting for its other containers",
+            ),
             (Some(since), Origin::Started) => (ObservedState::Running, since, "started"),
             (Some(since), Origin::Adopted) => (ObservedState::Running, since, "adopted"),
             (None, _) => {
@@ -286,7 +323,11 @@ impl Watcher {
     }
 
     fn health(&self, seen: &Seen) -> Option<Said> {
-        if seen.health.is_none() && seen.ready.is_none() && !seen.draining {
+        if seen.health.is_none()
+            && seen.ready.is_none()
+            && seen.companions.is_empty()
+            && !seen.draining
+        {
             return None;
         }
         let status = match seen.health.as_ref().map(|health| health.standing) {
@@ -298,7 +339,10 @@ impl Watcher {
         let is_well = is_well(status);
         let takes = seen.ready.as_ref().is_none_or(|ready| ready.standing == Standing::Passing);
         let words = |health: &Option<Health>| health.as_ref().map(|health| health.message.clone());
-        let message = if !is_well {
+        let crashing = seen.companions.message().filter(|_| !seen.draining);
+        let message = if crashing.is_some() {
+            crashing
+        } else if !is_well {
             words(&seen.health)
         } else if seen.draining {
             Some("draining before it stops".to_owned())
@@ -307,7 +351,7 @@ impl Watcher {
         } else {
             None
         };
-        let ready = is_well && takes && !seen.draining;
+        let ready = is_well && takes && seen.companions.are_steady() && !seen.draining;
         Some(Said { status, ready, message: message.unwrap_or_default() })
     }
 }

@@ -1,0 +1,160 @@
+//! Decides whether the companions that run beside a task's program keep running. Pure: no clock, no tasks, no I/O.
+//!
+//! All times are relative to the start of monitoring.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use swarm_model::task::TaskStatus;
+use swarm_model::task_state::ObservedState;
+use swarm_runtime::SidecarRun;
+
+/// How long the first run of a companion has to last. Most broken programs end within this time.
+const FIRST_RUN: Duration = Duration::from_secs(2);
+/// The same for later runs, so that a task does not become ready between two crashes.
+const LATER_RUN: Duration = Duration::from_secs(10);
+/// The start of the health message of a task with crashing companions. Their names follow.
+const CRASHING: &str = "containers have crashed or cannot start: ";
+
+/// The crashing companions that the status of a task names.
+pub fn crashing_companions(status: &TaskStatus) -> Vec<&str> {
+    let names = status.health.as_ref().and_then(|it| it.message.strip_prefix(CRASHING));
+    names.into_iter().flat_map(|it| it.split(", ")).collect()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Starting,
+    Steady,
+    Crashing,
+}
+
+#[derive(Debug)]
+struct Companion {
+    standing: Standing,
+    /// Its current run, and when that was first seen.
+    run: Option<(u64, Duration)>,
+}
+
+/// The state of the companions of one task.
+#[derive(Debug)]
+pub(super) struct CompanionHealth {
+    all: BTreeMap<String, Companion>,
+    /// Whether all companions have been steady at the same time.
+    have_started: bool,
+}
+
+impl CompanionHealth {
+    /// The initial state. `recorded` is the status of a task that an earlier daemon has started.
+    pub(super) fn new(names: &[String], recorded: Option<&TaskStatus>) -> Self {
+        let has_run = recorded.is_some_and(|it| it.state == ObservedState::Running);
+        let crashing = recorded.map(crashing_companions).unwrap_or_default();
+        let entry = |name: &String| {
+            let standing = match (crashing.contains(&name.as_str()), has_run) {
+                (true, _) => Standing::Crashing,
+                (false, true) => Standing::Steady,
+                (false, false) => Standing::Starting,
+            };
+            (name.clone(), Companion { standing, run: None })
+        };
+        Self { all: names.iter().map(entry).collect(), have_started: has_run || names.is_empty() }
+    }
+
+    /// Handles the runs that the runtime has reported at `now`.
+    pub(super) fn step(&mut self, now: Duration, runs: &BTreeMap<String, SidecarRun>) {
+        for (name, companion) in &mut self.all {
+            companion.step(now, runs.get(name).copied().unwrap_or(SidecarRun::Unknown));
+        }
+        self.have_started |= self.are_steady();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Whether the task may count as running.
+    pub(super) fn have_started(&self) -> bool {
+        self.have_started
+    }
+
+    /// Whether the task may be ready.
+    pub(super) fn are_steady(&self) -> bool {
+        self.all.values().all(|it| it.standing == Standing::Steady)
+    }
+
+    /// The health message, if a companion is crashing.
+    pub(super) fn message(&self) -> Option<String> {
+        let crashing = self.all.iter().filter(|(_, it)| it.standing == Standing::Crashing);
+        let names: Vec<&str> = crashing.map(|(name, _)| name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{CRASHING}{}", names.join(", ")))
+    }
+}
+
+impl Companion {
+    fn step(&mut self, now: Duration, run: SidecarRun) {
+        match (run, self.run) {
+            (SidecarRun::Running(id), Some((known, since))) if id == known => {
+                let needed =
+                    if self.standing == Standing::Crashing { LATER_RUN } else { FIRST_RUN };
+                if now >= since + needed {
+                    self.standing = Standing::Steady;
+                }
+            }
+            (SidecarRun::Running(id), None) => self.run = Some((id, now)),
+            (SidecarRun::Running(id), Some(_earlier)) => {
+                (self.standing, self.run) = (Standing::Crashing, Some((id, now)));
+            }
+            (SidecarRun::Ended, _) => self.standing = Standing::Crashing,
+            // Companions start before the program, so this one could not be started.
+            (SidecarRun::Unknown, None) if self.standing == Standing::Starting => {
+                self.standing = Standing::Crashing;
+            }
+            // A problem of the node must not take its tasks out of service.
+            (SidecarRun::Unknown, _) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::probe::{Health, HealthState};
+    use swarm_model::units::Timestamp;
+    use swarm_runtime::SidecarRun::{Ended, Running, Unknown};
+
+    use super::*;
+
+    /// Reports the runs at their seconds. Returns after each one whether the task runs, and whether it is ready.
+    fn check(recorded: Option<&TaskStatus>, runs: &[(u64, SidecarRun)]) -> Vec<(bool, bool)> {
+        let mut health = CompanionHealth::new(&["app".to_owned()], recorded);
+        let step = |(at, run): &(u64, SidecarRun)| {
+            health.step(Duration::from_secs(*at), &[("app".to_owned(), *run)].into());
+            (health.have_started(), health.are_steady())
+        };
+        runs.iter().map(step).collect()
+    }
+
+    #[test]
+    fn a_task_whose_companion_keeps_crashing_never_runs() {
+        let runs = [(0, Running(1)), (1, Running(2)), (6, Running(2)), (7, Ended), (99, Ended)];
+        assert_eq!(check(None, &runs), [(false, false); 5]);
+        assert_eq!(check(None, &[(0, Unknown), (99, Unknown)]), [(false, false); 2]);
+    }
+
+    #[test]
+    fn a_task_is_not_ready_until_its_restarted_companion_has_run_for_a_while() {
+        let runs =
+            [(0, Running(1)), (2, Running(1)), (3, Running(2)), (12, Running(2)), (13, Running(2))];
+        let expect = [(false, false), (true, true), (true, false), (true, false), (true, true)];
+        assert_eq!(check(None, &runs), expect);
+    }
+
+    #[test]
+    fn an_adopted_task_keeps_its_readiness() {
+        let mut status = TaskStatus::new(ObservedState::Running, Timestamp::default(), "started");
+        assert_eq!(check(Some(&status), &[(0, Unknown), (1, Running(1))]), [(true, true); 2]);
+        let message = format!("{CRASHING}app, log");
+        status.health = Some(Health { status: HealthState::None, ready: false, message });
+        assert_eq!(crashing_companions(&status), ["app", "log"]);
+        assert_eq!(check(Some(&status), &[(0, Running(1)), (3, Running(1))]), [(true, false); 2]);
+    }
+}
