@@ -8,7 +8,7 @@ use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
-use swarm_model::update::{Hold, UpdateKind};
+use swarm_model::update::{FailureAction, Hold, UpdateKind};
 
 /// The highest slot number that updates of `service` leave out; `None` if they change all slots.
 pub(crate) fn held_slots(service: &Service) -> Option<u32> {
@@ -32,6 +32,13 @@ pub(crate) fn holds_update(service: &Service) -> bool {
 pub(crate) fn waits_for_nodes(service: &Service) -> bool {
     service.spec.update.wait_for_nodes
         && service.update.as_ref().is_some_and(|it| it.kind == UpdateKind::Update)
+}
+
+/// Whether the update of `service` continues by itself when its failed slots have recovered.
+pub(crate) fn waits_for_retries(service: &Service) -> bool {
+    waits_for_nodes(service)
+        && service.is_rolling()
+        && service.update_policy().failure_action == Some(FailureAction::Pause)
 }
 
 /// When `task` has waited for a node as long as the start time-out; `None` unless an update waits for the task.

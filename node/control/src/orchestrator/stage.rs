@@ -115,7 +115,8 @@ pub(super) fn stage(
             (Next::Create { .. } | Next::Wait, _) => moving,
         };
     };
-    if keep.restart.failed_update == Some(update.id) {
+    let may_recover = holds::waits_for_retries(service) && slot::runs(keep);
+    if keep.restart.failed_update == Some(update.id) && !may_recover {
         return Stage::Failed;
     }
     if keep.status.outlives_program() {

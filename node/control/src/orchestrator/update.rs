@@ -5,11 +5,15 @@
 //! tasks, and the progress of the whole update from the service. When a step is due (pause, rollback or
 //! completion), it becomes a change that is guarded by the service's version, so the step happens only once.
 
+use std::time::Duration;
+
 use swarm_model::service::Service;
+use swarm_model::units::Timestamp;
 use swarm_model::update::{
     Canary, FailureAction, Order, UpdateKind, UpdatePhase, UpdateState, UpdateStep,
 };
 
+use super::clock::over_at;
 use super::failure_text::{reason, with_cause};
 use super::need::Trial;
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
@@ -101,8 +105,13 @@ fn roll<'a>(
         match action(service, update) {
             FailureAction::Continue => {}
             FailureAction::Pause => {
-                let reason = with_cause(update, reason);
-                round.draft.step_update(service, UpdateStep::Pause { reason });
+                match retries_until(round, update, slots, &count).filter(|_| unmet.is_none()) {
+                    Some(until) => round.wake(until),
+                    None => {
+                        let reason = with_cause(update, reason);
+                        round.draft.step_update(service, UpdateStep::Pause { reason });
+                    }
+                }
                 allow(service, slots, 0);
                 return Some(Turns::default());
             }
@@ -130,6 +139,25 @@ fn roll<'a>(
     // Under a hold, a new slot first gets the previous version, because its number is not known here.
     let open = if holds::holds_update(service) { 0 } else { missing.open };
     Some(assign_permits(round, slots, open, free))
+}
+
+/// Until when the update waits for its failed slots to recover; `None` if it has to pause now. Only a slot whose
+/// old task still runs is retried. The start time-out counts from the last progress in another slot.
+fn retries_until(
+    round: &Round<'_, '_>,
+    update: &UpdateState,
+    slots: &[PlannedSlot<'_, '_>],
+    count: &Tally,
+) -> Option<Timestamp> {
+    let mut failed = count.failed.iter().filter_map(|at| slots.get(*at));
+    if !holds::waits_for_retries(round.service) || !failed.all(|it| is_served_as_before(it.plan)) {
+        return None;
+    }
+    let kept =
+        slots.iter().filter(|it| !is_served_as_before(it.plan)).filter_map(|it| it.plan.keep);
+    let progress = kept.filter(|it| it.update == Some(update.id)).filter_map(|it| it.ran_at).max();
+    let timeout = Duration::from_millis(round.service.update_policy().start_timeout_ms);
+    over_at(round.facts, progress.unwrap_or(update.started_at), timeout)
 }
 
 /// Completes the update. After that, no new task gets the previous version.

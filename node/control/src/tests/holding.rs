@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::job::RunPhase;
 use swarm_model::schedule::{CatchUp, Overlap};
+use swarm_model::task_state::ObservedState;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::{FailureAction, Hold, UpdatePhase};
 
@@ -72,6 +73,37 @@ fn a_held_update_replaces_nothing_and_new_slots_get_the_old_version() {
     cluster.settle();
     assert_eq!(programs(&cluster, web), ["new"; 3]);
     assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
+}
+
+#[test]
+fn an_update_continues_by_itself_after_one_crash() {
+    let mut cluster = Cluster::new(2);
+    let web = workload(&mut cluster, Some(3));
+    cluster.update(web, |spec| spec.task_template = template("new"));
+    cluster.settle_now();
+    let new = cluster.running(web).into_iter().find(|it| program(it) == "new");
+    cluster.report(new.expect("the first new task runs").id, ObservedState::Failed);
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["new"; 3]);
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
+}
+
+#[test]
+fn an_update_whose_tasks_keep_crashing_pauses_after_its_time_out() {
+    let mut cluster = Cluster::new(2);
+    let web = workload(&mut cluster, Some(3));
+    let timeout = cluster.view().services[&web].update_policy().start_timeout_ms;
+    let deadline = cluster.now.after(Duration::from_millis(timeout));
+    cluster.update(web, |spec| spec.task_template = template("fail"));
+    cluster.settle_now();
+    while phase(&cluster, web) == Some(UpdatePhase::Rolling) {
+        assert!(cluster.now < deadline.after(Duration::from_secs(5)));
+        cluster.now = cluster.wake_at.expect("the restart delay runs");
+        cluster.settle_now();
+    }
+    assert!(cluster.now >= deadline);
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Paused));
+    assert_eq!(programs(&cluster, web), ["old"; 3]);
 }
 
 #[test]
