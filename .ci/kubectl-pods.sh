@@ -103,3 +103,65 @@ says updated kubectl set env sts/quorum WORD=two
 says '^quorum-0 +0/1 +Running' kubectl get pods
 stays '^two one$' words quorum
 says deleted kubectl delete --timeout 60s sts/quorum svc/quorum
+
+# A second container that keeps crashing holds the rollout back.
+second='{name: app, image: "app:1", command: [sh, -c, "until test -e /crash; do sleep 0.2; done"]}'
+says created apply <<<"$(workload Deployment pair | sed "s|value: one}\]}|&, $second|")"
+rolled_out deploy/pair
+old=$(kubectl get pods -l app=pair -o name)
+says exposed kubectl expose "$old" --name pair --port 80
+says '^pair +10\.[0-9.]+:80 ' kubectl get endpoints
+says '^pair +IPv4 +80 +10\.' kubectl get endpointslices
+for command in '"sh", "-c", "exit 1"' '"/missing"'; do
+    says patched kubectl patch deploy pair -p "{\"spec\": {\"template\": {\"spec\": {\"containers\": [{\"name\": \"app\", \"command\": [$command]}]}}}}"
+    refuses 'timed out' kubectl rollout status deploy/pair --timeout 4s
+    says '^pair-[a-z0-9]+ +1/2 +CrashLoopBackOff' kubectl get pods
+    says "^${old#pod/} +2/2 +Running" kubectl get pods
+done
+says 'Unhealthy .*crashed or cannot start: app' kubectl get events
+kubectl exec "$old" -c app -- sh -c ': >/crash' || true
+says "^${old#pod/} +1/2 +CrashLoopBackOff" kubectl get pods
+says '^pair +<none>' kubectl get endpoints
+says "^${old#pod/} +2/2 +Running" kubectl get pods
+says deleted kubectl delete --timeout 60s deploy/pair svc/pair
+
+# A rollout continues by itself after a crash.
+says created apply <<<"$(workload Deployment frail 'replicas: 2')"
+rolled_out deploy/frail
+mkdir gate
+says patched kubectl patch deploy frail -p "{\"spec\": {\"template\": {\"spec\": {\"volumes\": [{\"name\": \"gate\", \"hostPath\": {\"path\": \"$PWD/gate\"}}],
+  \"containers\": [{\"name\": \"main\", \"image\": \"app:1\", \"command\": [\"sh\", \"-c\", \"test -e /gate/open && exec sleep 86400\"],
+  \"volumeMounts\": [{\"name\": \"gate\", \"mountPath\": \"/gate\"}]}]}}}}"
+refuses 'timed out' kubectl rollout status deploy/frail --timeout 3s
+says '^frail +2/2 ' kubectl get deploy
+touch gate/open
+kubectl rollout status deploy/frail --timeout 60s || fail "the rollout does not continue"
+says deleted kubectl delete --timeout 60s deploy/frail
+
+# The pods of a deleted workload are shown until they have ended.
+says created apply <<<"$(workload StatefulSet slow | sed 's/Seconds: 0/Seconds: 5/; s/image: "site:1"/image: "app:1", command: [sh, -c, "trap : TERM; while :; do sleep 1; done"]/')"
+says '^slow-0 +1/1' kubectl get pods -l statefulset.kubernetes.io/pod-name=slow-0,apps.kubernetes.io/pod-index=0
+refuses 'below a headless Service' kubectl expose pod slow-0 --port 80
+says deleted kubectl delete sts slow
+says '^slow-0 +0/1 +Terminating' kubectl get pods -l app=slow
+kubectl wait --for delete pod/slow-0 --timeout 60s
+says 'No resources found' kubectl get pods
+
+# A changed ConfigMap leaves a running Job alone. Deleting a Secret before its Job gives no warning.
+says created kubectl create configmap level --from-literal A=1
+says created kubectl create secret generic token --from-literal B=1
+says created apply <<<"{apiVersion: batch/v1, kind: Job, metadata: {name: long}, spec: {template: {spec: {restartPolicy: Never,
+  ${spec/args/envFrom: [{configMapRef: {name: level\}\}, {secretRef: {name: token\}\}], args}}}}}"
+says '^long-[a-z0-9]+ +1/1 +Running' kubectl get pods
+old=$(kubectl get pods -o name)
+says patched kubectl patch configmap level -p '{"data": {"A": "2"}}'
+stays "^${old#pod/} +1/1 +Running" kubectl get pods
+says '^long +Running +0/1 +[0-9]+s +[0-9]+s' kubectl get jobs
+if kubectl delete secret token 2>&1 | grep 'not removed'; then fail "deleting a Secret gives a warning"; fi
+says deleted kubectl delete --timeout 60s job/long configmap/level
+
+says created kubectl create ingress front --class edge --rule 'shop.example/=front:80,tls'
+says '^front +edge +shop.example +<none> +80, 443 ' kubectl get ingress
+says deleted kubectl delete ingress front
+echo '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "plain", "namespace": "stage"}}' >plain.json
+refuses 'ConfigMap/plain is in the namespace stage, not in prod' swarm apply -n prod -f plain.json

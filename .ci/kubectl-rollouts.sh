@@ -81,7 +81,7 @@ says '^secret$' kubectl exec deploy/late -- sh -c 'echo $KEY'
 # Jobs.
 pod='template: {spec: {restartPolicy: Never, containers: [{name: a, image: "app:1", args: [sh, -c, echo done]}]}}'
 says created apply <<<"{apiVersion: batch/v1, kind: CronJob, metadata: {name: report}, spec: {schedule: '* * * * *', suspend: true, jobTemplate: {spec: {$pod}}}}"
-says '^report .* True ' kubectl get cronjobs
+says '^report .* <none> +True +0 +<none> ' kubectl get cronjobs
 says '"NextRunAt": null' swarm service inspect report
 says '^job.batch/manual created$' kubectl create job manual --from cronjob/report
 says 'condition met' kubectl wait --for condition=complete job/manual --timeout 60s

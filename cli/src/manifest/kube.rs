@@ -53,18 +53,20 @@ pub(crate) fn files(path: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Fai
 /// The objects in the texts of files.
 ///
 /// # Errors
-/// The first mistake of each file. Files without any object are an error, too.
+/// The first mistake of each file. Files without any object are an error, too, and so are objects
+/// outside a given `namespace`.
 pub(crate) fn objects(
     texts: &[(PathBuf, String)],
-    namespace: &str,
+    namespace: Option<&str>,
 ) -> Result<Vec<Object>, Failure> {
     let (mut objects, mut mistakes) = (Vec::new(), Vec::new());
     for (path, text) in texts {
-        match swarm_kube::read(&path.display().to_string(), text, namespace) {
+        match swarm_kube::read(&path.display().to_string(), text, namespace.unwrap_or("default")) {
             Ok(found) => objects.extend(found),
             Err(mistake) => mistakes.push(mistake),
         }
     }
+    mistakes.extend(objects.iter().filter_map(|it: &Object| it.outside_of(namespace?)));
     if !mistakes.is_empty() {
         return Err(refused(&mistakes));
     }

@@ -51,8 +51,7 @@ impl Sources {
             [(path, text)] if !is_manifest(text) && self.namespace.is_none() => {
                 Ok(Content::Native(Box::new(manifest::of_text(path, text)?)))
             }
-            _ => kube::objects(&texts, self.namespace.as_deref().unwrap_or("default"))
-                .map(Content::Kubernetes),
+            _ => kube::objects(&texts, self.namespace.as_deref()).map(Content::Kubernetes),
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::names::hash;
 use crate::quantity::thousandths;
 
 /// A container label. Its value is the hash of the pod template, a dot, and the digest of its [`Settings`].
-const LABEL: &str = "io.kubernetes.pod.template";
+pub(crate) const LABEL: &str = "io.kubernetes.pod.template";
 
 /// The task settings that are shown in the pod template if a native command changes them.
 #[derive(Debug, Default)]

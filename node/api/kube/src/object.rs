@@ -25,6 +25,20 @@ impl std::fmt::Debug for Object {
     }
 }
 
+impl Object {
+    /// The mistake if the object is in another namespace than `namespace`.
+    pub fn outside_of(&self, namespace: &str) -> Option<Finding> {
+        let own = &self.key.namespace;
+        (!own.is_empty() && own != namespace).then(|| {
+            let reason = format!(
+                "{}/{} is in the namespace {own}, not in {namespace}: change the file, or leave out --namespace",
+                self.key.kind, self.key.name
+            );
+            Finding::in_file(&self.file, self.tree.line, reason)
+        })
+    }
+}
+
 /// The field `name`. Unlike in native manifests, the match is case-sensitive.
 pub(crate) fn field<'a>(node: &'a Node, name: &str) -> Option<&'a swarm_manifest::tree::Field> {
     let Value::Fields(fields) = &node.value else { return None };

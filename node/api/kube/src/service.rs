@@ -9,6 +9,7 @@ use swarm_model::kind::Declaration as _;
 use swarm_model::port::Protocol;
 
 use crate::cursor::Cursor;
+use crate::fingerprint::{self, Fingerprint};
 use crate::names::{NAMESPACE_LABEL, NETWORK, hash, port_label};
 use crate::native::{Native, labels};
 use crate::pod::{named_port, protocol};
@@ -21,6 +22,9 @@ const NODE_PORTS: Range<u16> = 30000..32768;
 
 /// The label that a Service without a selector selects. It is invalid in Kubernetes, so no pod has it.
 const NO_PODS: &str = "io.kubernetes.service:no-selector";
+
+/// The labels with the hash of a pod's template. Tasks have it in their fingerprint instead.
+const HASH_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
 pub(crate) fn balancer(
@@ -95,6 +99,17 @@ fn members<'a>(
         return (labels, Vec::new());
     }
     let pods = selected(world, &selector);
+    for name in HASH_LABELS {
+        let mut live = world.state.services.iter().map(|it| &it.task_template);
+        let is_meant = |it: Fingerprint| labels.get(name) == Some(&it.hash);
+        let task = live.find(|it| Fingerprint::of(it).is_some_and(is_meant));
+        if let Some(value) =
+            task.and_then(|it| it.runtime.container()?.labels.get(fingerprint::LABEL))
+        {
+            labels.remove(name);
+            labels.insert(fingerprint::LABEL.to_owned(), value.clone());
+        }
+    }
     // As in Kubernetes, a pod that has none of the Service's ports is not an endpoint.
     let targets: Vec<_> = spec.get("ports").items().iter().map(|it| it.get("targetPort")).collect();
     let serves = |pod: &Cursor<'_>| {
@@ -129,7 +144,15 @@ fn selected<'a>(world: &'a World<'_>, selector: &Cursor<'_>) -> Vec<Cursor<'a>> 
     }
     pod_metadata::check_selector(world, selector);
     let mut workloads = world.all(&WORKLOADS, &selector.key().namespace);
-    workloads.retain(|it| has_all(selector, &pod_labels(it)));
+    workloads.retain(|it| {
+        let mut labels = pod_labels(it);
+        if let Some(live) = world.live(it.key()).and_then(|it| Fingerprint::of(&it.task_template)) {
+            for name in HASH_LABELS {
+                labels.entry(name.to_owned()).or_insert_with(|| live.hash.clone());
+            }
+        }
+        has_all(selector, &labels)
+    });
     for alone in workloads.iter().filter(|it| template(it).get("spec.hostNetwork").is_true()) {
         selector
             .refuse(format!("not supported: the pods of {} have hostNetwork", alone.key().title()));

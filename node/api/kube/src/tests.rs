@@ -248,3 +248,17 @@ fn the_manual_has_the_support_matrix() {
     }
     assert!(tables == matrix(), "run this test with SWARM_WRITE_DOCS=1");
 }
+
+#[test]
+fn a_service_selects_the_pods_of_one_revision_by_its_hash() {
+    let mut state = State::default();
+    let old = apply(&mut state, &web("", "")).services.remove(0).task_template;
+    let hash = crate::fingerprint::Fingerprint::of(&old).expect("is translated").hash;
+    let spec = format!(
+        "spec: {{selector: {{app: web, pod-template-hash: '{hash}'}}, ports: [{{port: 80}}]}}"
+    );
+    assert!(apply(&mut state, &object("Service", "web", &spec)).warnings.is_empty());
+    assert!(balancer(&state).selects(&old));
+    let new = apply(&mut state, &web("args: [new]", "")).services.remove(0).task_template;
+    assert!(balancer(&state).selects(&old) && !balancer(&state).selects(&new));
+}

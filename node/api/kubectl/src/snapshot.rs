@@ -8,11 +8,14 @@ use std::sync::{Arc, OnceLock};
 use swarm_kube::{History, OWNER_LABEL, PodMetadata, Recorded, State, workload_of};
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::{ConfigSpec, Data};
-use swarm_model::id::ObjectId;
+use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::kind::{Declaration, Kind, ObjectSpec};
 use swarm_model::meta::{Meta, Revision};
+use swarm_model::node::Reachability;
 use swarm_model::object::Object;
 use swarm_model::secret::SecretSpec;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_node::api::Reading;
 use swarm_node::api::types::{NodeEntry, ServiceEntry, TaskEntry};
@@ -56,6 +59,8 @@ pub(crate) struct Contents {
     pub(crate) records: Vec<Record>,
     /// The services that do not come from manifests, by name.
     natives: Vec<Record>,
+    /// The deleted workloads whose services are still being removed.
+    deleted: Vec<(ServiceId, Record)>,
     pub(crate) objects: Vec<ObjectSpec>,
     pub(crate) services: Vec<ServiceEntry>,
     /// By the id of their service, and by slot.
@@ -147,6 +152,9 @@ impl Snapshot {
             })
         };
         let natives = services.iter().enumerate().filter_map(native).collect();
+        let removing = view.services.values().filter(|it| it.removing);
+        let deleted =
+            removing.filter_map(|it| Some((it.id, Record::deleted(&view, it)?))).collect();
         let objects = view.objects.values().filter_map(|it| for_translation(&it.spec)).collect();
         let (revision, tasks, nodes) = (view.revision.0, reading.tasks(), reading.nodes());
         Self(Arc::new(Contents {
@@ -154,6 +162,7 @@ impl Snapshot {
             view,
             records,
             natives,
+            deleted,
             objects,
             services,
             tasks,
@@ -185,6 +194,24 @@ impl Snapshot {
     /// The tasks of a workload, by slot.
     pub(crate) fn tasks_of(&self, record: &Record) -> &[TaskEntry] {
         let Some(id) = self.service(record).map(|it| it.service.id) else { return &[] };
+        self.tasks_of_service(id)
+    }
+
+    /// The tasks of deleted workloads that have not ended yet.
+    pub(crate) fn terminating(&self) -> impl Iterator<Item = (&Record, &TaskEntry)> {
+        self.deleted.iter().flat_map(|(id, record)| {
+            let tasks = self.tasks_of_service(*id).iter().filter(|it| it.task.holds_node());
+            tasks.map(move |it| (record, it))
+        })
+    }
+
+    /// Whether the pod of a task is ready. The status of a task is outdated while its node is down.
+    pub(crate) fn is_ready(&self, task: &Task) -> bool {
+        let node = task.node.and_then(|id| self.view.nodes.get(&id));
+        task.takes_work() && node.is_none_or(|it| it.status.reachability != Reachability::Down)
+    }
+
+    fn tasks_of_service(&self, id: ServiceId) -> &[TaskEntry] {
         let rest = &self.tasks[self.tasks.partition_point(|it| it.task.service < id)..];
         &rest[..rest.partition_point(|it| it.task.service == id)]
     }
@@ -227,6 +254,18 @@ impl Record {
     fn new(object: Arc<Recorded>, id: ObjectId, meta: Meta, service: Option<usize>) -> Self {
         let (rollout, pod_metadata) = Default::default();
         Self { object, id, meta, service, origin: Origin::Manifest, rollout, pod_metadata }
+    }
+
+    /// A made-up record for the workload of a service that is being removed; `None` for a Pod or a native service.
+    fn deleted(view: &View, service: &Service) -> Option<Self> {
+        let mut owner = service.spec.labels.get(OWNER_LABEL)?.splitn(3, '/');
+        let mut json = workload_of(&service.spec);
+        json["kind"] = owner.next().filter(|it| *it != "Pod")?.into();
+        json["metadata"]["namespace"] = owner.next()?.into();
+        json["metadata"]["name"] = owner.next()?.into();
+        let object = Arc::new(Recorded { json, native: service.spec.name.clone(), waits: false });
+        let record = Self::new(object, ObjectId::from_raw(service.id.raw()), service.meta, None);
+        Some(Self { rollout: Rollout::native(view, service).into(), ..record })
     }
 
     /// This record as a dry run would change it.

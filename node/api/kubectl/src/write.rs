@@ -233,6 +233,8 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
     changes.warnings.retain(|it| it.path != "spec.selector");
     let is_dry = !call.get("dryRun").is_empty() || !options["dryRun"].is_null();
     let mut warnings = apply(call, changes, snapshot, is_dry).await?;
+    // The keys of a Secret are removed with the last workload that uses them.
+    warnings.retain(|it| !it.contains(" is not removed: service "));
     warnings.extend(kept_data::warnings(&snapshot.objects, target));
     let details = json!({"name": target.name, "kind": target.resource.plural(), "uid": record.map(|it| it.id)});
     let status = json!({

@@ -59,6 +59,8 @@ impl<'a> Pod<'a> {
             ..TaskTemplate::default()
         };
         pod.probes(first, &mut task);
+        // A task also waits for its companions, and needs its name below a headless Service in the meantime.
+        task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;
         container.tty = first.get("tty").is_true();

@@ -94,7 +94,7 @@ fn endpoints(snapshot: &Snapshot, record: &Record, is_legacy: bool) -> Option<Va
     metadata["resourceVersion"] = version.0.to_string().into();
     metadata["labels"] = record.object.json["metadata"]["labels"].clone();
     metadata["labels"]["kubernetes.io/service-name"] = record.name().into();
-    let is_ready = |pod: &Pod<'_>| balancer.include_unready || pod.task.task.takes_work();
+    let is_ready = |pod: &Pod<'_>| balancer.include_unready || snapshot.is_ready(&pod.task.task);
     let endpoint = |pod: &Pod<'_>| {
         let target = json!({"kind": "Pod", "namespace": record.namespace(), "name": pod.name, "uid": pod.uid()});
         let mut endpoint = json!({"nodeName": pod.task.node_hostname, "targetRef": target});

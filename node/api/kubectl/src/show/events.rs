@@ -129,7 +129,10 @@ fn of_workload<'a>(snapshot: &'a Snapshot, record: &'a Record, all: &mut Vec<Dra
             Some(at) => Some(("RolloutCompleted", at, "Replaced the pods".to_owned())),
             None => service.is_paused().then(|| {
                 let (why, name) = (&update.reason, service.spec.name.as_str());
-                let message = format!("{why}; continue with `swarm service resume {name}`");
+                let message = match record.is_native() {
+                    true => format!("{why}; continue with `swarm service resume {name}`"),
+                    false => format!("{why}; {}", super::workload::CONTINUE),
+                };
                 ("RolloutPaused", service.meta.updated_at, message)
             }),
         };

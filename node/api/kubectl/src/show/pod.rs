@@ -1,6 +1,6 @@
 //! Pods: the tasks of workloads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarm_kube::pod_name;
@@ -31,7 +31,8 @@ pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
         let (entry, task) = (pod.task, &pod.task.task);
         let added = pod.added(snapshot).and_then(|it| it["version"].as_u64());
         let node = (&entry.node_hostname, pod_status::host(snapshot, task));
-        let inputs = (task.id, task.meta.version, pod.earlier.len(), node, added);
+        let inputs =
+            (task.id, task.meta.version, pod.earlier.len(), node, added, snapshot.is_ready(task));
         let (namespace, name) = (pod.record.namespace(), pod.name.clone());
         Draft::new(namespace, name, move || Some(pod.json(snapshot))).stamped(inputs)
     };
@@ -40,7 +41,18 @@ pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
 
 impl<'a> Pod<'a> {
     pub(crate) fn all(snapshot: &'a Snapshot) -> Vec<Self> {
-        snapshot.workloads().flat_map(|record| Self::of(snapshot, record)).collect()
+        let mut all: Vec<Self> =
+            snapshot.workloads().flat_map(|record| Self::of(snapshot, record)).collect();
+        let mut terminating: Vec<Self> =
+            snapshot.terminating().map(|(record, entry)| Self::new(record, entry)).collect();
+        if !terminating.is_empty() {
+            // A StatefulSet that is created again has pods with the same names.
+            let key = |it: &Self| (it.record.namespace(), it.name.clone());
+            let mut names: BTreeSet<_> = all.iter().map(key).collect();
+            terminating.retain(|it| names.insert(key(it)));
+        }
+        all.extend(terminating);
+        all
     }
 
     /// The pod of a task, without the earlier tasks of its slot.
@@ -153,6 +165,11 @@ impl<'a> Pod<'a> {
             metadata["labels"][label] = revision.hash.as_str().into();
         } else if owner.kind == "Job" {
             metadata["labels"][jobs::NAME_LABEL] = owner.name.as_str().into();
+        }
+        if self.record.kind() == "StatefulSet" {
+            let index = self.name.rsplit('-').next();
+            metadata["labels"]["statefulset.kubernetes.io/pod-name"] = self.name.as_str().into();
+            metadata["labels"]["apps.kubernetes.io/pod-index"] = index.into();
         }
         if let Some(added) = self.added(snapshot) {
             for field in ["labels", "annotations"] {

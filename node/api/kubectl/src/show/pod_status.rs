@@ -1,11 +1,14 @@
-//! The status of a pod. A task has one state for all its containers, and does not tell which init container runs.
+//! The status of a pod. A task has one state, and names its crashing companions. It does not tell which init
+//! container runs.
 
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 use swarm_model::lifecycle::PRE_RUNS;
+use swarm_model::probe::HealthState;
 use swarm_model::task::{Task, TaskStatus};
 use swarm_model::task_state::ObservedState;
+use swarm_node::agent::companion_health::crashing_companions;
 
 use super::cluster::condition;
 use super::pod::Pod;
@@ -32,7 +35,7 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
     let is_sidecar = |it: &&Value| it["restartPolicy"] == "Always";
     let inits = items("initContainers").filter(|it| !is_sidecar(it)).count();
     let states = States::of(task, previous, inits);
-    let is_ready = task.takes_work();
+    let is_ready = snapshot.is_ready(task);
     let entry = |it: &Value, state: &Value, ready: bool, is_init: bool| {
         let last = previous.filter(|it| has_failed_init(it) == is_init);
         json!({
@@ -40,7 +43,22 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
             "restartCount": earlier.len(), "state": state, "lastState": last.map_or(json!({}), terminated),
         })
     };
-    let main = |it: &Value| entry(it, &states.main, is_ready, false);
+    let crashing = if task.holds_node() { crashing_companions(status) } else { Vec::new() };
+    let is_well = |it: HealthState| matches!(it, HealthState::None | HealthState::Healthy);
+    let others_run =
+        !crashing.is_empty() && status.health.as_ref().is_some_and(|it| is_well(it.status));
+    let main = |it: &Value| match crashing.iter().any(|name| it["name"] == *name) {
+        true => {
+            let why = "has crashed or cannot start: see its logs";
+            entry(
+                it,
+                &json!({"waiting": {"reason": "CrashLoopBackOff", "message": why}}),
+                false,
+                false,
+            )
+        }
+        false => entry(it, &states.main, is_ready || others_run, false),
+    };
     let init = |it: &Value| match is_sidecar(&it) {
         true => main(it),
         false => entry(it, &states.init, states.is_initialized, true),

@@ -19,8 +19,10 @@ fn columns(kind: &str) -> &'static str {
         "Service" => "Name Type Cluster-IP External-IP Port(s) Age Selector",
         "Endpoints" => "Name Endpoints Age",
         "Event" => "Last_Seen Type Reason Object Message",
-        "Job" => "Name Status Completions Age Images",
-        "CronJob" => "Name Schedule Suspend Age",
+        "EndpointSlice" => "Name AddressType Ports Endpoints Age",
+        "Ingress" => "Name Class Hosts Address Ports Age",
+        "Job" => "Name Status Completions Duration Age Images",
+        "CronJob" => "Name Schedule Timezone Suspend Active Last_Schedule Age",
         "HorizontalPodAutoscaler" => "Name Reference Target MinPods MaxPods Replicas Age",
         "PodDisruptionBudget" => "Name Min_Available Max_Unavailable Allowed_Disruptions Age",
         "ConfigMap" => "Name Data Age",
@@ -132,9 +134,55 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
                 })
                 .collect(),
         ),
+        (_, "Endpoints" | "EndpointSlice" | "Ingress") => network_cell(kind, column, object),
         _ => plain_cell(column, object),
     };
     if shown.is_empty() { "<none>".to_owned() } else { shown }
+}
+
+/// The value of a column of Endpoints, an EndpointSlice or an Ingress.
+fn network_cell(kind: &str, column: &str, object: &Value) -> String {
+    let items = |pointer| object.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+    match (column, kind) {
+        ("Endpoints", "Endpoints") => {
+            let mut ports: Vec<String> =
+                items("/subsets/0/ports").map(|it| format!(":{}", it["port"])).collect();
+            ports.resize(ports.len().max(1), String::new());
+            let with = |port| {
+                items("/subsets/0/addresses").map(move |it| format!("{}{port}", text(&it["ip"])))
+            };
+            first_few(ports.iter().flat_map(with))
+        }
+        ("Endpoints", _) => first_few(items("/endpoints").map(|it| text(&it["addresses"][0]))),
+        ("AddressType", _) => text(&object["addressType"]),
+        ("Class", _) => text(&object["spec"]["ingressClassName"]),
+        ("Hosts", _) if items("/spec/rules").next().is_none() => "*".to_owned(),
+        ("Hosts", _) => {
+            first_few(items("/spec/rules").map(|it| it["host"].as_str().unwrap_or("*").to_owned()))
+        }
+        ("Ports", "Ingress") if items("/spec/tls").next().is_some() => "80, 443".to_owned(),
+        ("Ports", "Ingress") => "80".to_owned(),
+        ("Ports", _) => first_few(items("/ports").map(|it| text(&it["port"]))),
+        _ => String::new(),
+    }
+}
+
+/// Up to three texts, and the number of the others.
+fn first_few(mut texts: impl Iterator<Item = String>) -> String {
+    let first = texts.by_ref().take(3).collect::<Vec<_>>().join(",");
+    match texts.count() {
+        0 => first,
+        more => format!("{first} + {more} more..."),
+    }
+}
+
+/// How long a Job has run.
+fn duration(status: &Value) -> String {
+    let end = &status["conditions"][0];
+    let has_ended = end["type"] == "Complete" || end["type"] == "Failed";
+    let end =
+        Timestamp::parse_rfc3339(&text(&end["lastTransitionTime"])).ok().filter(|_| has_ended);
+    time_until(&status["startTime"], end.unwrap_or_else(|| SystemClock.now()))
 }
 
 /// The value of a column that means the same for all kinds.
@@ -144,11 +192,7 @@ fn plain_cell(column: &str, object: &Value) -> String {
         |it: &Value| format!("{}/{}", text(&it["kind"]).to_lowercase(), text(&it["name"]));
     let addresses = |pointer| {
         let all = object.pointer(pointer).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-        let first: Vec<String> = all.iter().take(3).map(|it| text(&it["ip"])).collect();
-        match all.len() - first.len() {
-            0 => first.join(","),
-            more => format!("{} + {more} more...", first.join(",")),
-        }
+        first_few(all.iter().map(|it| text(&it["ip"])))
     };
     match column {
         "Desired" => field("/spec/replicas"),
@@ -158,7 +202,10 @@ fn plain_cell(column: &str, object: &Value) -> String {
         "Revision" => field("/revision"),
         "Cluster-IP" => field("/spec/clusterIP"),
         "External-IP" => addresses("/status/loadBalancer/ingress"),
-        "Endpoints" => addresses("/subsets/0/addresses"),
+        "Timezone" => field("/spec/timeZone"),
+        "Active" => object["status"]["active"].as_array().map_or(0, Vec::len).to_string(),
+        "Last_Schedule" => age(&object["status"]["lastScheduleTime"]),
+        "Duration" => duration(&object["status"]),
         "Last_Seen" => age(&object["lastTimestamp"]),
         "Reason" => field("/reason"),
         "Object" => reference(&object["involvedObject"]),
@@ -185,13 +232,17 @@ fn pod_status(status: &Value) -> String {
             .map(str::to_owned)
     };
     let inits = &status["initContainerStatuses"];
-    match reason(&status["containerStatuses"][0]) {
+    match status["containerStatuses"].as_array().into_iter().flatten().find_map(reason) {
         Some(main) if main == INITIALIZING => match reason(&inits[0]) {
             Some(init) if init != INITIALIZING => format!("Init:{init}"),
             Some(_) | None => format!("Init:0/{}", inits.as_array().map_or(0, Vec::len)),
         },
         Some(main) => main,
-        None => text(&status["phase"]),
+        None => {
+            let mut inits = inits.as_array().into_iter().flatten();
+            let sidecar = inits.find_map(|it| it["state"]["waiting"]["reason"].as_str());
+            sidecar.map_or_else(|| text(&status["phase"]), |it| format!("Init:{it}"))
+        }
     }
 }
 
@@ -207,8 +258,12 @@ fn port(port: &Value) -> String {
 }
 
 fn age(created: &Value) -> String {
-    let Ok(created) = Timestamp::parse_rfc3339(&text(created)) else { return String::new() };
-    match SystemClock.now().since(created).as_secs() {
+    time_until(created, SystemClock.now())
+}
+
+fn time_until(start: &Value, end: Timestamp) -> String {
+    let Ok(start) = Timestamp::parse_rfc3339(&text(start)) else { return String::new() };
+    match end.since(start).as_secs() {
         seconds @ ..120 => format!("{seconds}s"),
         seconds @ ..10_800 => format!("{}m", seconds / 60),
         seconds @ ..172_800 => format!("{}h", seconds / 3600),

@@ -10,6 +10,10 @@ use super::cluster::condition;
 use super::jobs;
 use crate::snapshot::{Record, Snapshot};
 
+/// The advice for a rollout that has paused by itself.
+pub(super) const CONTINUE: &str =
+    "change the template, or try again with `kubectl rollout restart`";
+
 /// Adds the status to a workload, and returns the defaults that clients need; `None` if its service was removed.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
     let rolling = |field: &str, limits: Value| match object["spec"][field]["type"].as_str() {
@@ -63,7 +67,7 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
         tasks.filter(|it| it.is_active()).partition(is_misscheduled);
     let desired = desired.saturating_sub(misscheduled.len());
     let updated = tasks.iter().filter(|it| it.template_version == service.template_version).count();
-    let (all, ready) = (tasks.len(), tasks.iter().filter(|it| it.takes_work()).count());
+    let (all, ready) = (tasks.len(), tasks.iter().filter(|it| snapshot.is_ready(it)).count());
     let generation = record.meta.version.0 - u64::from(snapshot.is_behind(record));
     let since = service.meta.updated_at;
     if record.kind() == "DaemonSet" {
@@ -80,6 +84,9 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
         (false, false) => "ReplicaSetUpdated",
     };
     let mut progress = condition("Progressing", !is_late, progress, since);
+    if let Some(update) = service.update.as_ref().filter(|_| service.is_paused()) {
+        progress["message"] = format!("{}; {CONTINUE}", update.reason).into();
+    }
     if record.object.json["spec"]["paused"] == true {
         (progress["status"], progress["reason"]) = ("Unknown".into(), "DeploymentPaused".into());
     }
