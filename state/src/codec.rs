@@ -471,6 +471,16 @@ mod tests {
     }
 
     #[test]
+    fn forgetting_the_data_of_a_volume_keeps_its_golden_bytes() {
+        let (node, volume) = (NodeId::from_raw(3), ObjectId::from_raw(4));
+        let command = sample::command(Op::ForgetVolumeData { node, volume, slot: Some(2) });
+        let bytes = encode_command(&command).expect("small");
+        assert_eq!(format_of_command(&bytes), Some(Format::Seventh));
+        assert_eq!(hex(&bytes), include_str!("../golden/volumes-7.hex").trim_end());
+        assert_eq!(decode_command(&bytes).ok(), Some(command));
+    }
+
+    #[test]
     fn every_command_reads_back_from_the_newest_format() {
         for op in sample::ops() {
             let command = sample::command(op);

@@ -326,6 +326,15 @@ pub enum Op {
         /// Random bits.
         mark: u64,
     },
+    /// A node deleted its data of a volume that still exists, because a user asked for that.
+    ForgetVolumeData {
+        /// The reporting node.
+        node: NodeId,
+        /// The volume.
+        volume: ObjectId,
+        /// The number of a slot, if only its directory was deleted. The node then still has other data.
+        slot: Option<u32>,
+    },
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

@@ -80,6 +80,7 @@ impl Change<'_> {
             | Op::MarkLineage { .. }
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
+            | Op::ForgetVolumeData { .. }
             | Op::Evict { .. } => false,
         }
     }

@@ -154,6 +154,7 @@ impl Change<'_> {
             Op::ReportVolume { node, volume, has_data } => {
                 self.report_volume(*node, *volume, *has_data)
             }
+            Op::ForgetVolumeData { node, volume, slot } => self.forget_data(*node, *volume, *slot),
             Op::ReplaceCa(new) => self.replace_ca(new),
             Op::ReportCertificate { id, ca } => self.report_certificate(*id, *ca),
             Op::RetireCa { ca } => self.retire_ca(*ca),

@@ -63,11 +63,7 @@ impl Change<'_> {
         if status.state != ObservedState::Running && status.exit.is_none() {
             return;
         }
-        let number = match task.slot {
-            Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
-            // The slot is tied to its node anyway, so its number need not be recorded.
-            Slot::Node(_) | Slot::JobNode { .. } => None,
-        };
+        let number = number_of(task);
         for id in task.template.runtime.program().volumes().filter_map(|volume| volume.volume) {
             let known = self.view.volume_data.get(&id);
             if known.is_some_and(|data| data.removed.is_some()) {
@@ -99,6 +95,30 @@ impl Change<'_> {
             self.drop_data(volume, node);
         }
         done
+    }
+
+    /// Forgets the data on `node`, or only that `slot` has data there. The record stays if a task has started to
+    /// use the data since the node deleted them.
+    pub(super) fn forget_data(&mut self, node: NodeId, volume: ObjectId, slot: Option<u32>) -> Outcome {
+        let is_user = |task: &Arc<Task>| {
+            let mut volumes = task.template.runtime.program().volumes();
+            task.status.state == ObservedState::Running
+                && slot.is_none_or(|slot| number_of(task) == Some(slot))
+                && volumes.any(|it| it.volume == Some(volume))
+        };
+        if self.view.tasks_on(node).any(is_user) {
+            return Ok(Done::Nothing);
+        }
+        let Some(slot) = slot else {
+            self.drop_data(volume, node);
+            return Ok(Done::Nothing);
+        };
+        if let Some(data) = self.view.volume_data.get_mut(&volume)
+            && let Some(slots) = Arc::make_mut(data).nodes.get_mut(&node)
+        {
+            slots.remove(&slot);
+        }
+        Ok(Done::Nothing)
     }
 
     /// Removes the record that `node` has data of `volume`. A removed volume is forgotten when no node has data
@@ -145,5 +165,13 @@ impl Change<'_> {
         };
         let tasks = self.view.tasks.values().filter(uses);
         tasks.map(|task| format!("{TASK}{}", self.task_name(task))).collect()
+    }
+}
+
+/// The number of the task's slot; `None` if the slot is tied to its node anyway.
+fn number_of(task: &Task) -> Option<u32> {
+    match task.slot {
+        Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
+        Slot::Node(_) | Slot::JobNode { .. } => None,
     }
 }

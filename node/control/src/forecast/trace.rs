@@ -111,6 +111,7 @@ impl Trace {
             | Op::MarkLineage { .. }
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
+            | Op::ForgetVolumeData { .. }
             | Op::Evict { .. }
             | Op::ApplyPlan { .. } => {}
         }
