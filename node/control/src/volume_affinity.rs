@@ -38,9 +38,11 @@ pub(crate) enum Home {
     },
 }
 
-/// The number under which the data of `slot` is recorded; `None` if the slot is tied to a node anyway.
-pub(crate) fn slot_number(slot: Slot) -> Option<u32> {
+/// The number under which the data of `slot` is recorded; `None` if the slot is tied to a node anyway. A
+/// standalone container uses the directory on its own node, as in Docker.
+pub(crate) fn slot_number(template: &TaskTemplate, slot: Slot) -> Option<u32> {
     match slot {
+        _ if template.standalone().is_some() => None,
         Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
         Slot::Node(_) | Slot::JobNode { .. } => None,
     }
@@ -48,7 +50,7 @@ pub(crate) fn slot_number(slot: Slot) -> Option<u32> {
 
 /// The location of the data for a task of `slot` that is created from `template`.
 pub(crate) fn home(view: &View, template: &TaskTemplate, slot: Slot) -> Home {
-    let Some(number) = slot_number(slot) else { return Home::Anywhere };
+    let Some(number) = slot_number(template, slot) else { return Home::Anywhere };
     let mut found = Home::Anywhere;
     for volume in template.runtime.program().volumes().filter_map(|volume| volume.volume) {
         let data = view.volume_data.get(&volume);

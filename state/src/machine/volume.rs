@@ -4,13 +4,16 @@
 //! Data is recorded when a task has run with the volume, not when the task was assigned. Nodes delete data only if
 //! the state says that a user removed the volume, and never because a volume is missing from the state.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_model::encoding::Format;
 use swarm_model::event::{Action, Subject};
 use swarm_model::fnv;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::mount::MountSource;
+use swarm_model::node::Node;
 use swarm_model::object::Object;
 use swarm_model::outcome::{Done, Outcome, TASK};
 use swarm_model::service::ServiceSpec;
@@ -63,7 +66,12 @@ impl Change<'_> {
         if status.state != ObservedState::Running && status.exit.is_none() {
             return;
         }
-        let number = number_of(task);
+        // Older programs record the slot of a standalone container, and all replicas have to agree.
+        let is_recent =
+            |node: &Arc<Node>| Format::of_program(&node.description.version) >= Format::Seventh;
+        let is_guest =
+            task.template.standalone().is_some() && self.view.nodes.values().all(is_recent);
+        let number = number_of(task).filter(|_| !is_guest);
         for id in task.template.runtime.program().volumes().filter_map(|volume| volume.volume) {
             let known = self.view.volume_data.get(&id);
             if known.is_some_and(|data| data.removed.is_some()) {
@@ -75,6 +83,9 @@ impl Change<'_> {
             let is_new = home.is_none() && number.is_some();
             if slots.is_none() || is_new {
                 let mut data = known.map(|data| VolumeData::clone(data)).unwrap_or_default();
+                if is_guest {
+                    bind_unused(&mut data);
+                }
                 data.nodes.entry(node).or_default().extend(number.filter(|_| is_new));
                 self.view.volume_data.insert(id, Arc::new(data));
             }
@@ -99,7 +110,12 @@ impl Change<'_> {
 
     /// Forgets the data on `node`, or only that `slot` has data there. The record stays if a task has started to
     /// use the data since the node deleted them.
-    pub(super) fn forget_data(&mut self, node: NodeId, volume: ObjectId, slot: Option<u32>) -> Outcome {
+    pub(super) fn forget_data(
+        &mut self,
+        node: NodeId,
+        volume: ObjectId,
+        slot: Option<u32>,
+    ) -> Outcome {
         let is_user = |task: &Arc<Task>| {
             let mut volumes = task.template.runtime.program().volumes();
             task.status.state == ObservedState::Running
@@ -173,5 +189,16 @@ fn number_of(task: &Task) -> Option<u32> {
     match task.slot {
         Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
         Slot::Node(_) | Slot::JobNode { .. } => None,
+    }
+}
+
+/// Gives the data that no slot uses yet to the slots that would get them now. The new directory of a standalone
+/// container then cannot take their place.
+fn bind_unused(data: &mut VolumeData) {
+    let mut number = 0;
+    while data.nodes.values().any(BTreeSet::is_empty) {
+        number += 1;
+        let home = data.home(number).expect("unused data go to the first slot without data");
+        data.nodes.entry(home).or_default().insert(number);
     }
 }

@@ -26,7 +26,7 @@ impl FirstUses {
         let mut uses = Self::default();
         for task in view.tasks.values().filter(|task| task.is_active()) {
             let node = task.node.filter(|id| view.nodes.get(id).is_some_and(|it| it.takes_tasks()));
-            if let Some((node, number)) = node.zip(slot_number(task.slot)) {
+            if let Some((node, number)) = node.zip(slot_number(&task.template, task.slot)) {
                 uses.add(task.service, &task.template, number, node);
             }
         }

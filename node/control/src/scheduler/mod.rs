@@ -64,8 +64,8 @@ impl Wish {
         let home = volume_affinity::home(view, &service.template, slot);
         let has_volumes =
             service.template.runtime.program().volumes().any(|it| it.volume.is_some());
-        let without_data =
-            volume_affinity::slot_number(slot).filter(|_| has_volumes && home == Home::Anywhere);
+        let without_data = volume_affinity::slot_number(&service.template, slot)
+            .filter(|_| has_volumes && home == Home::Anywhere);
         Self { only: home.node(), home, without_data }
     }
 

@@ -1,5 +1,7 @@
 //! Volumes: services declare them, and snapshots keep the location of their data.
 
+use std::sync::Arc;
+
 use swarm_model::container::ContainerSpec;
 use swarm_model::kind::Kind;
 use swarm_model::mount::{Mount, MountSource, VolumeSource};
@@ -76,4 +78,58 @@ fn removal_of_a_used_volume_is_refused_with_advice() {
     log.apply(Op::RemoveService { id: DB }).expect("exists");
     let expect = "volume pgdata is in use by task db.1: try again when it has stopped";
     assert_eq!(refused(&mut log), expect);
+}
+
+#[test]
+fn deleted_data_are_forgotten_unless_a_task_runs_with_them() {
+    let mut log = Log::with_cluster();
+    log.apply(Op::CreateService { id: DB, spec: db("pgdata") }).expect("new");
+    let version = log.machine.view().services[&DB].template_version;
+    assert_eq!(log.plan(new_task(50, 7, version, Some(1))), APPLIED);
+    log.apply(report(1, 50, ObservedState::Running)).expect("reported");
+    let (node, volume) = (NodeId::from_raw(1), mounted(&log));
+    let forget = |log: &mut Log, slot| {
+        log.apply(Op::ForgetVolumeData { node, volume, slot }).expect("is never refused");
+        log.machine.view().volume_data.get(&volume).map(|data| data.nodes[&node].len())
+    };
+    assert_eq!([None, Some(1)].map(|slot| forget(&mut log, slot)), [Some(1); 2]);
+    log.apply(report(1, 50, ObservedState::Complete)).expect("reported");
+    assert_eq!(
+        [Some(2), Some(1), None].map(|slot| forget(&mut log, slot)),
+        [Some(1), Some(0), None]
+    );
+    assert!(log.machine.view().objects.contains_key(&volume));
+}
+
+/// The slots with data on the nodes 1 and 2, after an import on node 2 and a standalone container on node 1.
+fn slots_after_a_container(program: &str) -> Vec<Vec<u32>> {
+    let mut log = Log::default();
+    let [node, other] = [1, 2].map(|id| {
+        let mut node = new_node(id, Role::Manager);
+        node.description.version = program.to_owned();
+        node
+    });
+    let (id, spec) = (ClusterId::from_raw(1), ClusterSpec::default());
+    log.apply(Op::InitCluster { id, spec, ca_certificate: vec![1], node }).expect("first command");
+    log.apply(Op::AddNode(other)).expect("new");
+    log.apply(Op::CreateService { id: DB, spec: db("pgdata") }).expect("new");
+    let (node, volume) = (NodeId::from_raw(2), mounted(&log));
+    log.apply(Op::ReportVolume { node, volume, has_data: true }).expect("noted");
+    let version = log.machine.view().services[&DB].template_version;
+    assert_eq!(log.plan(new_task(50, 7, version, Some(1))), APPLIED);
+    let mut task = log.task(50).clone();
+    let RuntimeSpec::Container(container) = &mut Arc::make_mut(&mut task.template).runtime else {
+        unreachable!("it has an image")
+    };
+    container.standalone = Some(Default::default());
+    log.machine.view.put_task(task);
+    log.apply(report(1, 50, ObservedState::Running)).expect("reported");
+    let nodes = log.machine.view().volume_data[&volume].nodes.values();
+    nodes.map(|slots| slots.iter().copied().collect()).collect()
+}
+
+#[test]
+fn standalone_container_takes_no_slot_once_all_members_agree_on_that() {
+    assert_eq!(slots_after_a_container("0.6.0"), [vec![], vec![1]]);
+    assert_eq!(slots_after_a_container("0.5.2"), [vec![1], vec![]]);
 }
