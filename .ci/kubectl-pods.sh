@@ -72,8 +72,8 @@ says created apply <<<"$(workload Deployment early | sed 's/env: /envFrom: [{con
 says 'FailedCreate.*needs ConfigMap/later' kubectl describe deploy early
 says deleted kubectl delete deploy early
 says created apply <<<'{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: kept, namespace: old}, spec: {resources: {requests: {storage: 1Gi}}}}'
-says 'Warning: the data stay.*swarm volume rm kept.old' kubectl delete namespace old --timeout 60s
-swarm volume rm kept.old >/dev/null
+says deleted kubectl delete namespace old --timeout 60s
+refuses kept.old swarm volume inspect kept.old
 refuses 'Endpoints is read-only: a Service only routes' kubectl create -f - <<<'{"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "a"}}'
 echo '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "plain"}}' >plain.json
 swarm apply -f plain.json >/dev/null

@@ -29,4 +29,5 @@ pub mod setup;
 mod sockets;
 pub mod standalone;
 pub mod standalone_options;
+pub mod volume_users;
 mod volumes;

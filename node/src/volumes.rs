@@ -1,4 +1,4 @@
-//! Tells the cluster which volumes have data here, and deletes the volumes that a user removed.
+//! Tells the cluster which volumes have data here, and deletes the data that a user removed.
 //!
 //! The directory of an unknown volume stays, because the replica may be behind or restored from a backup.
 
@@ -15,7 +15,7 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 
 use crate::core::Core;
-use crate::propose;
+use crate::{propose, volume_users};
 
 /// Pause between two rounds. It is usually long enough for reports to be recorded. Failed steps are repeated in
 /// the next round.
@@ -107,6 +107,50 @@ pub(crate) async fn delete(core: &Core, id: ObjectId) {
     }
 }
 
+/// Deletes this node's data of a volume that stays in the cluster, or only the directory of `slot`.
+///
+/// # Errors
+/// The reason, for users. The call can be repeated.
+pub(crate) async fn delete_unused(
+    core: &Core,
+    id: ObjectId,
+    name: String,
+    slot: Option<u32>,
+) -> Result<(), String> {
+    let before = core.volumes.unused(id);
+    // The requesting node has checked this, but a task may have started since.
+    let read = propose::read_barrier(core).await;
+    read.map_err(|error| format!("the data of volume {name} cannot be deleted now: {error}"))?;
+    let view = core.consensus.view();
+    if view.tasks_on(core.id).any(|task| volume_users::uses_data(task, id, slot)) {
+        return Err(format!("volume {name} is in use by a task on this node: stop it first"));
+    }
+    let (volumes, called) = (core.volumes.clone(), name.clone());
+    let is_shared = user(&view, core.id, id).is_some();
+    let delete = move || {
+        if let Some(number) = slot {
+            volumes.delete(before, &called, Some(&number.saturating_sub(1).to_string()))?;
+            if is_shared || !volumes.is_empty(id) {
+                return Ok(slot);
+            }
+        }
+        volumes.delete(before, &called, None).map(|()| None)
+    };
+    let slot = core.work.run(delete).await.map_err(|error| error.to_string())?;
+    let op = Op::ForgetVolumeData { node: core.id, volume: id, slot };
+    propose_own(core, op, None).await.map_err(|error| {
+        format!(
+            "the data of volume {name} are deleted, but that is not recorded: {error}; try again"
+        )
+    })?;
+    // A short task may have made a new directory in the meantime.
+    let volumes = core.volumes.clone();
+    if slot.is_none() && core.work.run(move || volumes.find(id).is_some()).await {
+        note(core, id).await?;
+    }
+    Ok(())
+}
+
 /// What the cluster knows about a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Existence {
@@ -181,7 +225,10 @@ async fn report(
     has_data: bool,
     if_revision: Option<Revision>,
 ) -> Result<(), String> {
-    let op = Op::ReportVolume { node: core.id, volume, has_data };
+    propose_own(core, Op::ReportVolume { node: core.id, volume, has_data }, if_revision).await
+}
+
+async fn propose_own(core: &Core, op: Op, if_revision: Option<Revision>) -> Result<(), String> {
     let (actor, request) = (Actor { node: core.id, uid: None }, RequestId::from_raw(core.draw()));
     let proposed =
         propose::propose_if(core, if_revision, actor, request, op, propose::PATIENCE).await;

@@ -73,6 +73,7 @@ mod translator;
 pub mod types;
 mod updates;
 mod upgrade;
+mod volume_deletion;
 mod volumes;
 mod written;
 

@@ -129,7 +129,7 @@ struct Entry<'a, S: Clone> {
 }
 
 fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a, S>> {
-    let status = (S::KIND == Kind::Volume).then(|| volumes::status(view, object.id));
+    let status = (S::KIND == Kind::Volume).then(|| volumes::status(view, object));
     let ipv6_subnet = crate::network::ipv6_subnet(view, object.id).map(|it| it.to_string());
     let (id, meta, addresses) = (object.id, object.meta, NetworkAddresses::of(view, object.id));
     shown(&object.spec).map(|spec| Entry { id, meta, spec, status, ipv6_subnet, addresses })

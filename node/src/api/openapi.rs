@@ -101,6 +101,8 @@ use super::{
         objects::update,
         objects::remove,
         volumes::copy,
+        super::volume_deletion::delete_data,
+        super::volume_deletion::remove_local,
         upgrade::upgrade,
         images::list,
         images::remove,

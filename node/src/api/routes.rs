@@ -13,7 +13,8 @@ use super::state::Api;
 use super::{
     apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
     image_transfers, images, info, logs, nodes, objects, openapi, paths, plan, progress, rebalance,
-    recovery, registries, runs, services, tasks, tokens, top, updates, upgrade, volumes,
+    recovery, registries, runs, services, tasks, tokens, top, updates, upgrade, volume_deletion,
+    volumes,
 };
 
 fn route(method: &'static str, path: &str, handler: MethodRouter<Api>) -> Route {
@@ -130,6 +131,8 @@ pub(super) fn all() -> Vec<Route> {
         route("post", "/v1/tasks/{ref}/files", post(files::copy)),
         route("get", "/v1/events", get(events::stream)),
         route("post", "/v1/volumes/{ref}/data", post(volumes::copy)),
+        route("delete", "/v1/volumes/{ref}/data", delete(volume_deletion::delete_data)),
+        route("delete", "/v1/volumes/{ref}/local", delete(volume_deletion::remove_local)),
     ];
     routes.extend(of_images());
     routes.extend(of_containers());

@@ -146,6 +146,24 @@ pub(super) async fn to_node(
     })
 }
 
+/// Makes a request to a node that sends no data, and waits for its result.
+///
+/// # Errors
+/// When the request does not reach the node, or the node is lost before it answers.
+pub(super) async fn call(api: &Api, place: &NodeName, ask: Reach) -> Result<Ended, ApiError> {
+    let (_sender, mut receiver) = to_node(api, place, ask).await?.split();
+    let answer = tokio::select! {
+        received = receiver.recv() => received.ok().flatten().and_then(|it| Chunk::of_message(it).ok()),
+        () = given_up(&*api.backend, place.id) => None,
+    };
+    let Some(Chunk::Ended(ended)) = answer else {
+        return Err(ApiError::unknown_outcome(format!(
+            "the connection to node {place} was lost before it answered"
+        )));
+    };
+    Ok(ended)
+}
+
 /// Starts a session with a running task; returns the stream and the task's node.
 pub(super) async fn reach(
     api: &Api,

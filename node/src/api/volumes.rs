@@ -9,7 +9,7 @@ use axum::response::Response;
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
-use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::id::NodeId;
 use swarm_model::kind::Kind;
 use swarm_model::object::Object;
 use swarm_model::service::ServiceSpec;
@@ -25,15 +25,16 @@ use super::resolve;
 use super::session::{self, Client};
 use super::state::Api;
 use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
-use crate::reach::request::{Reach, VolumeAsk};
-use crate::volumes;
+use crate::reach::request::{Reach, VolumeAsk, VolumeOperation};
+use crate::{volume_users, volumes};
 
 /// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the
 /// clients' timeout.
 const STOP_PATIENCE: Duration = Duration::from_secs(12);
 
-/// Where the data of the volume `id` are, and who uses them.
-pub(super) fn status(view: &View, id: ObjectId) -> VolumeStatus {
+/// Where the data of a volume are, and who uses them.
+pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
+    let id = volume.id;
     let (node_names, data) = (NodeNames::of(view), view.volume_data.get(&id));
     let nodes = data.into_iter().flat_map(|data| data.nodes.keys());
     let mounts = |spec: &ServiceSpec| {
@@ -49,6 +50,7 @@ pub(super) fn status(view: &View, id: ObjectId) -> VolumeStatus {
     VolumeStatus {
         nodes: nodes.map(|node| node_names.get(*node)).collect(),
         services: services.map(|service| service.spec.name.to_string()).collect(),
+        claimed_by: volume_users::claimant(view, volume).cloned(),
         removing: data.is_some_and(|data| data.removed.is_some()),
     }
 }
@@ -77,7 +79,11 @@ pub(super) async fn copy(
         await_stops(&api, node, volume).await?;
     }
     let (place, name) = (NodeNames::of(view).get(node), volume.spec.name().to_string());
-    let ask = VolumeAsk { volume: volume.id, name, transfer: asked.transfer };
+    let transfer = match asked.transfer {
+        VolumeTransfer::Export => VolumeOperation::Export,
+        VolumeTransfer::Import => VolumeOperation::Import,
+    };
+    let ask = VolumeAsk { volume: volume.id, name, transfer };
     let stream = session::to_node(&api, &place, Reach::Volume(ask)).await?;
     Ok(client.forward(&api, stream, place))
 }
@@ -123,7 +129,7 @@ fn node_of(
         }
         return Ok(node);
     }
-    let nodes = status(view, volume.id).nodes;
+    let nodes = status(view, volume).nodes;
     match (given, &nodes[..]) {
         (Some(node), _) => Ok(node),
         (None, [one]) => Ok(one.id),

@@ -12,6 +12,7 @@ pub(crate) mod lineage;
 mod liveness;
 mod reconciler;
 mod recorder;
+mod released_volumes;
 mod voters;
 
 use std::sync::Arc;
@@ -69,6 +70,7 @@ pub async fn run(core: Arc<Core>) {
                 () = sealing::run(&core) => {}
                 () = authority::run(&core) => {}
                 () = lineage::run(&core) => {}
+                () = released_volumes::run(&core) => {}
             }
         };
         tokio::select! {

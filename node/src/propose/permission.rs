@@ -85,12 +85,11 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
 pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     let Peer { node_id, role, .. } = from;
     // Each node may report its own volumes and certificate.
-    if matches!(op, 
+    if matches!(op,
         Op::ReportVolume { node: id, .. }
         | Op::ForgetVolumeData { node: id, .. }
         | Op::ReportCertificate { id, .. } if *id == node_id
-    )
-    {
+    ) {
         return Ok(());
     }
     let (view, askers) = (core.consensus.view(), askers(op));

@@ -20,7 +20,7 @@ pub enum Reach {
     Files(FilesAsk),
     /// Connect to a port of the task.
     Forward(ForwardAsk),
-    /// Copy all files of a volume.
+    /// Copy or delete the files of a volume.
     Volume(VolumeAsk),
     /// Replace the node's program.
     Upgrade(UpgradeAsk),
@@ -92,24 +92,30 @@ pub struct ForwardAsk {
     pub port: u16,
 }
 
-/// All files of a volume, as a tar archive.
+/// An operation on the files of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeAsk {
     /// The volume.
     pub volume: ObjectId,
     /// Its name, for messages and for users who look at the disk.
     pub name: String,
-    /// The direction.
-    pub transfer: VolumeTransfer,
+    /// The operation.
+    pub transfer: VolumeOperation,
 }
 
-/// The direction of a copy of a volume's files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub enum VolumeTransfer {
-    /// From the node.
+/// What a node does with its files of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "VolumeTransfer")]
+pub enum VolumeOperation {
+    /// Sends them as a tar archive.
     Export,
-    /// To the node, where the volume has no data yet.
+    /// Receives them as a tar archive. The volume has no data on the node yet.
     Import,
+    /// Deletes them.
+    Delete {
+        /// Deletes only the directory of this slot, which is named after `.Task.Index`.
+        slot: Option<u32>,
+    },
 }
 
 /// A new program for a node, or a request for the state of an upgrade.

@@ -1,5 +1,4 @@
-//! Exports and imports the files of a volume on this node as a tar archive: the answering end of
-//! [`Method::Volume`].
+//! Exports, imports and deletes the files of a volume on this node: the answering end of [`Method::Volume`].
 //!
 //! [`Method::Volume`]: swarm_net::rpc::Method::Volume
 
@@ -17,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::propose;
-use crate::reach::request::{VolumeAsk, VolumeTransfer};
+use crate::reach::request::{VolumeAsk, VolumeOperation};
 use crate::volumes::{self, Existence};
 
 /// Number of buffered parts between the network and the disk.
@@ -32,8 +31,12 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
     let stop = core.tasks.token();
     let work = async {
         let done = match ask.transfer {
-            VolumeTransfer::Export => export(&core, ask, &mut sender).await,
-            VolumeTransfer::Import => import(&core, ask, receiver, silence).await,
+            VolumeOperation::Export => export(&core, ask, &mut sender).await,
+            VolumeOperation::Import => import(&core, ask, receiver, silence).await,
+            VolumeOperation::Delete { slot } => {
+                let deleted = volumes::delete_unused(&core, ask.volume, ask.name, slot);
+                Box::pin(deleted).await.map(|()| String::new())
+            }
         };
         let ended = match done {
             Ok(message) => Ended { code: 0, message },
@@ -180,14 +183,18 @@ pub(crate) mod fuzz {
 
     use super::*;
 
-    /// Requests in both directions.
+    /// A request for each operation.
     pub(crate) const ASK: Target = Target::new("node.volume-ask", message::<VolumeAsk>, || {
         let ask = |transfer| VolumeAsk {
             volume: ObjectId::from_raw(4),
             name: "data".to_owned(),
             transfer,
         };
-        let all = [VolumeTransfer::Export, VolumeTransfer::Import];
+        let all = [
+            VolumeOperation::Export,
+            VolumeOperation::Import,
+            VolumeOperation::Delete { slot: Some(2) },
+        ];
         all.into_iter().map(|transfer| frame::encode(&ask(transfer)).to_vec()).collect()
     });
 }

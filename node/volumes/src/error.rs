@@ -48,6 +48,12 @@ pub enum Error {
         /// The volume.
         name: String,
     },
+    /// A task started using the volume just before its data were to be deleted.
+    #[error("a task on this node has just begun to use volume {name}, so nothing was deleted")]
+    Mounted {
+        /// The volume.
+        name: String,
+    },
     /// The archive is damaged or refused, or the disk is full.
     #[error(transparent)]
     Archive(Box<swarm_images::Error>),

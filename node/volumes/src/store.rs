@@ -48,7 +48,7 @@ pub struct Volumes {
     given: Mutex<BTreeMap<ObjectId, u64>>,
 }
 
-/// The state of a volume before an import: see [`Volumes::unused`].
+/// The state of a volume before an import or a deletion: see [`Volumes::unused`].
 #[derive(Debug, Clone, Copy)]
 pub struct Unused {
     id: ObjectId,
@@ -205,6 +205,36 @@ impl Volumes {
         self.sweep(id)
     }
 
+    /// Deletes this node's data of a volume that stays in the cluster. With `entry`, it only deletes that entry of
+    /// the volume's top directory.
+    ///
+    /// # Errors
+    /// When a task got the volume since `before`; nothing is deleted then. Also when the disk fails.
+    pub fn delete(&self, before: Unused, name: &str, entry: Option<&str>) -> Result<(), Error> {
+        let (id, own) = (before.id, self.own(before.id));
+        let path = entry.map_or_else(|| own.clone(), |entry| own.join(DATA).join(entry));
+        {
+            let given = self.naming();
+            if given.get(&id).copied().unwrap_or_default() != before.given {
+                return Err(Error::Mounted { name: name.to_owned() });
+            }
+            // The data must not reappear after a power cut, because the cluster forgets them.
+            let sync = || File::open(path.parent().unwrap_or(&self.dir))?.sync_all();
+            // The entry may be a file or a link, but only directories are swept.
+            let gone = self.nameless(GONE, id);
+            match fs::create_dir(&gone).and_then(|()| fs::rename(&path, gone.join(DATA))) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                renamed => renamed.and_then(|()| sync()).map_err(Error::io("remove", &path))?,
+            }
+        }
+        self.sweep(id)
+    }
+
+    /// Whether the volume has no files on this node. A directory that cannot be read counts as not empty.
+    pub fn is_empty(&self, id: ObjectId) -> bool {
+        self.check_empty(id, "").is_ok()
+    }
+
     /// Renames a volume's directory, so that it can be deleted later. Call this while holding the lock on `given`.
     fn discard(&self, id: ObjectId) -> Result<(), Error> {
         let own = self.own(id);
@@ -238,8 +268,8 @@ impl Volumes {
         pack(&path, out)
     }
 
-    /// The first step of an import. After this call, the caller must check that no task uses the volume. If a task
-    /// starts using it after that check, [`Volumes::import`] notices.
+    /// The first step of an import or a deletion. After this call, the caller must check that no task uses the
+    /// volume. If a task starts using it after that check, [`Volumes::import`] and [`Volumes::delete`] notice.
     pub fn unused(&self, id: ObjectId) -> Unused {
         Unused { id, given: self.naming().get(&id).copied().unwrap_or_default() }
     }

@@ -261,3 +261,25 @@ fn the_deepest_files_that_are_exported_can_be_imported() {
     let error = volumes.export(A, "a", io::sink()).unwrap_err().to_string();
     assert!(error.contains("levels deep"), "{error}");
 }
+
+#[test]
+fn deletion_takes_one_entry_or_all_data_and_yields_to_a_new_task() {
+    let home = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(home.path());
+    let data = volumes.provide(A, "db").unwrap().path;
+    fs::create_dir(data.join("0")).unwrap();
+    fs::write(data.join("0/file"), "kept").unwrap();
+    symlink("0", data.join("1")).unwrap();
+    let before = volumes.unused(A);
+    volumes.provide(A, "db").unwrap();
+    assert!(matches!(volumes.delete(before, "db", None), Err(Error::Mounted { .. })));
+    let before = volumes.unused(A);
+    for _repeated in 0..2 {
+        volumes.delete(before, "db", Some("1")).unwrap();
+    }
+    assert!(!data.join("1").exists() && data.join("0/file").exists() && !volumes.is_empty(A));
+    volumes.delete(before, "db", Some("0")).unwrap();
+    assert!(volumes.is_empty(A) && volumes.find(A).is_some());
+    volumes.delete(before, "db", None).unwrap();
+    assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 0);
+}

@@ -56,6 +56,8 @@ struct VolumeRow {
     driver: String,
     nodes: Vec<String>,
     services: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    claimed_by: Option<String>,
     removing: bool,
     labels: BTreeMap<String, String>,
 }
@@ -68,6 +70,9 @@ impl Row for VolumeRow {
         match field {
             "Nodes" => Some(self.nodes.join(", ")),
             "Services" if self.removing => Some("(being removed)".to_owned()),
+            "Services" if self.services.is_empty() && self.claimed_by.is_some() => {
+                Some("(claimed)".to_owned())
+            }
             "Services" => Some(self.services.join(", ")),
             _ => None,
         }
@@ -100,6 +105,7 @@ impl Ls {
             name: volume.spec.name.to_string(),
             nodes: volume.nodes(),
             services: volume.status.services,
+            claimed_by: volume.status.claimed_by,
             removing: volume.status.removing,
             driver: match volume.spec.driver.as_str() {
                 "" => LOCAL.to_owned(),

@@ -3,19 +3,17 @@
 use std::io::{BufRead as _, IsTerminal as _};
 
 use clap::Args;
-use swarm_model::kind::Kind;
 
 use super::ls::{Entry, all};
 use crate::client::Client;
 use crate::commands::guard::Guard;
-use crate::commands::object;
 use crate::exit::Failure;
 use crate::output::{line, raw};
 
 /// Remove unused volumes with their data
 ///
-/// Keeps the volumes that a service uses, or would use after a rollback. Shows what would be deleted, and asks
-/// first.
+/// Keeps the volumes that a service uses, or would use after a rollback, and those of Kubernetes claims. Shows
+/// what would be deleted, and asks first.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm volume prune\n  swarm volume prune --force")]
 pub(crate) struct Prune {
@@ -36,8 +34,9 @@ impl Prune {
     /// When the user does not confirm, or a volume has come into use in the meantime. The other volumes are
     /// removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let is_unused =
-            |volume: &Entry| volume.status.services.is_empty() && !volume.status.removing;
+        let is_unused = |Entry { status, .. }: &Entry| {
+            status.services.is_empty() && status.claimed_by.is_none() && !status.removing
+        };
         let mut volumes = all(client, None, false).await?;
         volumes.retain(is_unused);
         if volumes.is_empty() {
@@ -53,7 +52,7 @@ impl Prune {
         }
         let names: Vec<String> =
             volumes.into_iter().map(|volume| volume.spec.name.to_string()).collect();
-        object::remove(client, Kind::Volume, &names, self.guard).await
+        super::rm::remove(client, &names, self.guard).await
     }
 }
 

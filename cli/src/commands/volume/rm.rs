@@ -3,14 +3,17 @@
 use clap::Args;
 use swarm_model::kind::Kind;
 
+use super::ls::Entry;
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::commands::object;
-use crate::exit::Failure;
+use crate::exit::{Failure, for_each};
+use crate::output::{line, note};
 
 /// Remove volumes that no service uses, with their data
 ///
-/// A node that is down deletes the volume's data when it comes back.
+/// Deletes the data on all nodes, and names these nodes. A node that is down deletes the volume's data when it
+/// comes back.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm volume rm pgdata")]
 pub(crate) struct Rm {
@@ -30,6 +33,33 @@ impl Rm {
     /// # Errors
     /// The first failure, like "not found" or "a service uses it". The other volumes are removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        object::remove(client, Kind::Volume, &self.volumes, self.guard).await
+        remove(client, &self.volumes, self.guard).await
     }
+}
+
+/// Removes volumes and prints each reference. The nodes that delete data are named on standard error.
+///
+/// # Errors
+/// The first failure. The other volumes are removed.
+pub(super) async fn remove(
+    client: &Client,
+    references: &[String],
+    mut guard: Guard,
+) -> Result<(), Failure> {
+    for_each(references, async |reference| {
+        let path = object::path(Kind::Volume, &reference);
+        // If this fails, the removal reports the reason.
+        let volume: Option<Entry> = client.get(&path, &[]).await.ok();
+        guard.follow(&client.delete(&path, &guard.query(&[])).await?);
+        line(&reference)?;
+        if let Some(volume) = volume.filter(|it| !it.status.nodes.is_empty()) {
+            note(&format!(
+                "The data of {} are deleted on {}.",
+                volume.spec.name,
+                volume.nodes().join(", ")
+            ));
+        }
+        Ok(())
+    })
+    .await
 }

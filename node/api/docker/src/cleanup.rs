@@ -1,6 +1,6 @@
 //! `/system/df`, and pruning networks and volumes.
 //!
-//! Networks and volumes belong to the cluster. Volumes with data on other nodes are never pruned.
+//! Networks belong to the cluster. The data that other nodes have of a volume are never pruned.
 
 use serde_json::json;
 use swarm_model::clock::Clock as _;
@@ -34,9 +34,9 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
             json!(containers.iter().filter(|it| summary::image(it).1 == image.id).count());
         it
     };
-    let data_dir = volumes::data_dir(&call.node).await?;
+    let info: Info = call.node.get("/v1/info", &[]).await?;
     let volume = |volume: &Object| {
-        let mut it = volumes::to_docker(volume, &data_dir);
+        let mut it = volumes::to_docker(volume, &info.data_dir);
         it["UsageData"] = json!({
             "Size": -1,
             "RefCount": volume.status["Services"].as_array().map_or(0, Vec::len),
@@ -48,7 +48,7 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
         "LayersSize": images.iter().map(|image| image.size).sum::<u64>(),
         "Images": images.iter().map(image).collect::<Vec<_>>(),
         "Containers": containers.iter().map(|it| summary::to_docker(it, now)).collect::<Vec<_>>(),
-        "Volumes": volumes.iter().filter(|it| it.status["Removing"] != true).map(volume).collect::<Vec<_>>(),
+        "Volumes": volumes.iter().filter(|it| volumes::is_local(it, &info)).map(volume).collect::<Vec<_>>(),
         "BuildCache": [],
     }))
 }
@@ -66,7 +66,13 @@ async fn prune(
         if !wanted(&object) || !filters.admits_labels(&object.labels()) {
             continue;
         }
-        match call.node.delete(&path(kind, &object.id), &[]).await {
+        let deleted = match kind {
+            "volumes" => {
+                call.node.delete(&volumes::local_path(&object.id), &[("prune", "true")]).await
+            }
+            _ => call.node.delete(&path(kind, &object.id), &[]).await,
+        };
+        match deleted {
             Ok(()) => removed.push(object.name().to_owned()),
             Err(error) if error.code == "in_use" || error.is_not_found() => {}
             Err(error) => return Err(error),
@@ -93,10 +99,9 @@ pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let all = filters.take("all").iter().any(|it| matches!(it.as_str(), "true" | "1"))
         || call.version < KEEPS_NAMED_VOLUMES;
-    let here = json!(call.node.get::<Info>("/v1/info", &[]).await?.node_id);
+    let info: Info = call.node.get("/v1/info", &[]).await?;
     let wanted = |volume: &Object| {
-        volumes::other_nodes(volume, &here).is_empty()
-            && volume.status["Removing"] != true
+        volumes::is_local(volume, &info)
             && (all || volume.spec["Labels"].get(volumes::ANONYMOUS).is_some())
     };
     let removed = prune(call, "volumes", &filters, &wanted).await?;

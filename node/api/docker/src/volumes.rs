@@ -1,4 +1,4 @@
-//! `/volumes`: lists, creates and removes the volumes of the cluster.
+//! `/volumes`: lists, creates and removes volumes. As in Docker, only the data of this node are affected.
 
 use std::collections::BTreeMap;
 
@@ -50,23 +50,25 @@ pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
     })
 }
 
-/// Lists volumes, without removed ones whose data are still being deleted.
+/// Lists the volumes of this node.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let [drivers, dangling] = ["driver", "dangling"].map(|key| filters.take(key));
     let filters = filters.to_text();
     let volumes: Vec<Object> = call.node.get("/v1/volumes", &[("filters", &filters)]).await?;
-    let is_free = |volume: &Object| volume.status["Services"].as_array().is_none_or(Vec::is_empty);
+    let info: Info = call.node.get("/v1/info", &[]).await?;
+    let is_free = |volume: &Object| {
+        volume.status["Services"].as_array().is_none_or(Vec::is_empty)
+            && volume.status["ClaimedBy"].is_null()
+    };
     let wanted = volumes.iter().filter(|volume| {
         let free = [is_free(volume).to_string(), u8::from(is_free(volume)).to_string()];
-        volume.status["Removing"] != true
+        is_local(volume, &info)
             && Filters::admits(&drivers, "local")
             && (dangling.is_empty() || dangling.iter().any(|wanted| free.contains(wanted)))
     });
-    let data_dir = data_dir(&call.node).await?;
-    reply::ok(
-        &json!({ "Volumes": wanted.map(|it| to_docker(it, &data_dir)).collect::<Vec<_>>(), "Warnings": null }),
-    )
+    let shown: Vec<_> = wanted.map(|it| to_docker(it, &info.data_dir)).collect();
+    reply::ok(&json!({ "Volumes": shown, "Warnings": null }))
 }
 
 /// Shows one volume.
@@ -96,32 +98,22 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &to_docker(&object, &data_dir(&call.node).await?))
 }
 
-/// The names of the nodes other than `here` that have data of a volume.
-pub(crate) fn other_nodes(volume: &Object, here: &Value) -> Vec<String> {
-    let nodes = volume.status["Nodes"].as_array().into_iter().flatten();
-    let name = |node: &Value| {
-        let hostname = node["Hostname"].as_str().filter(|it| !it.is_empty());
-        hostname.unwrap_or("another node").to_owned()
-    };
-    nodes.filter(|node| node["ID"] != *here).map(name).collect()
+/// Whether a volume is shown on this node: it is not being removed, and its data are not only on other nodes.
+pub(crate) fn is_local(volume: &Object, info: &Info) -> bool {
+    let nodes = volume.status["Nodes"].as_array().map_or(&[][..], Vec::as_slice);
+    let here = json!(info.node_id);
+    volume.status["Removing"] != true
+        && (nodes.is_empty() || nodes.iter().any(|node| node["ID"] == here))
 }
 
-/// Removes a volume, unless another node has data of it: Docker's users expect that only this node is affected.
-/// With `force`, it need not exist.
+/// The native path that removes a volume from this node, and never deletes the data of other nodes.
+pub(crate) fn local_path(volume: &str) -> String {
+    path("volumes", volume) + "/local"
+}
+
+/// Removes a volume from this node. With `force`, it need not exist.
 pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
-    let removed = async {
-        let object: Object = call.node.get(&path("volumes", volume), &[]).await?;
-        let here = json!(call.node.get::<Info>("/v1/info", &[]).await?.node_id);
-        let (name, others) = (object.name(), other_nodes(&object, &here).join(", "));
-        if !others.is_empty() {
-            return Err(Error::conflict(format!(
-                "volume {name} has data on {others}, so nothing was removed: `swarm volume rm {name}` deletes \
-                 its data on all nodes"
-            )));
-        }
-        call.node.delete(&path("volumes", &object.id), &[]).await
-    };
-    match removed.await {
+    match call.node.delete(&local_path(volume), &[]).await {
         Err(error) if !(error.is_not_found() && call.query.flag("force")) => Err(error),
         _removed => Ok(reply::empty(StatusCode::NO_CONTENT)),
     }

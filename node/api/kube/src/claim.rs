@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use swarm_model::kind::{Kind, ObjectSpec};
+use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
 
 use crate::cursor::Cursor;
 use crate::finding::MISSING;
+use crate::names::RELEASED_LABEL;
 use crate::native::{Native, labels};
 use crate::quantity;
 use crate::selector::selects;
@@ -32,9 +35,52 @@ pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
         }
         return Vec::new();
     }
-    let (name, labels) = (root.key().native(), labels(root));
+    let (name, mut labels) = (root.key().native(), labels(root));
+    labels.remove(RELEASED_LABEL);
+    check_released(world, root, &name);
     let spec = VolumeSpec { name, labels, driver: String::new(), options: BTreeMap::new() };
     vec![Native::Object(spec.into())]
+}
+
+/// Handles a claim or a StatefulSet whose volume is being deleted. A new one must not get the old data. A claim
+/// that is applied again keeps them, because its volume is then declared without the mark.
+pub(crate) fn check_released(world: &World<'_>, root: &Cursor<'_>, volume: &Name) {
+    let find = |kind, name: &Name| {
+        world.state.objects.iter().find(|it| it.kind() == kind && it.name() == name)
+    };
+    let is_released =
+        find(Kind::Volume, volume).is_some_and(|it| it.labels().contains_key(RELEASED_LABEL));
+    if !is_released || root.is_recorded() {
+        return;
+    }
+    let name = root.get("metadata.name");
+    if find(Kind::Config, &root.key().record()).is_some() {
+        name.warn("the deletion of the claim is cancelled: it keeps its data");
+    } else {
+        name.refuse(format!(
+            "the volume {volume} is still being deleted: try again when its pods have ended"
+        ));
+    }
+}
+
+/// Refuses a workload that begins to use a claim which is being deleted. Its data would be deleted later.
+pub(crate) fn check_new_user(world: &World<'_>, root: &Cursor<'_>, at: &Cursor<'_>, volume: &Name) {
+    let mut volumes = world.state.objects.iter().filter(|it| it.kind() == Kind::Volume);
+    let is_released =
+        volumes.any(|it| it.name() == volume && it.labels().contains_key(RELEASED_LABEL));
+    let is_user = world.live(root.key()).is_some_and(|service| {
+        service.task_template.runtime.program().volumes().any(|it| it.name == volume.as_str())
+    });
+    if is_released && !is_user && !root.is_recorded() {
+        at.refuse("the claim is still being deleted: try again when it is gone");
+    }
+}
+
+/// Whether a claim has lost its volume to `swarm volume rm`. The volume is then declared again. Otherwise a
+/// service would create one that does not belong to the claim.
+pub(crate) fn has_lost_volume(world: &World<'_>, natives: &[Native]) -> bool {
+    let [Native::Object(volume @ ObjectSpec::Volume(_))] = natives else { return false };
+    !world.state.objects.iter().any(|it| it.kind() == Kind::Volume && it.name() == volume.name())
 }
 
 /// The PersistentVolume of a claim: the one that is named, or else the only one of its class that fits.
@@ -59,9 +105,7 @@ pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Curs
     }
     // A claim without a class gets a volume of the cluster, and so does a claim that already has one.
     let class = spec.get("storageClassName").text()?;
-    let has_volume = |it: &swarm_model::kind::ObjectSpec| {
-        it.kind() == swarm_model::kind::Kind::Volume && *it.name() == key.native()
-    };
+    let has_volume = |it: &ObjectSpec| it.kind() == Kind::Volume && *it.name() == key.native();
     if world.state.objects.iter().any(has_volume) {
         return None;
     }

@@ -44,7 +44,10 @@ pub use fingerprint::{is_equivalent, set_template};
 pub use history::{History, Revision};
 pub use kinds::{has_namespace, recorded_kinds, refused_kinds, why_refused, why_unknown};
 pub use missing::missing;
-pub use names::{OWNER_LABEL, RECORD_LABEL, REVISION_ANNOTATION, pod_name, secret_key};
+pub use names::{
+    CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RECORD_LABEL, RELEASED_LABEL, REVISION_ANNOTATION, pod_name,
+    secret_key, template_volume,
+};
 pub use object::{Object, is_manifest, read};
 pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};

@@ -10,6 +10,10 @@ pub const OWNER_LABEL: &str = "kubernetes.io/object";
 pub const RECORD_LABEL: &str = "kubernetes.io/record";
 /// Marks the record of a workload that waits for missing objects. Its service may not exist yet.
 pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
+/// Marks a volume whose claim was deleted. The cluster removes it when its last user is gone.
+pub const RELEASED_LABEL: &str = "kubernetes.io/released";
+/// The label with the name of the claim template that a volume was made from.
+pub const CLAIM_TEMPLATE_LABEL: &str = "kubernetes.io/claim-template";
 /// The annotation with the number of a Deployment's revision. It is derived, and never recorded.
 pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 /// The container label that holds the pod's namespace.
@@ -103,6 +107,12 @@ pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, String) {
     let secret =
         Key { kind: "Secret".to_owned(), namespace: namespace.to_owned(), name: name.to_owned() };
     (secret.part(key), secret.owner())
+}
+
+/// The name of the volume of a StatefulSet's claim template.
+pub fn template_volume(namespace: &str, set: &str, template: &str) -> Name {
+    let [kind, namespace, name] = ["StatefulSet", namespace, set].map(str::to_owned);
+    Key { kind, namespace, name }.part(template)
 }
 
 /// A hash that is stable across releases (FNV-1a).

@@ -10,6 +10,7 @@ use crate::table::{SCALARS, TYPES};
 use crate::{Changes, Request, State, matrix, read, translate};
 
 mod changes;
+mod claims;
 mod history;
 mod mistakes;
 mod pods;

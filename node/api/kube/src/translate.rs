@@ -68,7 +68,10 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
                 .for_each(|it| drop(it.labels.insert(WAITING_LABEL.to_owned(), String::new())));
         } else if record.is_none() && live.is_some_and(|it| keeps_its_run(key, it, &given)) {
             continue;
-        } else if record.is_none() && old.get(key) == Some(&natives) {
+        } else if record.is_none()
+            && old.get(key) == Some(&natives)
+            && !claim::has_lost_volume(&after, &natives)
+        {
             changes.services.extend(live.filter(|_| uses_new_secret(&natives, &given)).cloned());
             continue;
         } else {

@@ -11,7 +11,7 @@ use crate::filter::Filter;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
-use crate::{derived_workloads, eviction, show, write};
+use crate::{claim_deletion, derived_workloads, eviction, show, write};
 
 /// Answers a DELETE of a collection.
 ///
@@ -39,6 +39,7 @@ pub(crate) async fn delete(
     for object in &objects {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let one = Target { name, ..target.clone() };
+        claim_deletion::await_stops(&call.node, &one).boxed().await;
         let _permit = write_lock.acquire().await.map_err(Error::internal)?;
         match delete_one(call, one).boxed().await {
             Ok(more) => warnings.extend(more),

@@ -1,5 +1,6 @@
 //! Changes of workloads that have no record: native services, the ReplicaSets of Deployments, the Jobs of
-//! CronJobs, and the claims of StatefulSets. Native services can be scaled. All other changes are refused.
+//! CronJobs, and the claims of StatefulSets. Native services can be scaled, and claims can be deleted. All other
+//! changes are refused.
 
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -49,10 +50,12 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
         None if kind == "Job" => {
             format!("is a run of the CronJob {owner}: change that, or use `swarm service stop-run`")
         }
-        None if kind == "PersistentVolumeClaim" => format!(
-            "comes from a claim template of the StatefulSet {owner}: to remove the data, delete the StatefulSet, \
-             and use `swarm volume rm`"
-        ),
+        None if kind == "PersistentVolumeClaim" && call.method == Method::DELETE => {
+            return Ok(None);
+        }
+        None if kind == "PersistentVolumeClaim" => {
+            "comes from a claim template of a StatefulSet: it can only be deleted".to_owned()
+        }
         None => format!("is a revision of the Deployment {owner}: change that"),
     };
     Err(target.error(StatusCode::FORBIDDEN, &advice))

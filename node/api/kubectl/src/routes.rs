@@ -15,7 +15,8 @@ use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::{Record, Snapshot};
 use crate::{
-    collection, discovery, enrichment, eviction, logs, node_change, streams, virtual_groups, write,
+    claim_deletion, collection, discovery, enrichment, eviction, logs, node_change, streams,
+    virtual_groups, write,
 };
 
 /// The answer to `kubectl debug POD`.
@@ -85,6 +86,9 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     }
     if is_read {
         return enrichment::answer(call, target).boxed().await;
+    }
+    if call.method == Method::DELETE {
+        claim_deletion::await_stops(&call.node, &target).boxed().await;
     }
     let _permit = write_lock.acquire().await.map_err(Error::internal)?;
     if let Some(reply) = crate::derived_workloads::write(&call, &target).boxed().await? {

@@ -15,7 +15,7 @@ use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::show::Pod;
 use crate::snapshot::{Record, Snapshot};
-use crate::{echo, generated_name, kept_data, pod_change, protobuf, secret, show, versions};
+use crate::{claim_deletion, echo, generated_name, pod_change, protobuf, secret, show, versions};
 
 /// How many times a change is computed if other users change the cluster at the same time.
 const TRIES: usize = 8;
@@ -208,7 +208,7 @@ fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object
     Ok(object)
 }
 
-/// Deletes an object. Deleting a Namespace also deletes its objects.
+/// Deletes an object. Deleting a Namespace also deletes its objects. The data of deleted claims are freed.
 async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Reply, Failure> {
     let (mut shown, record) = find(snapshot, target)?.ok_or_else(|| target.not_found())?;
     let is_namespace = target.resource.kind == "Namespace";
@@ -226,17 +226,26 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
         secret::reveal(&call.node, &mut shown).await?;
         edit::check_current(target, &options["preconditions"], &shown)?;
     }
-    let inside = snapshot.records.iter().filter(|it| is_namespace && it.namespace() == target.name);
-    let objects = inside.chain(record).map(|it| edit::only(&it.object.json.to_string(), ""));
-    let mut changes = translate(target, objects.collect::<Result<_, _>>()?, true, snapshot)?;
+    let is_dry = !call.get("dryRun").is_empty() || !options["dryRun"].is_null();
+    let release = claim_deletion::release(call, target, snapshot, record, is_dry).boxed().await?;
+    let mut changes = Changes::default();
+    if !release.keeps_record {
+        let inside =
+            snapshot.records.iter().filter(|it| is_namespace && it.namespace() == target.name);
+        let objects = inside.chain(record).map(|it| edit::only(&it.object.json.to_string(), ""));
+        changes = translate(target, objects.collect::<Result<_, _>>()?, true, snapshot)?;
+    }
     // A Service or budget loses its pods whenever their workload is deleted first.
     changes.warnings.retain(|it| it.path != "spec.selector");
-    let is_dry = !call.get("dryRun").is_empty() || !options["dryRun"].is_null();
+    changes.objects.extend(release.volumes);
     let mut warnings = apply(call, changes, snapshot, is_dry).await?;
     // The keys of a Secret are removed with the last workload that uses them.
     warnings.retain(|it| !it.contains(" is not removed: service "));
-    warnings.extend(kept_data::warnings(&snapshot.objects, target));
-    let details = json!({"name": target.name, "kind": target.resource.plural(), "uid": record.map(|it| it.id)});
+    warnings.extend(release.warnings);
+    // kubectl waits until the object with this UID is gone. A namespace without a record has its name as UID.
+    let uid =
+        if release.is_terminating { json!(target.name) } else { json!(record.map(|it| it.id)) };
+    let details = json!({"name": target.name, "kind": target.resource.plural(), "uid": uid});
     let status = json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details,
     });

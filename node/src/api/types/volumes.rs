@@ -4,8 +4,6 @@ use serde::{Deserialize, Serialize};
 use swarm_model::node_name::NodeName;
 use utoipa::ToSchema;
 
-pub use crate::reach::request::VolumeTransfer;
-
 /// Where a volume's data is stored, and which services use it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
@@ -15,6 +13,10 @@ pub struct VolumeStatus {
     pub nodes: Vec<NodeName>,
     /// Services that mount the volume, or would mount it after a rollback.
     pub services: Vec<String>,
+    /// The Kubernetes object that claims the volume, like `PersistentVolumeClaim/shop/files`. A claimed volume
+    /// is never pruned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claimed_by: Option<String>,
     /// Whether the volume was removed, and its nodes are deleting the data.
     pub removing: bool,
 }
@@ -29,4 +31,13 @@ pub struct VolumeCopy {
     /// node.
     #[serde(default)]
     pub node: Option<String>,
+}
+
+/// The direction of a copy of a volume's files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub enum VolumeTransfer {
+    /// From the node.
+    Export,
+    /// To the node, where the volume has no data yet.
+    Import,
 }

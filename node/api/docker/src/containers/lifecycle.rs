@@ -11,9 +11,9 @@ use super::{find, image, missing, route, running};
 use crate::call::Call;
 use crate::error::Error;
 use crate::lines::{failure, translated};
-use crate::node::{Node, Pairs, path};
+use crate::node::{Node, Pairs};
 use crate::reply::{self, Reply};
-use crate::volumes::ANONYMOUS;
+use crate::volumes::{ANONYMOUS, local_path};
 
 /// Native start errors, each with the phrase that Docker's client maps to exit code 127 or 126.
 const EXIT_WORDS: [(&str, &str); 2] = [
@@ -105,8 +105,7 @@ async fn remove_volumes(node: &Node, entry: &ContainerEntry) -> Result<(), Error
     let volumes: Vec<_> =
         program.volumes().filter(|it| it.labels.contains_key(ANONYMOUS)).collect();
     for volume in volumes {
-        let target = path("volumes", &volume.name);
-        match node.delete(&target, &[]).await {
+        match node.delete(&local_path(&volume.name), &[]).await {
             // Another container uses the volume, or it is already removed.
             Err(error) if error.code == "in_use" || error.is_not_found() => {}
             other => other?,

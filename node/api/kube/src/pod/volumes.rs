@@ -8,7 +8,7 @@ use swarm_model::units::Bytes;
 use super::draft::Pod;
 use super::env::Env;
 use crate::cursor::Cursor;
-use crate::names::{OWNER_LABEL, valid_name};
+use crate::names::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL, valid_name};
 use crate::{claim, quantity, scaling};
 
 /// Joins the parts of a path with single slashes.
@@ -42,8 +42,9 @@ impl<'a> Pod<'a> {
             };
             let templates = self.root.get("spec.volumeClaimTemplates").items();
             let volumes = self.spec.get("volumes").items();
-            let source = if templates.iter().any(|it| it.get("metadata.name").str() == name.str()) {
-                Some(self.own_claim(name.str(), how))
+            let template = templates.iter().find(|it| it.get("metadata.name").str() == name.str());
+            let source = if let Some(template) = template {
+                Some(self.own_claim(template, how))
             } else if let Some(volume) =
                 volumes.iter().find(|it| it.get("name").str() == name.str())
             {
@@ -113,11 +114,17 @@ impl<'a> Pod<'a> {
         })
     }
 
-    /// The volume of a StatefulSet's claim template, in which each pod has a directory.
-    fn own_claim(&self, name: &str, how: MountOptions<'a>) -> MountSource {
-        let key = self.root.key();
+    /// The volume of a StatefulSet's claim template, in which each pod has a directory. The volume gets the labels
+    /// of the claims, because these outlive the StatefulSet.
+    fn own_claim(&self, template: &Cursor<'a>, how: MountOptions<'a>) -> MountSource {
+        let (key, name) = (self.root.key(), template.get("metadata.name").str());
+        claim::check_released(self.world, &self.root, &key.part(name));
         let subpath = joined(&["{{.Task.Index}}", &how.subpath]);
-        let labels = [(OWNER_LABEL.to_owned(), key.owner())].into();
+        let mut labels = template.get("metadata.labels").map();
+        labels.extend(self.root.get("spec.selector.matchLabels").map());
+        labels.remove(RELEASED_LABEL);
+        labels.insert(OWNER_LABEL.to_owned(), key.owner());
+        labels.insert(CLAIM_TEMPLATE_LABEL.to_owned(), name.to_owned());
         MountSource::Volume(VolumeSource {
             labels,
             ..volume(key.part(name).as_str(), MountOptions { subpath, ..how })
@@ -132,6 +139,7 @@ impl<'a> Pod<'a> {
                 bound.get("spec.hostPath").given().or_else(|| bound.get("spec.local").given());
             return Some(bind(&path?, &how));
         }
+        claim::check_new_user(self.world, &self.root, name, &claim.key().native());
         if self.has_several_pods() && !self.is_on_one_node() {
             let reason =
                 "pods on different nodes would have different data: run one pod, or set nodeName";

@@ -1,47 +1,71 @@
-//! The PersistentVolumeClaims of StatefulSets: one for each claim template and pod.
+//! The PersistentVolumeClaims of StatefulSets, and the state of claims and namespaces that are being deleted.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarm_kube::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL};
 
 use super::draft::Draft;
 use super::owner::Owner;
-use super::pod::Pod;
+use crate::claims::{self, CLAIM, Member};
 use crate::snapshot::{Record, Snapshot};
 
-/// The claims of all StatefulSets, except where a declared claim has the same name.
+/// The claims of all StatefulSets.
 pub(super) fn drafts(snapshot: &Snapshot) -> Vec<Draft<'_>> {
-    let declared = snapshot.of_kind("PersistentVolumeClaim");
-    let declared: BTreeSet<_> = declared.map(|it| (it.namespace(), it.name())).collect();
-    let mut all = Vec::new();
-    for record in snapshot.of_kind("StatefulSet") {
-        for slot in snapshot.tasks_of(record).chunk_by(|one, next| one.task.slot == next.task.slot)
-        {
-            let pod = Pod::new(record, &slot[0]);
-            let is_bound = slot.iter().any(|it| it.task.node.is_some());
-            for (_volume, name, template) in pod.claims() {
-                if !declared.contains(&(record.namespace(), name.as_str())) {
-                    let own = name.clone();
-                    let render = move || Some(claim(record, template, own, is_bound));
-                    all.push(Draft::new(record.namespace(), name, render));
-                }
-            }
-        }
-    }
-    all
+    let members = claims::members(snapshot).into_iter();
+    members.map(|it| Draft::new(it.namespace, it.name.clone(), move || of_member(&it))).collect()
 }
 
-fn claim(record: &Record, template: &Value, name: String, is_bound: bool) -> Value {
-    let (uid, kind) = (format!("{}-{name}", record.id), "PersistentVolumeClaim".to_owned());
-    let own = Owner { version: "v1".to_owned(), kind, name, uid };
-    let mut object = own.object(record, record.meta.created_at, record.meta.version.0);
-    // As in Kubernetes, the labels of the selector are added to those of the template.
-    let selector = &record.object.json["spec"]["selector"]["matchLabels"];
-    let labels = [&template["metadata"]["labels"], selector].into_iter();
-    let labels = labels.filter_map(Value::as_object).flat_map(Clone::clone);
-    object["metadata"]["labels"] = Value::Object(labels.collect());
-    object["metadata"]["annotations"] = template["metadata"]["annotations"].clone();
-    object["spec"] = template["spec"].clone();
-    object["status"] = json!({"phase": if is_bound { "Bound" } else { "Pending" }});
-    object
+fn of_member(member: &Member<'_>) -> Option<Value> {
+    let of_set = member.template.map(|(record, _)| (record.id, record.meta));
+    let (id, meta) = member.volume.map(|it| (it.id, it.meta)).or(of_set)?;
+    let mut metadata = super::cluster::metadata(format!("{id}-{}", member.name), &meta);
+    (metadata["name"], metadata["namespace"]) =
+        (member.name.as_str().into(), member.namespace.into());
+    let mut spec = json!({"accessModes": ["ReadWriteOnce"]});
+    if let Some((record, template)) = member.template {
+        // As in Kubernetes, the labels of the selector are added to those of the template.
+        let selector = &record.object.json["spec"]["selector"]["matchLabels"];
+        let labels = [&template["metadata"]["labels"], selector].into_iter();
+        metadata["labels"] =
+            Value::Object(labels.filter_map(Value::as_object).flat_map(Clone::clone).collect());
+        metadata["annotations"] = template["metadata"]["annotations"].clone();
+        metadata["ownerReferences"] = Owner::of(record).references();
+        spec = template["spec"].clone();
+    } else {
+        let mut labels = member.volume?.spec.labels().clone();
+        labels.retain(|name, _| {
+            ![OWNER_LABEL, CLAIM_TEMPLATE_LABEL, RELEASED_LABEL].contains(&name.as_str())
+        });
+        metadata["labels"] = json!(labels);
+    }
+    if let Some(time) = member.volume.and_then(claims::released_at) {
+        metadata["deletionTimestamp"] = time.into();
+    }
+    let phase = if member.is_bound { "Bound" } else { "Pending" };
+    Some(
+        json!({"kind": CLAIM, "apiVersion": "v1", "metadata": metadata, "spec": spec, "status": {"phase": phase}}),
+    )
+}
+
+/// The fields that the cluster adds to a declared claim.
+pub(super) fn complete(snapshot: &Snapshot, record: &Record) -> Value {
+    let mut fields = json!({"status": {"phase": "Bound"}});
+    if let Some(time) = claims::volume_of(snapshot, record).and_then(claims::released_at) {
+        fields["metadata"] = json!({"deletionTimestamp": time});
+    }
+    fields
+}
+
+/// The namespaces that have claims of StatefulSets or released volumes. A namespace without records has the time
+/// of its deletion while it has a released volume.
+pub(super) fn namespaces(snapshot: &Snapshot) -> BTreeMap<&str, Option<&str>> {
+    let mut names: BTreeMap<_, _> =
+        claims::members(snapshot).iter().map(|it| (it.namespace, None)).collect();
+    for (volume, [_kind, namespace, _name]) in claims::volumes(snapshot) {
+        if let Some(time) = claims::released_at(volume) {
+            names.insert(namespace, Some(time));
+        }
+    }
+    names
 }

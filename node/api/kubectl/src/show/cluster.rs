@@ -1,7 +1,5 @@
 //! Nodes and namespaces, and the parts that many objects have.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
 use swarm_control::taints::LABEL_PREFIX;
 use swarm_model::meta::Meta;
@@ -75,15 +73,21 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
 
 /// The namespaces that exist without being declared: `default`, and those that contain objects.
 pub(super) fn implied_namespaces(snapshot: &Snapshot) -> Vec<Value> {
-    let mut names: BTreeSet<&str> =
-        snapshot.records.iter().map(|it| it.namespace()).chain(["default"]).collect();
+    let mut names = super::claims::namespaces(snapshot);
+    names.extend(
+        snapshot.records.iter().map(|it| it.namespace()).chain(["default"]).map(|it| (it, None)),
+    );
     let declared = snapshot.records.iter().filter(|it| it.kind() == "Namespace");
     for name in declared.map(|it| it.name()).chain([""]) {
         names.remove(name);
     }
-    let namespace = |name| {
-        let metadata = json!({"name": name, "uid": name, "resourceVersion": "1"});
-        json!({"kind": "Namespace", "apiVersion": "v1", "metadata": metadata, "status": {"phase": "Active"}})
+    let namespace = |(name, deleted): (&str, Option<&str>)| {
+        let mut metadata = json!({"name": name, "uid": name, "resourceVersion": "1"});
+        if let Some(time) = deleted {
+            metadata["deletionTimestamp"] = time.into();
+        }
+        let phase = if deleted.is_some() { "Terminating" } else { "Active" };
+        json!({"kind": "Namespace", "apiVersion": "v1", "metadata": metadata, "status": {"phase": phase}})
     };
     names.into_iter().map(namespace).collect()
 }

@@ -137,7 +137,7 @@ fn shown(snapshot: &Snapshot, record: &Record) -> Option<Value> {
         }
         "Secret" => json!({"type": "Opaque"}),
         "Namespace" => json!({"status": {"phase": "Active"}}),
-        "PersistentVolumeClaim" => json!({"status": {"phase": "Bound"}}),
+        "PersistentVolumeClaim" => claims::complete(snapshot, record),
         _ => json!({}),
     };
     let given = std::mem::replace(&mut object, defaults);

@@ -96,9 +96,7 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
             let ready = number("/status/readyReplicas /status/numberReady");
             format!("{ready}/{}", number("/spec/replicas /status/desiredNumberScheduled"))
         }
-        ("Status", "Pod") if !field("/metadata/deletionTimestamp").is_null() => {
-            "Terminating".to_owned()
-        }
+        ("Status", _) if !field("/metadata/deletionTimestamp").is_null() => "Terminating".into(),
         ("Status", "Node") => node_status(object),
         ("Status", "Job") => {
             field("/status/conditions/0/type").as_str().unwrap_or("Running").to_owned()

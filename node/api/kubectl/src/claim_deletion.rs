@@ -1,0 +1,272 @@
+//! Frees the data of deleted claims and namespaces, but never while a pod uses them.
+//!
+//! A whole volume is marked as released, and the leader removes it after its last user. If the volume has to stay,
+//! its nodes delete the data during the request.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use swarm_kube::RELEASED_LABEL;
+use swarm_model::id::NodeId;
+use swarm_model::kind::ObjectSpec;
+use swarm_model::object::Object;
+use swarm_model::service::{Service, ServiceMode};
+use swarm_model::slot::Slot;
+use swarm_model::task::Task;
+use swarm_model::task_state::DesiredState;
+use swarm_node::volume_users::{services, uses_data};
+
+use crate::call::Call;
+use crate::claims::{self, CLAIM, Member};
+use crate::node::Node;
+use crate::protobuf;
+use crate::reply::Error;
+use crate::resource::Target;
+use crate::snapshot::{Record, Snapshot};
+
+/// How long a deletion waits for pods that are stopping: twice the default grace period.
+const STOP_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The effect of a deletion on volumes.
+#[derive(Debug, Default)]
+pub(crate) struct Release {
+    /// The volumes to declare, with the mark that makes the leader remove them.
+    pub(crate) volumes: Vec<ObjectSpec>,
+    /// Whether the object has no record to delete now. The leader deletes that of a claim with its volume.
+    pub(crate) keeps_record: bool,
+    /// Whether the namespace is shown as terminating, and then disappears.
+    pub(crate) is_terminating: bool,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Waits for stopping pods that use the claim of a DELETE request, as they do just after a scale-down. Call it
+/// without the write lock.
+pub(crate) async fn await_stops(node: &Node, target: &Target) {
+    if target.resource.kind != CLAIM {
+        return;
+    }
+    let stopped = async {
+        while let Ok(snapshot) = Snapshot::read(node).await
+            && is_stopping(&snapshot, target)
+            && Snapshot::wait(node, snapshot.revision).await
+        {}
+    };
+    drop(tokio::time::timeout(STOP_PATIENCE, stopped).await);
+}
+
+fn is_stopping(snapshot: &Snapshot, target: &Target) -> bool {
+    let is_meant = |it: &&Record| it.namespace() == target.namespace && it.name() == target.name;
+    let declared =
+        snapshot.of_kind(CLAIM).find(is_meant).and_then(|it| claims::volume_of(snapshot, it));
+    let declared = declared.filter(|it| is_idle(snapshot, it)).map(|it| (it, None));
+    let member =
+        || claims::member(snapshot, target).and_then(|it| Some((it.volume?, Some(it.slot))));
+    let Some((volume, slot)) = declared.or_else(member) else { return false };
+    let ends = |task: &Task| {
+        let service = snapshot.view.services.get(&task.service).filter(|it| !it.removing);
+        let is_surplus = service.is_none_or(|it| match (it.spec.mode, task.slot) {
+            (ServiceMode::Replicated { replicas }, Slot::Replica(own)) => own > replicas,
+            _ => false,
+        });
+        is_surplus || task.desired > DesiredState::Running
+    };
+    snapshot.view.tasks.values().any(|task| uses_data(task, volume.id, slot) && ends(task))
+}
+
+/// Whether services mount a volume, and all of them are scaled to 0.
+fn is_idle(snapshot: &Snapshot, volume: &Object) -> bool {
+    let mut users = services(&snapshot.view, volume.id).peekable();
+    users.peek().is_some()
+        && users.all(|it| it.spec.mode == ServiceMode::Replicated { replicas: 0 })
+}
+
+/// Frees the data of the object that a DELETE request names, or returns the changes that do so.
+///
+/// # Errors
+/// When a pod uses data that would have to be deleted now, or their node is down.
+pub(crate) async fn release(
+    call: &Call,
+    target: &Target,
+    snapshot: &Snapshot,
+    record: Option<&Record>,
+    is_dry: bool,
+) -> Result<Release, Error> {
+    let now = protobuf::time(call.node.0.now());
+    let node = Some(&call.node).filter(|_| !is_dry);
+    match (target.resource.kind, record, claims::member(snapshot, target)) {
+        ("Namespace", ..) => Ok(of_namespace(snapshot, &target.name, &now)),
+        (CLAIM, Some(record), _) => of_claim(node, target, snapshot, record, &now).await,
+        (CLAIM, None, Some(member)) => {
+            let warnings = of_member(node, target, snapshot, &member).await?;
+            Ok(Release { keeps_record: true, warnings, ..Release::default() })
+        }
+        _ => Ok(Release::default()),
+    }
+}
+
+fn of_namespace(snapshot: &Snapshot, namespace: &str, now: &str) -> Release {
+    let is_inside = |labels| claims::owner(labels).is_some_and(|[_, own, _]| own == namespace);
+    let mut release = Release::default();
+    let mut stays = false;
+    for volume in
+        snapshot.view.objects.values().filter(|it| matches!(it.spec, ObjectSpec::Volume(_)))
+    {
+        let (inside, outside): (Vec<_>, Vec<_>) =
+            services(&snapshot.view, volume.id).partition(|it| is_inside(&it.spec.labels));
+        let why = match (is_inside(volume.spec.labels()), outside.first()) {
+            (true, None) => {
+                release.volumes.push(released(volume, now));
+                continue;
+            }
+            (true, Some(user)) => format!("{} uses it", title(user)),
+            (false, _) if inside.is_empty() => continue,
+            (false, _) => "it was not made from a manifest".to_owned(),
+        };
+        stays |= !claims::slots(snapshot, Some(volume)).is_empty() && is_of_set(volume);
+        release.warnings.push(stay(volume, &why));
+    }
+    let records = snapshot.of_kind(CLAIM).filter(|it| it.namespace() == namespace);
+    release.warnings.extend(records.filter_map(|it| of_persistent_volume(snapshot, it)));
+    release.is_terminating = !release.volumes.is_empty() && !stays;
+    release
+}
+
+fn is_of_set(volume: &Object) -> bool {
+    claims::owner(volume.spec.labels()).is_some_and(|[kind, ..]| kind == "StatefulSet")
+}
+
+/// `node` is `None` in a dry run.
+async fn of_claim(
+    node: Option<&Node>,
+    target: &Target,
+    snapshot: &Snapshot,
+    record: &Record,
+    now: &str,
+) -> Result<Release, Error> {
+    let Some(volume) = claims::volume_of(snapshot, record) else {
+        return Ok(Release {
+            warnings: Vec::from_iter(of_persistent_volume(snapshot, record)),
+            ..Release::default()
+        });
+    };
+    if is_idle(snapshot, volume) {
+        // The services refer to the volume, so it stays, without data and without a mark.
+        check_unused(target, snapshot, volume, None)?;
+        let data = snapshot.view.volume_data.get(&volume.id);
+        for home in data.into_iter().flat_map(|it| it.nodes.keys()) {
+            delete_data(node, volume, *home, None).await?;
+        }
+        let mut spec = volume.spec.clone();
+        let volumes = Vec::from_iter(spec.labels_mut().remove(RELEASED_LABEL).map(|_| spec));
+        return Ok(Release { volumes, ..Release::default() });
+    }
+    let users: Vec<_> = services(&snapshot.view, volume.id).map(|it| title(it)).collect();
+    let warning = format!(
+        "the claim and its data stay until their users are deleted: {}; to cancel the deletion, change any \
+         annotation of the claim",
+        users.join(", ")
+    );
+    let warnings = Vec::from_iter((!users.is_empty()).then_some(warning));
+    Ok(Release {
+        volumes: vec![released(volume, now)],
+        keeps_record: true,
+        warnings,
+        ..Release::default()
+    })
+}
+
+/// Deletes the directory of one pod, and then the volume if nothing is left of it. Returns the warnings.
+async fn of_member(
+    node: Option<&Node>,
+    target: &Target,
+    snapshot: &Snapshot,
+    member: &Member<'_>,
+) -> Result<Vec<String>, Error> {
+    let Some(volume) = member.volume else { return Ok(Vec::new()) };
+    check_unused(target, snapshot, volume, Some(member))?;
+    if let Some(home) =
+        snapshot.view.volume_data.get(&volume.id).and_then(|it| it.home(member.slot))
+    {
+        delete_data(node, volume, home, Some(member.slot)).await?;
+    }
+    let Some(node) = node else { return Ok(Vec::new()) };
+    let after = Snapshot::read(node).await?;
+    if services(&after.view, volume.id).next().is_some()
+        || !claims::slots(&after, Some(volume)).is_empty()
+    {
+        return Ok(Vec::new());
+    }
+    if after.view.volume_data.contains_key(&volume.id) {
+        return Ok(vec![stay(volume, "it has files that belong to no claim")]);
+    }
+    // If this fails, only an empty volume stays, which `swarm volume prune` removes.
+    let path = format!("/v1/volumes/{}?if-revision={}", volume.id, after.revision);
+    node.send(Method::DELETE, &path, Bytes::new()).await.ok();
+    Ok(Vec::new())
+}
+
+fn check_unused(
+    target: &Target,
+    snapshot: &Snapshot,
+    volume: &Object,
+    member: Option<&Member<'_>>,
+) -> Result<(), Error> {
+    let view = &snapshot.view;
+    let slot = member.map(|it| it.slot);
+    let Some(task) = view.tasks.values().find(|task| uses_data(task, volume.id, slot)) else {
+        return Ok(());
+    };
+    let user = view
+        .services
+        .get(&task.service)
+        .map_or_else(|| "a deleted workload".to_owned(), |it| title(it));
+    let advice = match member {
+        Some(Member { set, template: Some(_), .. }) if task.desired <= DesiredState::Running => {
+            format!("scale down the StatefulSet {set}, or cordon the pod's node and delete the pod")
+        }
+        Some(_) | None => "try again when the pod has ended".to_owned(),
+    };
+    Err(target.error(StatusCode::CONFLICT, &format!("is in use by a pod of {user}: {advice}")))
+}
+
+async fn delete_data(
+    node: Option<&Node>,
+    volume: &Object,
+    home: NodeId,
+    slot: Option<u32>,
+) -> Result<(), Error> {
+    let Some(node) = node else { return Ok(()) };
+    let slot = slot.map(|it| format!("&slot={it}")).unwrap_or_default();
+    let path = format!("/v1/volumes/{}/data?node={home}{slot}", volume.id);
+    node.send(Method::DELETE, &path, Bytes::new()).await.map(drop)
+}
+
+fn released(volume: &Object, now: &str) -> ObjectSpec {
+    let mut spec = volume.spec.clone();
+    spec.labels_mut().entry(RELEASED_LABEL.to_owned()).or_insert_with(|| now.to_owned());
+    spec
+}
+
+/// The name of a service in messages.
+fn title(service: &Service) -> String {
+    let native = || format!("service {}", service.spec.name);
+    claims::owner(&service.spec.labels)
+        .map_or_else(native, |[kind, _, name]| format!("{kind}/{name}"))
+}
+
+fn stay(volume: &Object, why: &str) -> String {
+    let name = volume.spec.name();
+    format!("the volume {name} stays, because {why}: `swarm volume rm {name}` deletes its data")
+}
+
+/// The warning for a claim that has no volume, because its files are in the directory of a PersistentVolume.
+fn of_persistent_volume(snapshot: &Snapshot, claim: &Record) -> Option<String> {
+    let may_be_bound = snapshot.of_kind("PersistentVolume").next().is_some();
+    (may_be_bound && claims::volume_of(snapshot, claim).is_none()).then(|| {
+        format!(
+            "the files of the claim {} stay in the directory of its PersistentVolume",
+            claim.name()
+        )
+    })
+}

@@ -1,0 +1,150 @@
+//! Relates claims to volumes. A declared claim has a volume. The claims of a StatefulSet are directories in the
+//! volume of their template, and exist while they have data or a pod.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use swarm_kube::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL, pod_name, template_volume};
+use swarm_model::kind::Kind;
+use swarm_model::object::Object;
+use swarm_model::slot::Slot;
+use swarm_model::task_state::DesiredState;
+
+use crate::resource::Target;
+use crate::snapshot::{Record, Snapshot};
+
+pub(crate) const CLAIM: &str = "PersistentVolumeClaim";
+
+/// The claim of one pod of a StatefulSet.
+#[derive(Debug, Clone)]
+pub(crate) struct Member<'a> {
+    pub(crate) namespace: &'a str,
+    pub(crate) name: String,
+    /// The name of the StatefulSet.
+    pub(crate) set: &'a str,
+    pub(crate) slot: u32,
+    /// `None` if no container mounts the claim.
+    pub(crate) volume: Option<&'a Object>,
+    /// The StatefulSet and the claim template, unless the StatefulSet was deleted.
+    pub(crate) template: Option<(&'a Record, &'a Value)>,
+    /// Whether it has data, or a pod with a node.
+    pub(crate) is_bound: bool,
+}
+
+/// The kind, namespace and name of the Kubernetes object that a native one was made from.
+pub(crate) fn owner(labels: &BTreeMap<String, String>) -> Option<[&str; 3]> {
+    labels.get(OWNER_LABEL)?.split('/').collect::<Vec<_>>().try_into().ok()
+}
+
+/// The volumes that were made from manifests, with their owners.
+pub(crate) fn volumes(snapshot: &Snapshot) -> impl Iterator<Item = (&Object, [&str; 3])> {
+    let volumes = snapshot.view.objects.values().filter(|it| it.spec.kind() == Kind::Volume);
+    volumes.filter_map(|it| Some((&**it, owner(it.spec.labels())?)))
+}
+
+/// The volume of a declared claim; `None` if it has a PersistentVolume.
+pub(crate) fn volume_of<'a>(snapshot: &'a Snapshot, claim: &Record) -> Option<&'a Object> {
+    let volume = snapshot.view.object_named(Kind::Volume, &claim.object.native)?;
+    (owner(volume.spec.labels())? == [CLAIM, claim.namespace(), claim.name()]).then_some(&**volume)
+}
+
+/// The time at which the claim of a volume was deleted, if the volume waits for its last user.
+pub(crate) fn released_at(volume: &Object) -> Option<&str> {
+    volume.spec.labels().get(RELEASED_LABEL).map(String::as_str)
+}
+
+/// The slots that have data in a volume.
+pub(crate) fn slots(snapshot: &Snapshot, volume: Option<&Object>) -> BTreeSet<u32> {
+    let data = volume.and_then(|it| snapshot.view.volume_data.get(&it.id));
+    data.into_iter().flat_map(|it| it.nodes.values()).flatten().copied().collect()
+}
+
+/// The claims of all StatefulSets, except where a declared claim has the same name.
+pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
+    let mut all: Vec<_> =
+        snapshot.of_kind("StatefulSet").flat_map(|it| of_set(snapshot, it)).collect();
+    for (volume, [_kind, namespace, set]) in
+        volumes(snapshot).filter(|(_, [kind, ..])| *kind == "StatefulSet")
+    {
+        // Volumes of earlier versions have no label. Their names end with that of the template.
+        let label = volume.spec.labels().get(CLAIM_TEMPLATE_LABEL).map(String::as_str);
+        let template =
+            label.or_else(|| volume.spec.name().as_str().rsplit('.').next()).unwrap_or_default();
+        all.extend(slots(snapshot, Some(volume)).into_iter().map(|slot| {
+            let name = name(template, set, slot);
+            Member {
+                namespace,
+                name,
+                set,
+                slot,
+                volume: Some(volume),
+                template: None,
+                is_bound: true,
+            }
+        }));
+    }
+    let declared = snapshot.of_kind(CLAIM).map(|it| (it.namespace(), it.name().to_owned()));
+    let mut taken: BTreeSet<_> = declared.collect();
+    all.retain(|it| taken.insert((it.namespace, it.name.clone())));
+    all
+}
+
+/// The claim of a StatefulSet that a path names.
+pub(crate) fn member<'a>(snapshot: &'a Snapshot, target: &Target) -> Option<Member<'a>> {
+    if target.resource.kind != CLAIM {
+        return None;
+    }
+    members(snapshot)
+        .into_iter()
+        .find(|it| it.namespace == target.namespace && it.name == target.name)
+}
+
+fn of_set<'a>(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Member<'a>> {
+    let (namespace, set) = (record.namespace(), record.name());
+    let mut wanted = BTreeMap::<u32, bool>::new();
+    for task in snapshot.tasks_of(record).iter().map(|it| &it.task) {
+        if let Slot::Replica(slot) = task.slot
+            && task.desired <= DesiredState::Running
+        {
+            *wanted.entry(slot).or_default() |= task.node.is_some();
+        }
+    }
+    let mut all = Vec::new();
+    for template in
+        record.object.json["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten()
+    {
+        let called = template["metadata"]["name"].as_str().unwrap_or_default();
+        let volume =
+            snapshot.view.object_named(Kind::Volume, &template_volume(namespace, set, called));
+        // An imported volume has no owner.
+        let own = ["StatefulSet", namespace, set];
+        let volume = volume.filter(|it| owner(it.spec.labels()).is_none_or(|it| it == own));
+        let (volume, template) = (volume.map(AsRef::as_ref), Some((record, template)));
+        let mut bound = wanted.clone();
+        bound.extend(slots(snapshot, volume).into_iter().map(|slot| (slot, true)));
+        all.extend(bound.into_iter().map(|(slot, is_bound)| Member {
+            namespace,
+            name: name(called, set, slot),
+            set,
+            slot,
+            volume,
+            template,
+            is_bound,
+        }));
+    }
+    all
+}
+
+fn name(template: &str, set: &str, slot: u32) -> String {
+    let pod = pod_name("StatefulSet", set)
+        .replace("{{.Task.Index}}", &slot.saturating_sub(1).to_string());
+    format!("{template}-{pod}")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_leader_looks_for_the_label_that_marks_released_volumes() {
+        assert_eq!(swarm_node::volume_users::RELEASED_LABEL, swarm_kube::RELEASED_LABEL);
+    }
+}

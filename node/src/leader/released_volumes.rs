@@ -1,0 +1,59 @@
+//! Removes the volumes of deleted claims as soon as no service or task uses them.
+
+use std::time::Duration;
+
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
+use swarm_model::kind::Kind;
+use swarm_model::object::Object;
+use swarm_model::view::View;
+
+use crate::api::KUBE_OWNER_LABEL;
+use crate::core::Core;
+use crate::volume_users::{self, RELEASED_LABEL};
+use crate::volumes;
+
+/// Pause after a removal that failed.
+const RETRY: Duration = Duration::from_millis(500);
+
+/// Runs until cancelled.
+pub(super) async fn run(core: &Core) {
+    let mut views = core.consensus.views();
+    loop {
+        let next = next_removal(&views.borrow_and_update());
+        if let Some(op) = next
+            && let Err(error) = core.consensus.propose(&core.own_command(op)).await
+        {
+            tracing::debug!(%error, "cannot remove the volume of a deleted claim yet");
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
+        // This fails only if consensus has stopped, and then the daemon ends.
+        if views.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+/// Removes one released and unused volume together with its claim. The versions make the command fail if the
+/// claim is applied again in the meantime.
+fn next_removal(view: &View) -> Option<Op> {
+    let is_claim = |owner: &String| {
+        owner.starts_with("PersistentVolumeClaim/") || owner.starts_with("StatefulSet/")
+    };
+    let is_due = |volume: &Object| {
+        volume.spec.kind() == Kind::Volume
+            && volume.spec.labels().contains_key(RELEASED_LABEL)
+            && volume.spec.labels().get(KUBE_OWNER_LABEL).is_some_and(is_claim)
+            && volume_users::services(view, volume.id).next().is_none()
+            && !view.tasks.values().any(|task| volumes::uses(task, volume.id))
+    };
+    let volume = view.objects.values().find(|it| is_due(it))?;
+    let objects = volume_users::claim_record(view, volume).into_iter().chain([volume]);
+    let edits = objects.map(|it| Edit::RemoveObject {
+        kind: it.spec.kind(),
+        id: it.id,
+        version: it.meta.version,
+    });
+    Some(Op::EditAll { edits: edits.collect() })
+}

@@ -1,0 +1,62 @@
+//! Finds the users of a volume in the state: services, tasks, and claims of Kubernetes.
+
+use std::sync::Arc;
+
+use swarm_model::id::ObjectId;
+use swarm_model::kind::Kind;
+use swarm_model::mount::VolumeSource;
+use swarm_model::object::Object;
+use swarm_model::service::Service;
+use swarm_model::slot::Slot;
+use swarm_model::task::Task;
+use swarm_model::template::stored;
+use swarm_model::view::View;
+
+use crate::api::KUBE_OWNER_LABEL;
+use crate::volumes;
+
+/// Marks a volume whose claim was deleted. The leader removes the volume when its last user is gone. The value is
+/// the time of the deletion.
+pub const RELEASED_LABEL: &str = "kubernetes.io/released";
+
+/// The services that mount a volume, without those that are being removed.
+pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Service>> {
+    view.services.values().filter(move |service| {
+        let mut volumes = service.template.runtime.program().volumes();
+        !service.removing && volumes.any(|it| it.volume == Some(volume))
+    })
+}
+
+/// Whether `task` has not ended, and has access to a volume's data on its node. With `slot`, only the directory
+/// of that slot counts.
+pub fn uses_data(task: &Task, volume: ObjectId, slot: Option<u32>) -> bool {
+    let is_other = matches!((task.slot, slot), (Slot::Replica(own), Some(slot)) if own != slot);
+    let is_own_directory = |mount: &VolumeSource| {
+        mount
+            .subpath
+            .as_ref()
+            .is_some_and(|it| it.split('/').next() == Some(&stored("{{.Task.Index}}")))
+    };
+    let mut mounts =
+        task.template.runtime.program().volumes().filter(|it| it.volume == Some(volume));
+    volumes::uses(task, volume) && !(is_other && mounts.all(is_own_directory))
+}
+
+/// The record of the PersistentVolumeClaim that a volume was made from, if the claim still exists.
+pub(crate) fn claim_record<'a>(view: &'a View, volume: &Object) -> Option<&'a Arc<Object>> {
+    let owner = volume.spec.labels().get(KUBE_OWNER_LABEL);
+    let owner = owner.filter(|it| it.starts_with("PersistentVolumeClaim/"))?;
+    view.objects.values().find(|it| {
+        it.spec.kind() == Kind::Config && it.spec.labels().get(KUBE_OWNER_LABEL) == Some(owner)
+    })
+}
+
+/// The Kubernetes object that claims a volume. The claims of a StatefulSet exist while they have data.
+pub(crate) fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String> {
+    let owner = volume.spec.labels().get(KUBE_OWNER_LABEL)?;
+    let data = view.volume_data.get(&volume.id);
+    let has_members = data.is_some_and(|it| it.nodes.values().any(|slots| !slots.is_empty()));
+    let is_claimed =
+        owner.starts_with("StatefulSet/") && has_members || claim_record(view, volume).is_some();
+    is_claimed.then_some(owner)
+}
