@@ -42,7 +42,7 @@ pub(crate) enum Home {
 /// standalone container uses the directory on its own node, as in Docker.
 pub(crate) fn slot_number(template: &TaskTemplate, slot: Slot) -> Option<u32> {
     match slot {
-        _ if template.standalone().is_some() => None,
+        _ if template.standalone().is_some_and(|it| it.local_volumes) => None,
         Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
         Slot::Node(_) | Slot::JobNode { .. } => None,
     }

@@ -24,6 +24,10 @@ pub struct StandaloneSpec {
     /// Annotations from the client that created the container. Only `swarm.options` has an effect: it holds
     /// settings for the container's node.
     pub annotations: BTreeMap<String, String>,
+    /// Whether its volumes are the directories on its own node, wherever the data of a service's slots are. The
+    /// node sets this field if all members can read it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub local_volumes: bool,
 }
 
 /// The label of a container whose standard input stays open for attached clients. Its value is `open` or `once`.

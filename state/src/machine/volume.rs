@@ -7,13 +7,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_model::encoding::Format;
 use swarm_model::event::{Action, Subject};
 use swarm_model::fnv;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::mount::MountSource;
-use swarm_model::node::Node;
 use swarm_model::object::Object;
 use swarm_model::outcome::{Done, Outcome, TASK};
 use swarm_model::service::ServiceSpec;
@@ -66,11 +64,7 @@ impl Change<'_> {
         if status.state != ObservedState::Running && status.exit.is_none() {
             return;
         }
-        // Older programs record the slot of a standalone container, and all replicas have to agree.
-        let is_recent =
-            |node: &Arc<Node>| Format::of_program(&node.description.version) >= Format::Seventh;
-        let is_guest =
-            task.template.standalone().is_some() && self.view.nodes.values().all(is_recent);
+        let is_guest = task.template.standalone().is_some_and(|it| it.local_volumes);
         let number = number_of(task).filter(|_| !is_guest);
         for id in task.template.runtime.program().volumes().filter_map(|volume| volume.volume) {
             let known = self.view.volume_data.get(&id);

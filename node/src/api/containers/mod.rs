@@ -23,6 +23,8 @@ use swarm_model::placement::Placement;
 use swarm_model::restart::Reschedule;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
+use swarm_model::view::View;
+use swarm_state::readers::all_read;
 
 use self::target::Target;
 use super::consistency::Read;
@@ -78,12 +80,20 @@ async fn mark_paused(api: &Api, entries: &mut [ContainerEntry]) {
 }
 
 /// The job of a standalone container.
-fn job(id: ServiceId, node: NodeId, request: ContainerRequest) -> Result<ServiceSpec, ApiError> {
+fn job(
+    id: ServiceId,
+    view: &View,
+    node: NodeId,
+    request: ContainerRequest,
+) -> Result<ServiceSpec, ApiError> {
     let ContainerRequest { name, task_template: mut template } = request;
     let RuntimeSpec::Container(container) = &mut template.runtime else {
         return Err(ApiError::invalid("TaskTemplate.Runtime must be Container"));
     };
-    container.standalone.get_or_insert_default().node = node;
+    let standalone = container.standalone.get_or_insert_default();
+    standalone.node = node;
+    standalone.local_volumes = container.program.volumes().next().is_some();
+    standalone.local_volumes &= all_read(view, node, standalone);
     container.program.hostname.get_or_insert_with(|| id.short());
     let here = format!("node.id=={node}").parse().expect("ids are valid values");
     template.placement = Placement { constraints: vec![here], ..Placement::default() };
@@ -108,7 +118,8 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let id = ServiceId::from_raw(api.backend.draw_id());
-    let spec = services::declared_new(job(id, api.backend.node_id(), request)?)?;
+    let spec =
+        services::declared_new(job(id, &api.backend.view(), api.backend.node_id(), request)?)?;
     let spec = Box::new(image_pins::pin(&api, &write.caller, spec).await?);
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
     Ok(answer::json(StatusCode::CREATED, &written::of(&applied, id)))

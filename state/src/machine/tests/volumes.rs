@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarm_model::container::ContainerSpec;
 use swarm_model::kind::Kind;
 use swarm_model::mount::{Mount, MountSource, VolumeSource};
+use swarm_model::standalone::StandaloneSpec;
 
 use super::*;
 
@@ -102,13 +103,9 @@ fn deleted_data_are_forgotten_unless_a_task_runs_with_them() {
 }
 
 /// The slots with data on the nodes 1 and 2, after an import on node 2 and a standalone container on node 1.
-fn slots_after_a_container(program: &str) -> Vec<Vec<u32>> {
+fn slots_after_a_container(local_volumes: bool) -> Vec<Vec<u32>> {
     let mut log = Log::default();
-    let [node, other] = [1, 2].map(|id| {
-        let mut node = new_node(id, Role::Manager);
-        node.description.version = program.to_owned();
-        node
-    });
+    let [node, other] = [1, 2].map(|id| new_node(id, Role::Manager));
     let (id, spec) = (ClusterId::from_raw(1), ClusterSpec::default());
     log.apply(Op::InitCluster { id, spec, ca_certificate: vec![1], node }).expect("first command");
     log.apply(Op::AddNode(other)).expect("new");
@@ -121,7 +118,7 @@ fn slots_after_a_container(program: &str) -> Vec<Vec<u32>> {
     let RuntimeSpec::Container(container) = &mut Arc::make_mut(&mut task.template).runtime else {
         unreachable!("it has an image")
     };
-    container.standalone = Some(Default::default());
+    container.standalone = Some(StandaloneSpec { local_volumes, ..StandaloneSpec::default() });
     log.machine.view.put_task(task);
     log.apply(report(1, 50, ObservedState::Running)).expect("reported");
     let nodes = log.machine.view().volume_data[&volume].nodes.values();
@@ -129,7 +126,7 @@ fn slots_after_a_container(program: &str) -> Vec<Vec<u32>> {
 }
 
 #[test]
-fn standalone_container_takes_no_slot_once_all_members_agree_on_that() {
-    assert_eq!(slots_after_a_container("0.6.0"), [vec![], vec![1]]);
-    assert_eq!(slots_after_a_container("0.5.2"), [vec![1], vec![]]);
+fn standalone_container_with_local_volumes_takes_no_slot() {
+    assert_eq!(slots_after_a_container(true), [vec![], vec![1]]);
+    assert_eq!(slots_after_a_container(false), [vec![1], vec![]]);
 }
