@@ -21,7 +21,7 @@ use super::errors::ApiError;
 use super::request::{Params, Write};
 use super::state::Api;
 use super::types::ErrorBody;
-use super::{resolve, session};
+use super::{registry_access, resolve, session};
 use crate::api::backend::ProposeError;
 use crate::reach::request::{Reach, VolumeAsk, VolumeOperation};
 use crate::{volume_users, volumes};
@@ -29,6 +29,8 @@ use crate::{volume_users, volumes};
 /// How many times a removal is decided again if other users change the cluster at the same time. Compose removes
 /// all volumes and networks of a project at once.
 const TRIES: usize = 64;
+/// On a worker that may not change services, only root may do this.
+const DELETE: &str = "delete the data of a volume";
 
 /// Deletes the data of a volume on one node. The volume stays, and a later task gets an empty directory.
 #[utoipa::path(delete, path = "/v1/volumes/{ref}/data", tag = "volumes",
@@ -41,16 +43,16 @@ pub(super) async fn delete_data(
     State(api): State<Api>,
     Path(reference): Path<String>,
     params: Params,
-    _write: Write,
+    write: Write,
 ) -> Result<StatusCode, ApiError> {
     let params = params.allow(&["node", "slot"])?;
+    registry_access::check(&api, &write.caller, DELETE)?;
     let slot = params.text("slot").map(|text| {
         let number = text.parse::<u32>().ok().filter(|it| *it > 0);
         number.ok_or_else(|| ApiError::invalid("slot must be a number from 1"))
     });
     let (slot, view) = (slot.transpose()?, current(&api).await?);
-    let node =
-        resolve::node(&view, params.text("node").unwrap_or("self"), api.backend.facts().node_id)?;
+    let node = resolve::node(&view, params.text("node").unwrap_or("self"), api.backend.node_id())?;
     delete(&api, &view, find(&view, &reference)?, node.id, slot).await
 }
 
@@ -68,7 +70,8 @@ pub(super) async fn remove_local(
     write: Write,
 ) -> Result<StatusCode, ApiError> {
     let is_pruned = params.allow(&["prune"])?.switch("prune")?.unwrap_or(false);
-    let here = api.backend.facts().node_id;
+    registry_access::check(&api, &write.caller, DELETE)?;
+    let here = api.backend.node_id();
     for _try in 0..TRIES {
         let view = current(&api).await?;
         let volume = find(&view, &reference)?;
