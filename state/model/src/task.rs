@@ -225,7 +225,7 @@ impl Task {
         self.desired == DesiredState::Running && self.status.is_ready()
     }
 
-    /// Whether its program runs and is healthy, and only its first readiness is missing before it counts as running.
+    /// Whether its program runs and is healthy, but has not been ready yet and so does not count as running.
     pub fn awaits_readiness(&self) -> bool {
         let is_well = |it: &Health| matches!(it.status, HealthState::None | HealthState::Healthy);
         self.template.wait_for_ready

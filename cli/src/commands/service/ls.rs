@@ -18,8 +18,8 @@ use crate::output::secret;
 
 /// List the services
 ///
-/// REPLICAS shows running and wanted tasks. For a job, it shows how many tasks of the newest run have succeeded. For a
-/// service with --autoscale, it also shows the minimum and maximum. Filters: id, name, label, mode.
+/// REPLICAS shows running and wanted tasks. For a job, it shows how many tasks of the newest run have succeeded.
+/// For a service with --autoscale, it also shows the minimum and maximum. Filters: id, name, label, mode.
 ///
 /// In JSON, a scheduled job has NextRunAt, and a service that is being updated or scaled has Update and Autoscale.
 #[derive(Debug, Args)]
