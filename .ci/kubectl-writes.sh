@@ -87,6 +87,8 @@ says '^kubectl:Apply' kubectl get deploy web --show-managed-fields -o 'jsonpath=
 sed -i 's/, labels: {old: one}//; s/env: [^]]*\], //' web.yaml
 says serverside-applied kubectl apply --server-side -f web.yaml
 is '' deploy/web '{.metadata.labels}{.spec.template.spec.containers[0].env}'
+# During a rollout, the status can change between the two requests of a diff.
+says 'successfully rolled out' kubectl rollout status deploy/web --timeout 60s
 generation=$(kubectl get deploy web -o 'jsonpath={.metadata.generation}')
 kubectl diff --server-side -f web.yaml || fail "a repeated apply has differences"
 says serverside-applied kubectl apply --server-side -f web.yaml
