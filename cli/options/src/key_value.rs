@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use swarm_model::labels::validate_labels;
 
 use swarm_file::encoding::MARK;
+use swarm_manifest::byte_order_mark;
 
 /// Parses `KEY=VALUE` or `KEY`. A bare `KEY` has an empty value.
 ///
@@ -81,6 +82,8 @@ pub fn env_file(
     text: &str,
     own: impl Fn(&str) -> Option<String>,
 ) -> Result<BTreeMap<String, String>, String> {
+    byte_order_mark::refuse_within_lines(text)
+        .map_err(|(number, reason)| format!("line {number}: {reason}"))?;
     let mut variables = BTreeMap::new();
     for (index, line) in text.lines().enumerate() {
         let line = line.trim_start();
@@ -88,11 +91,6 @@ pub fn env_file(
             continue;
         }
         let number = index + 1;
-        if line.contains(MARK) {
-            return Err(format!(
-                "line {number}: a byte-order mark within the line: were two files joined without a newline?"
-            ));
-        }
         let pair = env(line, &own).map_err(|reason| format!("line {number}: {reason}"))?;
         variables.extend(pair);
     }

@@ -2,6 +2,7 @@
 //! in values.
 
 use super::variables::replace;
+use crate::byte_order_mark;
 
 /// A function that looks up the value of a variable.
 pub(super) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -15,6 +16,7 @@ pub(super) fn parse(
     text: &str,
     values: Values<'_>,
 ) -> Result<Vec<(String, String)>, (usize, String)> {
+    byte_order_mark::refuse_within_lines(text)?;
     let mut reader = Reader { rest: text, line: 1, values, found: Vec::new() };
     while reader.statement().map_err(|reason| (reader.line, reason))? {}
     Ok(reader.found)
@@ -23,11 +25,12 @@ pub(super) fn parse(
 /// The variables of a file whose lines are taken literally.
 ///
 /// # Errors
-/// The number of the line without a name, and the reason.
+/// The number of the invalid line, and the reason.
 pub(super) fn raw(
     text: &str,
     values: Values<'_>,
 ) -> Result<Vec<(String, String)>, (usize, String)> {
+    byte_order_mark::refuse_within_lines(text)?;
     let mut found = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let line = line.trim_start();
@@ -225,5 +228,15 @@ mod tests {
         let want = [("A", "\"$OWN\" # d"), ("OWN", "own")];
         assert_eq!(found, want.map(|(name, value)| (name.to_owned(), value.to_owned())));
         assert_eq!(raw("A=1\n=2", &own).map_err(|(line, _)| line), Err(2));
+    }
+
+    #[test]
+    fn files_that_were_joined_without_a_newline_are_refused() {
+        for text in ["A=1\nB=2\u{feff}C=3", "A=1\n# end\u{feff}C=3"] {
+            for read in [parse, raw] {
+                let (line, reason) = read(text, &own).expect_err(text);
+                assert_eq!((line, reason.contains("byte-order mark")), (2, true), "{reason}");
+            }
+        }
     }
 }
