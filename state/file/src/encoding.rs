@@ -84,7 +84,9 @@ fn broken(read: &str) -> String {
 
 /// The line number of the position that follows `before`.
 fn line_of(before: &[u8]) -> usize {
-    before.iter().filter(|byte| **byte == b'\n').count() + 1
+    // A line ends with LF, CRLF or CR.
+    let ends = before.iter().filter(|byte| matches!(**byte, b'\n' | b'\r')).count();
+    ends - before.windows(2).filter(|pair| pair == b"\r\n").count() + 1
 }
 
 #[cfg(test)]
@@ -119,6 +121,7 @@ mod tests {
         cut.pop();
         for (bytes, expected) in [
             (&b"A=1\nB=gr\xf6\xdfe\n"[..], "line 2: the byte 0xf6 is not UTF-8"),
+            (b"A=1\rB=2\r\nC=\xf6\r", "line 3: the byte 0xf6 is not UTF-8"),
             (b"A=1\nB\0=\0", "line 2: a NUL byte"),
             (&cut, "line 2: it is saved as UTF-16 and damaged"),
             (b"\xff\xfe\0\0A\0\0\0", "line 1: it is saved as UTF-32"),

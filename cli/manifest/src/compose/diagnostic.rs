@@ -49,6 +49,11 @@ impl Fault {
         Self { place: place.clone(), reason: reason.into() }
     }
 
+    /// A file that cannot be read. The fault has no position, because `reason` names the file.
+    pub(super) fn unreadable(reason: String) -> Self {
+        Self::new(&Place::file(""), reason)
+    }
+
     /// The same error, attributed to the field `name`. An empty name is omitted.
     pub(super) fn within(mut self, name: &str) -> Self {
         if !name.is_empty() {
@@ -60,7 +65,10 @@ impl Fault {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.place, self.reason)
+        if !self.place.file.is_empty() {
+            write!(f, "{}: ", self.place)?;
+        }
+        f.write_str(&self.reason)
     }
 }
 

@@ -77,7 +77,7 @@ impl<'a> Loader<'a, '_> {
     /// Adds the variables of a file in `.env` format.
     pub(super) fn add_variables(&mut self, file: &Path, variables: &mut Variables<'a>) {
         let place = Place::file(&file.display().to_string());
-        let text = self.host.text(file).map_err(|reason| Fault::new(&place, reason));
+        let text = self.host.text(file).map_err(Fault::unreadable);
         let Some(text) = self.notes.kept(text) else { return };
         let found = dotenv::parse(&text, &|name| variables.value(name));
         let found = found.map_err(|(line, reason)| Fault::new(&place.at(line), reason));
@@ -115,7 +115,7 @@ impl<'a> Loader<'a, '_> {
             Some("-") => "stdin".to_owned(),
             _ => file.display().to_string(),
         });
-        let text = self.host.text(file).map_err(|reason| Fault::new(&place, reason));
+        let text = self.host.text(file).map_err(Fault::unreadable);
         let text = self.notes.kept(text)?;
         let documents = yaml::documents(&text);
         let documents = documents.map_err(|fault| Fault::new(&place.at(fault.line), fault.reason));
