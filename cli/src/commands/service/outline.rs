@@ -7,25 +7,30 @@ use swarm_model::service::ServiceSpec;
 use swarm_node::api::json;
 
 /// Fields that repeat the spec or contain an earlier spec.
-const REPEATED: [&str; 2] = ["Template", "PreviousSpec"];
+const REPEATED: [&str; 3] = ["Template", "TemplateVersion", "PreviousSpec"];
 /// Fields that are always shown, even with their default values.
-const SHOWN: [&str; 4] = ["Name", "Mode", "Command", "Image"];
+const SHOWN: [&str; 5] = ["Name", "Mode", "Command", "Image", "Check"];
 
 /// Removes repeated fields, and settings that have their default values.
 pub(super) fn brief(service: &mut Value) {
     let Some(fields) = service.as_object_mut() else { return };
     fields.retain(|field, value| !REPEATED.contains(&field.as_str()) && *value != json!(false));
+    // `UpdateStatus` has the result of an update that has ended.
+    if fields.get("Update").is_some_and(|update| !update["EndedAt"].is_null()) {
+        fields.remove("Update");
+    }
     if let Some(spec) = fields.get_mut("Spec") {
         subtract(spec, defaults());
     }
 }
 
-/// A service with only the required fields, for both runtimes.
+/// A service with both runtimes and both probes, in which only the required fields are set.
 fn defaults() -> &'static Value {
     static DEFAULTS: OnceLock<Value> = OnceLock::new();
     DEFAULTS.get_or_init(|| {
         let least = |runtime: Value| {
-            let template = json!({"Runtime": runtime});
+            let probe = json!({"Check": {"Tcp": {"Port": 1}}});
+            let template = json!({"Runtime": runtime, "HealthCheck": probe, "ReadyCheck": probe});
             let least = json!({"Name": "x", "Mode": {"Global": {}}, "TaskTemplate": template});
             let spec = json::from_value::<ServiceSpec>(&least);
             spec.ok().and_then(|spec| serde_json::to_value(spec).ok()).unwrap_or_default()
@@ -43,6 +48,9 @@ fn defaults() -> &'static Value {
 fn subtract(value: &mut Value, other: &Value) {
     let Value::Object(fields) = value else { return };
     fields.retain(|field, value| {
+        if value.is_null() {
+            return false;
+        }
         // `Mode` is a string in an endpoint, but an object in a service.
         let is_empty = *value == json!([]) || field == "Mode" && value.is_string();
         if SHOWN.contains(&field.as_str()) && !is_empty {
@@ -90,5 +98,20 @@ mod tests {
         let text = outline(&service);
         assert!(text.contains(want), "{text}");
         assert!(text.lines().count() < 40, "it has one screen: {text}");
+    }
+
+    #[test]
+    fn an_outline_omits_the_defaults_of_a_probe_and_the_details_of_an_ended_update() {
+        let mut service = fake_node::service("Update", "Completed", "");
+        service["Update"]["EndedAt"] = json!("2026-12-21T21:33:00Z");
+        let probe = json!({"Check": {"Tcp": {"Port": 1}}, "Retries": 7});
+        service["Spec"]["TaskTemplate"]["HealthCheck"] = probe;
+        let spec: ServiceSpec = serde_json::from_value(service["Spec"].clone()).expect("a spec");
+        service["Spec"] = serde_json::to_value(spec).expect("is json");
+        brief(&mut service);
+        let text = outline(&service);
+        let want = "Health Check:\n      Check:\n        Tcp:\n          Port: 1\n      Retries: 7\n    Runtime:";
+        assert!(text.contains(want), "{text}");
+        assert!(!text.contains("Ready Check") && !text.contains("Phase"), "{text}");
     }
 }
