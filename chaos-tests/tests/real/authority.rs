@@ -74,7 +74,10 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused()
     let (before, token) = (tasks(&cluster).await?, cluster.token(Role::Worker).await?);
     let dir = cluster.nodes()[0].dir.clone();
     cluster.node(removed).stop().await?;
-    Swarm::at(&dir, &["node", "rm", "--force", &ids[removed].to_string()]).run().await?.ok()?;
+    let removal =
+        Swarm::at(&dir, &["node", "rm", "--force", &ids[removed].to_string()]).run().await?;
+    ensure!(removal.stderr.contains("run `swarm ca --rotate`"), "no advice: {removal:?}");
+    removal.ok()?;
     let new = NodeId::from_raw(7);
     ensure!(
         is_let_in(&cluster, 0, &stolen, new).await?,

@@ -15,8 +15,8 @@ use crate::output::line;
 ///
 /// Without options, shows the permanent token of a role. --ttl and --uses create a new token with limits.
 ///
-/// A removed manager still knows the permanent tokens from its time in the cluster. After removing a manager,
-/// rotate the tokens of both roles.
+/// A removed manager still knows the permanent tokens and the key of the certificate authority. `swarm ca --rotate`
+/// replaces both.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm join-token worker\n  \

@@ -177,6 +177,19 @@ fn stranded(view: &View, node: NodeId) -> Vec<String> {
     swarm_control::bound_to(view, node).into_iter().map(tell).collect()
 }
 
+/// The warning for a node that is removed or becomes a worker; `None` if the node was no manager.
+///
+/// The CA is not replaced automatically, because that would invalidate the join tokens that scripts rely on.
+fn keeps_keys(node: &Node) -> Option<String> {
+    (node.spec.role == Role::Manager).then(|| {
+        format!(
+            "{} was a manager, so its disk may still have the CA's key and the join tokens: if anyone else \
+             can get at that disk, run `swarm ca --rotate`",
+            node.description.hostname
+        )
+    })
+}
+
 /// Builds the command that applies `update` to a node, and returns it with its warnings. The command succeeds only
 /// if the node still has `version`, which defaults to the current version.
 pub(super) fn op(
@@ -207,6 +220,9 @@ fn change(node: &Node, update: &NodeUpdate, now: Timestamp) -> Result<Changed, A
             warnings.push(format!("label {key} was not set"));
         }
     }
+    if spec.role != Role::Manager {
+        warnings.extend(keeps_keys(node));
+    }
     spec.labels.extend(update.labels_add.clone());
     let span = update.drain_deadline_ms.map(std::time::Duration::from_millis);
     Ok((spec, span.map(|span| now.after(span)), warnings))
@@ -228,19 +244,21 @@ pub(super) async fn remove(
 ) -> Result<Response, ApiError> {
     let force = params.allow(&["force", GUARD])?.switch("force")?.unwrap_or(false);
     let this = api.backend.node_id();
-    let find = |view: &View| -> Result<NodeId, ApiError> {
+    let find = |view: &View| -> Result<_, ApiError> {
         let node = resolve::node(view, &reference, this)?;
         resolve::certain(Kind::Node, &reference, &node.description.hostname)?;
-        Ok(node.id)
+        Ok((node.id, keeps_keys(node)))
     };
-    let id = api.settle(&reference, find).await?;
+    let (id, warning) = api.settle(&reference, find).await?;
     if id == this {
         let message = "a node cannot remove itself: use `swarm leave` on this node, or `swarm node rm` on \
                        another node";
         return Err(ApiError::conflict(message));
     }
     let applied = api.propose(&write, Op::RemoveNode { id, force }).await?;
-    Ok(answer::json(StatusCode::OK, &written::of(&applied, id)))
+    let mut answer = written::of(&applied, id);
+    answer.warnings.extend(warning);
+    Ok(answer::json(StatusCode::OK, &answer))
 }
 
 #[cfg(test)]
@@ -295,5 +313,16 @@ mod tests {
         assert!(change(&node(Availability::Active), &update, now).is_err());
         let (_, deadline, _) = change(&node(Availability::Drain), &update, now).expect("valid");
         assert_eq!(deadline, Some(Timestamp::from_millis(6000)));
+    }
+
+    #[test]
+    fn only_the_demotion_of_a_manager_advises_to_replace_the_ca() {
+        let demote = NodeUpdate { role: Some(Role::Worker), ..NodeUpdate::default() };
+        let warnings = |role| {
+            let node = sample::node(NodeId::from_raw(1), role);
+            change(&node, &demote, Timestamp::default()).expect("valid").2.concat()
+        };
+        assert!(warnings(Role::Manager).ends_with("run `swarm ca --rotate`"));
+        assert_eq!(warnings(Role::Worker), "");
     }
 }

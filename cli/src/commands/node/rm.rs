@@ -6,7 +6,7 @@ use super::path;
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::exit::{Failure, for_each};
-use crate::output::line;
+use crate::output::{line, warning};
 
 /// Remove nodes from the cluster
 ///
@@ -33,7 +33,9 @@ impl Rm {
         let query: &[(&str, &str)] = if self.force { &[("force", "true")] } else { &[] };
         let mut guard = self.guard;
         for_each(&self.nodes, async |node| {
-            guard.follow(&client.delete(&path(&node), &guard.query(query)).await?);
+            let written = client.delete(&path(&node), &guard.query(query)).await?;
+            guard.follow(&written);
+            written.warnings.iter().for_each(|text| warning(text));
             line(&node)
         })
         .await
