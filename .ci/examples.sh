@@ -12,8 +12,10 @@ example() {
     ' "$repository/$1" | sed -e "${3:-}")
     [[ -n $commands ]] || { echo "FAILED: $1 has no example below $2" >&2; exit 1; }
     echo "example: $1, $2" >&2
-    eval "$commands"
+    run_example "$commands"
 }
+# A script replaces this function if its examples run on another machine.
+run_example() { eval "$1"; }
 
 # stand_in NAME...: builds a small image of busybox under each name. Its program prints the first name, and serves it
 # at the ports 80, 8080 and 9000. Its curl is wget.

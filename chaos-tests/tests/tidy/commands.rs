@@ -1,4 +1,4 @@
-//! Checks that each code block in the manual with `swarm`, `docker` or `kubectl` commands is run by a test.
+//! Checks that each code block in the manual with commands of [`PROGRAMS`] is run by a test.
 //!
 //! `real/documents.rs` runs the blocks that are marked `console`. Any other block counts as tested if a test or a
 //! script in `.ci` names the block's page and heading. The rule does not check that the test runs every line of
@@ -7,14 +7,10 @@
 use super::expect_none;
 use super::tree::{Text, files};
 
-/// Page and heading of the blocks that no test runs, with the reason.
-const EXCEPTIONS: [(&str, &str, &str); 3] = [
-    ("docs/images.md", "A registry of the cluster", "needs ssh and a machine with Docker's engine"),
-    ("docs/operations.md", "From version 0.3.0 and older", "needs ssh and other machines"),
-    ("docs/operations.md", "From version 0.1.0", "needs systemd and replaces installed files"),
-];
+/// The programs whose commands need a test.
+const PROGRAMS: [&str; 5] = ["swarm", "docker", "kubectl", "install", "apt"];
 /// The scripts that run blocks with `example` from `.ci/examples.sh`.
-const SCRIPTS: [&str; 3] = [".ci/examples", ".ci/compose", ".ci/kubectl"];
+const SCRIPTS: [&str; 4] = [".ci/examples", ".ci/compose", ".ci/kubectl", ".ci/systemd"];
 /// The directory of the tests with real daemons.
 const TESTS: &str = "chaos-tests/tests/real/";
 
@@ -51,8 +47,7 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
 fn has_command(line: &str) -> bool {
     let code = line.split(" # ").next().unwrap_or(line);
     let words: Vec<&str> = code.split([' ', '(', ';', '|', '&']).collect();
-    let is_program =
-        |word: &str| ["swarm", "docker", "kubectl"].contains(&word) || word.starts_with("./swarm-");
+    let is_program = |word: &str| PROGRAMS.contains(&word) || word.starts_with("./swarm-");
     words.windows(2).any(|pair| is_program(pair[0]) && !pair[1].is_empty())
 }
 
@@ -74,31 +69,24 @@ fn runs(runner: &Text, page: &str, block: &Block<'_>) -> bool {
 
 fn is_manual(path: &str) -> bool {
     let name = path.strip_prefix("docs/");
-    path == "README.md" || name.is_some_and(|name| name != "cli.md" && !name.contains('/'))
+    ["README.md", "examples/README.md"].contains(&path)
+        || name.is_some_and(|name| name != "cli.md" && !name.contains('/'))
 }
 
 #[test]
 fn a_test_runs_every_block_of_commands() {
-    let mut runners = files(&[".rs", "examples", "compose", "kubectl"]);
+    let mut runners = files(&[".rs", "examples", "compose", "kubectl", "systemd"]);
     runners.retain(|file| file.path.starts_with(TESTS) || SCRIPTS.contains(&file.path.as_str()));
     let mut findings = Vec::new();
-    let mut unused = EXCEPTIONS.to_vec();
     for page in files(&[".md"]).iter().filter(|file| is_manual(&file.path)) {
         for block in blocks(&page.content) {
             let has_commands = block.lines.iter().any(|line| has_command(line));
-            if !has_commands || runners.iter().any(|runner| runs(runner, &page.path, &block)) {
-                continue;
-            }
-            let covers = |it: &(&str, &str, &str)| it.0 == page.path && it.1 == block.heading;
-            unused.retain(|it| !covers(it));
-            if !EXCEPTIONS.iter().any(covers) {
+            if has_commands && !runners.iter().any(|runner| runs(runner, &page.path, &block)) {
                 findings.push(format!("{} below \"{}\"", page.at(block.line), block.heading));
             }
         }
     }
     expect_none("blocks that no test runs; mark them `console` or see .ci/examples", &findings);
-    let unused: Vec<_> = unused.iter().map(|it| format!("{it:?}")).collect();
-    expect_none("exceptions that no block needs", &unused);
 }
 
 #[test]
@@ -106,6 +94,6 @@ fn commands_are_recognized() {
     assert!(has_command("sudo swarm init"));
     assert!(has_command("eval \"$(swarm docker-env)\""));
     assert!(has_command("./swarm-0.5.0-arm64 upgrade --all"));
-    assert!(!has_command("sudo install swarm-0.5.0-arm64 /usr/local/bin/swarm"));
+    assert!(has_command("sudo install swarm-0.5.0-arm64 /usr/local/bin/swarm"));
     assert!(!has_command("cargo run -p swarm-chaos # as docker does"));
 }
