@@ -41,6 +41,8 @@ const SESSION: &str = "node/src/dispatch/session.rs";
 const DOUBLES: &str = "chaos-tests/tests/real/doubles.rs";
 const HISTORIES: &str = "chaos-tests/tests/real/histories.rs";
 const VOLUMES: &str = "chaos-tests/tests/real/volumes.rs";
+const DRAINED_UPDATES: &str = "chaos-tests/tests/real/drained_updates.rs";
+const LATE_STARTS: &str = "chaos-tests/tests/real/late_starts.rs";
 
 const DAMAGED_FILE: Place = Place::Test(DAMAGE, "damaged_file_is_named_or_has_no_effect");
 const CUT_ANYWHERE: Place =
@@ -57,7 +59,7 @@ const fn tested(
     Scenario { number, name, injects, figure, needs: &[], run: Run::Elsewhere(places) }
 }
 
-pub(super) const ALL: [Scenario; 30] = [
+pub(super) const ALL: [Scenario; 32] = [
     tested(
         9,
         "delay",
@@ -220,7 +222,13 @@ pub(super) const ALL: [Scenario; 30] = [
         "ca-rotated",
         "the CA is replaced while a minority with the leader is cut off",
         "the minority cannot replace it, and gets new certificates after the heal",
-        &[Place::Simulated("ca-replaced-during-a-partition")],
+        &[
+            Place::Simulated("ca-replaced-during-a-partition"),
+            Place::Test(
+                "chaos-tests/tests/real/authority.rs",
+                "the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused",
+            ),
+        ],
     ),
     tested(
         60,
@@ -339,7 +347,14 @@ pub(super) const ALL: [Scenario; 30] = [
         "clocks-behind",
         "all nodes start with clocks that are behind their certificates",
         "all are ready",
-        &[Place::Test(ABSENCES, "nodes_with_clocks_behind_the_newest_certificate_keep_running")],
+        &[
+            Place::Test(ABSENCES, "nodes_with_clocks_behind_the_newest_certificate_keep_running"),
+            Place::Test(
+                ABSENCES,
+                "a_worker_that_boots_alone_starts_its_tasks_with_an_expired_certificate_or_in_1970",
+            ),
+            Place::Simulated("wall-clocks-behind"),
+        ],
     ),
     tested(
         73,
@@ -372,9 +387,32 @@ pub(super) const ALL: [Scenario; 30] = [
         &[
             Place::Simulated("drained-while-an-update-is-paused"),
             Place::Test(
-                "node/control/src/tests/falling_back.rs",
-                "previous_version_replaces_lost_tasks_while_a_failed_update_is_paused",
+                DRAINED_UPDATES,
+                "a_drain_during_a_paused_update_starts_the_version_that_works",
             ),
+        ],
+    ),
+    tested(
+        83,
+        "update-while-drained",
+        "a service is updated while all its suitable nodes are drained",
+        "the update is rolled back at once, and the command fails",
+        &[
+            Place::Simulated("updated-while-drained"),
+            Place::Test(
+                DRAINED_UPDATES,
+                "an_update_is_rolled_back_at_once_if_its_only_node_is_drained",
+            ),
+        ],
+    ),
+    tested(
+        84,
+        "late-address-or-mount",
+        "the daemon starts before the machine has its address or its data directory",
+        "the node starts as soon as they exist",
+        &[
+            Place::Test(LATE_STARTS, "a_daemon_waits_for_its_address"),
+            Place::Test(LATE_STARTS, "a_daemon_waits_for_its_data_directory"),
         ],
     ),
 ];

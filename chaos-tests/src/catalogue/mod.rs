@@ -63,7 +63,7 @@ pub struct Scenario {
 }
 
 /// The catalogue has to cover all scenario numbers from 1 up to this number.
-pub const ASKED: u8 = 82;
+pub const ASKED: u8 = 84;
 
 /// All scenarios, sorted by number.
 pub fn all() -> Vec<Scenario> {

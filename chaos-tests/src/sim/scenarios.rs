@@ -73,7 +73,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 67] = [
+pub const ALL: [Scenario; 69] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -117,6 +117,7 @@ pub const ALL: [Scenario; 67] = [
         shape: THREE_AND_TWO,
         body: updates::drained_while_paused,
     },
+    Scenario { name: "updated-while-drained", shape: THREE, body: updates::while_drained },
     Scenario { name: "drain", shape: THREE_AND_TWO, body: drains::one },
     Scenario { name: "drain-all", shape: THREE, body: drains::all },
     Scenario { name: "quorum-lost-and-back", shape: THREE_AND_TWO, body: quorum_lost },
@@ -151,6 +152,7 @@ pub const ALL: [Scenario; 67] = [
     Scenario { name: "raft-lane-cut", shape: FIVE, body: lanes::raft },
     Scenario { name: "reads-while-cut-off", shape: FIVE, body: reads::cut_off },
     Scenario { name: "wall-clocks-apart", shape: THREE, body: clocks::apart },
+    Scenario { name: "wall-clocks-behind", shape: THREE_AND_TWO, body: clocks::behind },
     Scenario { name: "wall-clocks-jump", shape: THREE, body: clocks::jumping },
     Scenario { name: "retried-under-other-clocks", shape: THREE, body: clocks::retried },
     Scenario { name: "failing-disks", shape: THREE_AND_TWO, body: disks::failing },

@@ -1,11 +1,15 @@
 //! Nodes that were off until their certificates expired, and wrong clocks.
 
+use std::fs;
+
 use anyhow::{Result, ensure};
+use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{ClockLeftovers, Cluster, Swarm, spec, wait_until, wrong_clock};
 use swarm_model::node::Reachability;
 use swarm_node::api::types::{NodeEntry, Written};
 
-use crate::support::{LONG, SOON, skip};
+use crate::reboots::booted;
+use crate::support::{LONG, SOON, create, skip};
 
 /// Starts the daemons of some nodes with a clock that is off by the offset `by`.
 fn start(
@@ -96,4 +100,38 @@ async fn nodes_with_clocks_behind_the_newest_certificate_keep_running() -> Resul
     cluster.node(2).kill()?;
     start(&mut cluster, &[2], "+0", &mut leftovers)?;
     works(&cluster, 2, 3, "set").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_boots_alone_starts_its_tasks_with_an_expired_certificate_or_in_1970()
+-> Result<()> {
+    if wrong_clock("+0").is_none() || !rustix::process::geteuid().is_root() {
+        return skip("root and libfaketime are needed");
+    }
+    let mut leftovers = ClockLeftovers::default();
+    let mut cluster = Cluster::start(1, 1).await?;
+    create(&cluster, &spec::service("web", 4, &spec::STAYS)?).await?;
+    cluster.converged(0, "web", SOON).await?;
+    let running = |cluster: &Cluster| {
+        programs(cluster, "web").map(|all| all.iter().filter(|it| it.node == 1).count())
+    };
+    let wanted = running(&cluster)?;
+    ensure!(wanted > 0, "nothing runs on the worker");
+    cluster.node(0).lose_machine()?;
+    let id = cluster.scratch().join("boot_id");
+    for (boot, by) in [(2, "+100d"), (3, "@1970-01-01 00:01:00")] {
+        cluster.node(1).lose_machine()?;
+        wait_until("the programs are gone", SOON, async || {
+            (running(&cluster).ok()? == 0).then_some(())
+        })
+        .await?;
+        fs::write(&id, format!("5f2d4f2c-6f0e-4a63-9f0b-00000000000{boot}\n"))?;
+        cluster.node(1).wrap(booted(&id.display().to_string()));
+        start(&mut cluster, &[1], by, &mut leftovers)?;
+        wait_until(&format!("the tasks run with the clock {by}"), SOON, async || {
+            (running(&cluster).ok()? == wanted).then_some(())
+        })
+        .await?;
+    }
+    Ok(())
 }

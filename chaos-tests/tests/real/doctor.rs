@@ -29,6 +29,7 @@ async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result
     ensure!(of(&running, "port")?.found.contains("used by the daemon"), "{running:?}");
     ensure!(of(&running, "clocks")?.found.contains("of 1 other"), "{running:?}");
     ensure!(of(&running, "disk sync")?.found.contains("4 KiB"), "{running:?}");
+    ensure!(of(&running, "certificate")?.found.contains("valid until"), "{running:?}");
     ensure!(of(&running, "node")?.verdict == Verdict::Ok, "{running:?}");
 
     cluster.node(1).kill()?;

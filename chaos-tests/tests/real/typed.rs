@@ -7,10 +7,10 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use http::Method;
 use serde_json::Value;
-use swarm_chaos::real::{Cluster, Swarm, swarm};
+use swarm_chaos::real::{Cluster, Swarm, spec, swarm, wait_until};
 use tokio::process::Command;
 
-use crate::support::{fails, refused};
+use crate::support::{SOON, create, fails, refused};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_gets_exactly_the_typed_and_saved_text() -> Result<()> {
@@ -39,6 +39,30 @@ async fn a_program_gets_exactly_the_typed_and_saved_text() -> Result<()> {
     fails(&run(&create("other", "node.role==manager")).await?, 2, "env, line 2: the byte 0xf6")?;
     let reply = cluster.client(0).send(Method::POST, "/v1/leave", b"[]".to_vec()).await?;
     refused(reply.json::<Value>(), "invalid", "expected struct LeaveRequest")?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_time_without_an_offset_is_in_the_zone_of_the_user() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    create(&cluster, &spec::service("web", 1, &["/bin/sh", "-c", "echo hello; sleep 600"])?)
+        .await?;
+    // Shows the output since five minutes ago in Tokyo. In UTC, that time of day is nine hours ahead.
+    let script = r#"TZ=$2 "$0" --data-dir "$1" service logs --raw web \
+        --since "$(TZ=JST-9 date -d '5 minutes ago' +%Y-%m-%dT%H:%M:%S)""#;
+    let logs = async |zone: &str| -> Result<Vec<u8>> {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]).arg(swarm()?).arg(&dir).arg(zone).env_remove("SWARM_HOST");
+        let ended = shell.output().await?;
+        ensure!(ended.status.success(), "{ended:?}");
+        Ok(ended.stdout)
+    };
+    wait_until("a user in Tokyo sees the line", SOON, async || {
+        (logs("JST-9").await.ok()? == b"hello\n").then_some(())
+    })
+    .await?;
+    ensure!(logs("UTC0").await?.is_empty(), "a line from before --since is shown");
     Ok(())
 }
 

@@ -59,6 +59,29 @@ pub(super) fn apart(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
+/// Scenario 72 of the catalogue: after a power cut, all machines boot with clocks that are far behind.
+pub(super) fn behind(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        create(run, "web", 6).await?;
+        until_exact(run, 10).await?;
+        run.start_clients(4);
+        for number in run.cluster.numbers() {
+            run.cluster.kill(number, Kill::Power).await?;
+        }
+        for number in run.cluster.numbers() {
+            let hours = i64::from(run.chance.between(2, 24 * 365));
+            run.cluster.set_clock(number, -hours * 60 * MINUTE_MS)?;
+            run.cluster.world.count("fault: wall clock set");
+            run.cluster.boot(number).await?;
+        }
+        until_settled(run, 30).await?;
+        create(run, "later", 3).await?;
+        until_exact(run, 30).await?;
+        run.settle().await
+    }
+    .boxed()
+}
+
 /// Scenario 54 of the catalogue: clocks repeatedly jump by up to five minutes.
 pub(super) fn jumping(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {

@@ -199,6 +199,30 @@ pub(super) fn drained_while_paused(run: &mut Run) -> BoxFuture<'_, anyhow::Resul
     .boxed()
 }
 
+/// An update is rolled back at once if all nodes are drained, and the old tasks keep running.
+pub(super) fn while_drained(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        let id = first_runs(run).await?;
+        for number in run.cluster.numbers() {
+            drains::set(run, number, Availability::Pause).await?;
+        }
+        // A paused node accepts no tasks, so none move while the nodes are drained one after the other.
+        for number in run.cluster.numbers() {
+            drains::set(run, number, Availability::Drain).await?;
+        }
+        let before = running(run);
+        let spec = spec("second");
+        agree(run, Op::UpdateService { id, version: None, spec, steered: true }).await?;
+        until_over(run, id, UpdateKind::Rollback, "first").await?;
+        ensure!(running(run) == before, "tasks were replaced");
+        for number in run.cluster.numbers() {
+            drains::set(run, number, Availability::Active).await?;
+        }
+        run.settle().await
+    }
+    .boxed()
+}
+
 pub(super) fn survive_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let id = first_runs(run).await?;
