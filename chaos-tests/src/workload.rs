@@ -99,7 +99,7 @@ impl Done {
     /// Checks that the load was high enough for the run to be meaningful.
     ///
     /// # Errors
-    /// When it was not.
+    /// When the load was too low.
     pub fn at_least(&self, acknowledged: u64) -> Result<()> {
         ensure!(
             self.acknowledged >= acknowledged,
@@ -163,7 +163,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Reads a register, usually one of another client, and compares the result with the acknowledged writes.
+    /// Reads a register, usually another client's, and compares the result with the acknowledged writes.
     async fn read_some(&mut self) -> Result<()> {
         let all = self.registers.all();
         let seed = self.counters.reads.load(Ordering::Relaxed);

@@ -114,7 +114,7 @@ impl From<io::Error> for Failure {
 /// Calls `action` once for each distinct reference, even after failures. Ctrl-C skips the remaining references.
 ///
 /// # Errors
-/// The first failure, together with the messages of the others.
+/// The first failure, together with the messages of the other failures.
 pub(crate) async fn for_each<T: Clone + Ord + fmt::Display>(
     references: &[T],
     mut action: impl AsyncFnMut(T) -> Result<(), Failure>,

@@ -48,7 +48,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     }
     report.add(Row::alone("build of 20 steps without a change", again.median(), UNCHANGED));
     if has_buildah {
-        // By default, buildah stores one layer for all steps, and no cache. That is its fastest mode.
+        // By default, buildah stores all steps in one layer and keeps no cache. That is its fastest mode.
         let limit = ("buildah", other.median());
         report.add(Row::span("first build of 20 steps", first.median(), limit, other.median()));
     } else {
@@ -73,7 +73,7 @@ fn context(home: &Path) -> Result<String> {
     Ok(context.display().to_string())
 }
 
-/// Times a buildah command. buildah runs in its own mount namespace, in which its store stays mounted.
+/// Times a buildah command. The command runs in its own mount namespace, because buildah leaves its store mounted.
 fn buildah(home: &Path, words: &[&str]) -> Result<Duration> {
     let mut command = Command::new("unshare");
     command.args(["-m", "buildah", "--storage-driver", "overlay"]);

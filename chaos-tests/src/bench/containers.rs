@@ -30,8 +30,8 @@ const IMAGE: &str = "bench:1";
 const ONE: u32 = 5;
 /// A number of replicas that is large enough for each node to get some.
 const SPREAD: u32 = 9;
-/// Number of replicas for the memory measurement. There are ten on each node, since containers on a node share
-/// some of their memory.
+/// Number of replicas for the memory measurement. Each node gets ten, so that the figure reflects the memory that
+/// containers on a node share.
 const DENSE: u32 = 30;
 /// Maximum time until 100 replicas run.
 const HUNDRED: Duration = Duration::from_secs(3);
@@ -75,7 +75,7 @@ fn service(name: &str, replicas: u32) -> Result<ServiceSpec> {
 }
 
 async fn create(cluster: &Cluster, bare: &Bare, runs: usize, report: &mut Report) -> Result<()> {
-    // This copies the image to all nodes.
+    // A first service with replicas on all nodes makes each node copy the image before the measurement.
     create::of(cluster, 0, &service("first", SPREAD)?).await?;
     for (replicas, target) in [(1, bare.wall * ONE), (100, HUNDRED)] {
         let mut created = Samples::new();

@@ -23,14 +23,14 @@ const REPLICAS: usize = 10;
 /// Pause between two reads of the task list.
 const POLL: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The waiting clients: their number, the reads of each, and the time from one read to the next.
+/// The waiting clients: their number, the number of reads per client, and the time from one read to the next.
 const CLIENTS: usize = 50;
 const READS: usize = 50;
 const READ_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum CPU use of the daemon for these clients, in percent of a core.
 const CPU_TARGET: f64 = 10.0;
 const SERVICES: usize = 100;
-/// Maximum time to parse and plan that many services.
+/// Maximum time to parse and plan a stack of [`SERVICES`] services.
 const PLAN: Duration = Duration::from_millis(100);
 /// The pause after each task of an update. The update lasts as long as the clients read.
 const UPDATE_DELAY: Duration = Duration::from_secs(1);
@@ -39,7 +39,8 @@ const UPDATE_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Load {
     Steady,
-    /// An update replaces its tasks, one at a time. The figure includes the daemon's work for that.
+    /// An update replaces the service's tasks, one at a time. The figure includes the daemon's work for the
+    /// update.
     Updating,
 }
 
@@ -172,7 +173,8 @@ async fn waiting(daemon: i32, connect: &impl Fn() -> Client, load: Load) -> Resu
     let before = processes::usage(daemon)?.ticks;
     try_join_all((0..CLIENTS).map(reader)).await?;
     let used = f64::from(u32::try_from(processes::usage(daemon)?.ticks - before)?);
-    // The planned time counts, so that a daemon that delays the reads gains nothing.
+    // The CPU time is divided by the planned duration, not the actual one. Otherwise, a daemon could improve its
+    // figure by delaying the reads.
     let seconds = READ_INTERVAL.as_secs_f64() * f64::from(u32::try_from(READS)?);
     let per_second = f64::from(u32::try_from(rustix::param::clock_ticks_per_second())?);
     let percent = used / per_second / seconds * 100.0;

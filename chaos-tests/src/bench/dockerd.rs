@@ -6,11 +6,12 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::Result;
 
-/// The engine writes to these directories whatever its options are.
+/// Mounts a tmpfs on `/run` and `/opt`, because the engine writes to these directories regardless of its options.
+/// Also brings up the loopback interface.
 const PREPARE: &str =
     "mount -t tmpfs run /run && mount -t tmpfs opt /opt && busybox ip link set lo up";
 
-/// A running `dockerd`. It ends with all its containers when this value is dropped.
+/// A running `dockerd`. Dropping this value kills the engine and all its containers.
 #[derive(Debug)]
 pub(super) struct Dockerd {
     /// The socket of its API. It appears a moment after the start.

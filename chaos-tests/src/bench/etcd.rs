@@ -20,7 +20,7 @@ const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 const MEMBERS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Position of the members' addresses in a block, after those of the nodes.
+/// The index of the first member's address in an address block. The lower indexes belong to the nodes.
 const FIRST_ADDRESS: usize = 8;
 
 /// Three members. Dropping the value kills them.

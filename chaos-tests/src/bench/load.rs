@@ -1,4 +1,4 @@
-//! Runs writers at full speed for a while. Each waits for an answer before its next write.
+//! Runs writers at full speed for a while. Each writer waits for a response before its next write.
 
 use std::future::Future;
 use std::time::Duration;

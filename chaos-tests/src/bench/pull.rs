@@ -20,7 +20,7 @@ use crate::real::{Cluster, Registry, Stopwatch, Swarm};
 const SIZE: u64 = 100_000_000;
 /// Directory of real files that exists on every machine.
 const FILES: &str = "/usr";
-/// Maximum time of a pull, as a multiple of the necessary work.
+/// Maximum time of a pull, as a multiple of the baseline.
 const RATIO: f64 = 1.3;
 /// Number of bytes per read.
 const PART: usize = 256 << 10;

@@ -14,7 +14,7 @@ pub struct Row {
     pub figure: String,
     /// The baseline: what the machine achieves without swarm, measured in the same run.
     pub raw: String,
-    /// The ratio of the two.
+    /// The ratio of the figure to the baseline.
     pub ratio: String,
     /// The target.
     pub target: String,

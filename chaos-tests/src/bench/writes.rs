@@ -22,9 +22,9 @@ const TIME: Duration = Duration::from_secs(2);
 /// The nodes to which clients connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Aim {
-    /// All connect to the leader.
+    /// All clients connect to the leader.
     Leader,
-    /// They are spread evenly over all nodes.
+    /// The clients are spread evenly over all nodes.
     Spread,
 }
 

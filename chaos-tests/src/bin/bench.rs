@@ -11,7 +11,8 @@ use swarm_runtime::process;
 const RUNS: usize = 5;
 
 struct Options {
-    /// Sorted as in [`NAMES`], because memory can only be measured before the larger benchmarks.
+    /// The selected benchmarks, in the order of [`NAMES`]. The order matters, because memory has to be measured
+    /// before the larger benchmarks run.
     names: Vec<&'static str>,
     runs: usize,
     markdown: bool,
@@ -41,7 +42,7 @@ fn main() -> Result<ExitCode> {
     if let Some(code) = process::run_if_asked(std::env::args_os()) {
         return Ok(code);
     }
-    // This program is also the one that tasks in networks run.
+    // In the network benchmarks, the tasks run this same program.
     if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
         return done.map(|()| ExitCode::SUCCESS);
     }

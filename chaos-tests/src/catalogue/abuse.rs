@@ -50,7 +50,7 @@ pub(super) const ALL: [Scenario; 3] = [
 const BURST: usize = 100;
 
 /// A QUIC Initial packet of version 1 with random connection ids and the minimum size of a first datagram. Its
-/// protected part is random, so the receiver derives keys and then drops it.
+/// protected part is random, so the receiver has to derive keys before it can drop the packet.
 fn initial(chance: &mut Chance) -> Vec<u8> {
     let mut packet = vec![0xc3, 0, 0, 0, 1, 8];
     packet.extend(chance.word().to_be_bytes());

@@ -83,7 +83,8 @@ async fn sync_fails(ask: Ask) -> Result<Sheet> {
         .await
         .with_context(|| format!("a failed sync went unnoticed: k = {k}"))?;
         stage.sheet.say(format!("round {round}: k = {k}, node {number}: reported"));
-        // By now the daemon has either exited, or restarted within its process, where it would fail again.
+        // By now the daemon has either exited or restarted within its process. A restarted daemon still runs under
+        // strace and would fail again, so it is killed.
         stage.cluster.node(number).kill()?;
         stage.cluster.node(number).wrap(Vec::new());
         stage.restart(number).await.with_context(|| format!("after a failed sync, k = {k}"))?;

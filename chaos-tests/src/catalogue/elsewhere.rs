@@ -1,5 +1,5 @@
-//! Faults in the catalogue that are not injected into real clusters, and the tests that cover them. A test below
-//! checks that the named tests exist.
+//! The faults of the catalogue that are not injected into real clusters, each with the tests that cover it
+//! instead. A test below checks that the named tests exist.
 
 use std::fmt;
 

@@ -151,7 +151,7 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
         let log = fs::read_to_string(cluster.nodes()[0].log_file());
         log.is_ok_and(|log| is_named(path, &log))
     };
-    // Data may be missing if the log names the file.
+    // A response may differ from the original only if the node's log names the damaged file.
     for ((what, _), (now, before)) in ASKED.iter().zip(answers(cluster).await?.iter().zip(truth)) {
         ensure!(now == before || told(cluster), "{what} was {before}, is {now}");
     }

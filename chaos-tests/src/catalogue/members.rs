@@ -131,7 +131,8 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         let watch = Stopwatch::start();
         let number = stage.cluster.len() - 1;
         stage.sheet.injected("join killed", 1);
-        // Does what a user would do: joins again, and starts the node if the directory already has one.
+        // Does what a user would do: joins again. If that fails because the directory already holds a node, starts
+        // that node.
         stage.cluster.node(number).spawn(&join)?;
         if stage.cluster.node(number).serving().await.is_err() {
             stage.cluster.node(number).kill()?;
@@ -231,7 +232,7 @@ async fn promote_demote(ask: Ask) -> Result<Sheet> {
 async fn removed_while_cut(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
     let leader = stage.cluster.leader().await?;
-    // The last follower is removed, so that the numbers of the others do not change.
+    // The last follower is removed, so that the numbers of the other nodes do not change.
     let number = if leader == MANAGERS - 1 { MANAGERS - 2 } else { MANAGERS - 1 };
     let id = stage.id(number).await?;
     let (one, rest) = stage.sides(&[number]);
@@ -283,7 +284,7 @@ async fn absent(cluster: &Cluster) -> Result<Vec<NodeId>> {
     Ok(all.iter().map(|it| it.node.id).filter(|id| !known.contains(id)).collect())
 }
 
-/// Number and size of additional configs, which make the installation of a snapshot take a while.
+/// Number and size of additional configs. They enlarge the snapshot, so that installing it takes a while.
 const BALLAST: usize = 12;
 const BALLAST_BYTES: usize = 500 * 1024;
 /// The log filter of the daemons, and the log messages that show that a snapshot is being sent or was installed.

@@ -40,7 +40,7 @@ const HISTORY_MIB: u64 = 128;
 /// Maximum disk space for the history of one minute of a soak run.
 const SOAK_MIB_MINUTE: u64 = 5;
 
-/// Checks the requirements that all runs share, and those in `needs`.
+/// Checks the requirements that all runs share, and the additional requirements in `needs`.
 ///
 /// # Errors
 /// The missing requirement, as a reason to skip.
@@ -52,7 +52,8 @@ pub(super) fn check_all(needs: &[Need], ask: &Ask) -> Result<()> {
     Ok(())
 }
 
-/// Checks the requirements that all runs share, and the disk space for the histories of a soak of this duration.
+/// Checks the requirements that all runs share, and that the disk has space for the histories of a soak run that
+/// lasts for `time`.
 ///
 /// # Errors
 /// The missing requirement, as a reason to skip.

@@ -295,7 +295,8 @@ async fn corruption(ask: Ask) -> Result<Sheet> {
 
 async fn loss(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
-    // The floor is low, because most clients are waiting when two out of five packets are lost.
+    // The minimum operation rate is low: when two out of five packets are lost, most clients spend their time
+    // waiting.
     stage.floor = 5.0;
     for (percent, least) in [(5, 99.0), (20, 95.0), (40, 50.0)] {
         stage.watch.forget_downs();

@@ -186,7 +186,8 @@ async fn paths(_ask: Ask) -> Result<Sheet> {
     sleep(Duration::from_secs(1)).await;
     shop.plug(last, "up")?;
     continues("machine disconnected").await?;
-    // The mesh still works, so only the data planes notice it.
+    // Only the frames between the data planes are dropped. The mesh still works, so the daemons do not notice the
+    // fault.
     let frames = |verb: &str| {
         let machine = shop.site.network(&last.to_string());
         ip(&format!("-n {machine} rule {verb} ipproto udp dport {FRAMES_PORT} blackhole"))

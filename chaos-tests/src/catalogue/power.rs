@@ -91,8 +91,8 @@ async fn power_one(ask: Ask) -> Result<Sheet> {
     let (rounds, mut lost, mut outages) = (ask.rounds(50, 3), 0, Vec::new());
     for round in 0..rounds {
         sleep(chance.millis(100, 1_500)).await;
-        // The leader is hit in every other round. The leader syncs before it answers clients, and followers sync
-        // before they acknowledge entries.
+        // Every other round hits the leader, and the remaining rounds hit a random node. Both roles need testing:
+        // the leader must sync before it answers clients, and followers must sync before they acknowledge entries.
         let leader = stage.cluster.leader().await?;
         let drawn = chance.between(0, 4) as usize;
         let hit = if round % 2 == 0 { leader } else { drawn };

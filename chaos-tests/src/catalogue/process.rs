@@ -149,8 +149,8 @@ async fn minority_killed(ask: Ask) -> Result<Sheet> {
         for number in &all[..2] {
             stage.cluster.node(*number).serving().await?;
         }
-        // The next managers are killed only after these have recovered. Killing them earlier would cost the
-        // cluster its majority.
+        // The next round begins only after the restarted managers have recovered. Killing more managers before
+        // that would cost the cluster its majority.
         stage.heals().await?;
     }
     stage.slots(from, 99.0);

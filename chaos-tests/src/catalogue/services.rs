@@ -141,8 +141,8 @@ async fn leftovers(ask: Ask) -> Result<Sheet> {
     let mut differing = None;
     let clean = wait_until("nothing is left", PATIENCE, async || {
         let after = state(&shop).await.ok()?;
-        // Only additions count: the nftables chain for a particular number of tasks may have been removed in the
-        // meantime.
+        // Only new words count as leftovers. Words may disappear legitimately: the nftables chain for a particular
+        // number of tasks may have been removed in the meantime.
         let additional = |(what, mut words): (String, Vec<String>)| {
             for known in before.get(&what).into_iter().flatten() {
                 words.binary_search(known).map(|at| words.remove(at)).ok();

@@ -163,7 +163,7 @@ async fn killed(stage: &mut Stage, numbers: &[usize], dark: Duration) -> Result<
     for number in numbers {
         stage.kill(*number)?;
     }
-    // Without a majority, no write can succeed before the restart.
+    // If a majority was killed, no write can succeed before the restart, so the outage cannot be measured yet.
     let early = if most { None } else { Some(stage.outage().await?) };
     sleep(dark).await;
     for number in numbers {

@@ -152,8 +152,8 @@ async fn killed_replying(ask: Ask) -> Result<Sheet> {
     let mut chance = Chance::new(ask.seed, "killed-replying");
     let (mut open, mut applied, mut between, mut wrong) = (0, 0, 0, 0);
     let rounds = ask.rounds(20, 3);
-    // The delay grows after a kill that was too early and shrinks after one that was too late, until it hits the
-    // right moment.
+    // The kill has to fall between commit and reply. To find that moment, the delay grows after a kill that was
+    // too early and shrinks after a kill that was too late.
     let mut pause = Duration::from_millis(6);
     // Additional rounds run until a kill falls between commit and reply.
     for round in 0..4 * rounds {

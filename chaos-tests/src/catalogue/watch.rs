@@ -21,7 +21,7 @@ use crate::real::{Client, Cluster, Stopwatch, processes};
 const PACE: Duration = Duration::from_millis(100);
 /// Tasks, nodes and memory are read only once in this many polls.
 const WIDE_EVERY: u64 = 10;
-/// Time for a node to answer. If it does not, the next poll tries again.
+/// Time limit for a node's response. After a timeout, the next poll tries again.
 const PATIENCE: Duration = Duration::from_millis(800);
 
 /// A running observer.

@@ -11,7 +11,7 @@ use super::meter::measure;
 use super::mutate::{Random, mutant};
 use super::{corpus, targets};
 
-/// Stack size of the decoding thread, a fraction of what the program's threads have.
+/// Stack size of the decoding thread. It is a fraction of the stack size of the product's threads.
 pub const STACK: usize = 512 << 10;
 /// Memory that is allowed for any input. If a sequence declares a length but lacks the elements, serde still
 /// allocates up to 1 MiB at each nesting level.

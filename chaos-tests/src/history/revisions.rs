@@ -42,7 +42,7 @@ pub enum Evidence<'a> {
 /// The result of the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Checked {
-    /// Number of operations with a known place in the order.
+    /// Number of operations with a known position in the order.
     pub placed: usize,
     /// Number of answered operations without a revision, which are not checked.
     pub unplaced: usize,

@@ -83,7 +83,7 @@ fn matters(operation: &Operation, seen: &HashSet<Option<u64>>) -> bool {
     }
 }
 
-/// A step of the search: the operation that took effect, and the content of the register before it.
+/// A step of the search: the operation that took effect, and the content of the register before that operation.
 type Step = (usize, Option<u64>);
 
 fn search(operations: &[&Operation]) -> Verdict {
@@ -94,7 +94,8 @@ fn search(operations: &[&Operation]) -> Verdict {
     let (mut taken, mut holds): (Vec<Step>, Option<u64>) = (Vec::new(), None);
     let mut stuck: Option<(usize, usize)> = None;
     let (mut at, mut steps) = (calls.first(), 0_u64);
-    // Writes without an answer may take effect after everything else, so they need no place in the order.
+    // Writes without an answer may take effect after everything else, so the search is complete once all answered
+    // operations are ordered.
     while answered > 0 {
         steps += 1;
         if steps > STEPS_MAX {
@@ -121,8 +122,8 @@ fn search(operations: &[&Operation]) -> Verdict {
             }
             continue;
         }
-        // The search has reached the answer of an operation that has no place in the order yet, so it has to
-        // backtrack.
+        // The search has reached the answer of an operation that is not in the order yet. An operation must take
+        // effect before its answer, so the search backtracks.
         if let Some(operation) = calls.answered(at) {
             stuck = stuck.max(Some((taken.len(), operation)));
         }

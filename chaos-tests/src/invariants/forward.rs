@@ -31,7 +31,7 @@ impl StatesGoForward {
             let task = &entry.task;
             let now = Seen { revision: look.revision, state: task.status.state, node: task.node };
             let known = *self.tasks.entry(task.id).or_insert(now);
-            // Replicas can lag, so the revisions determine the order.
+            // Replicas can lag, so the revisions decide which of the two observations is newer.
             let (older, newer) =
                 if known.revision <= now.revision { (known, now) } else { (now, known) };
             if older.state > newer.state {

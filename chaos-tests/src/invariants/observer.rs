@@ -15,7 +15,7 @@ use crate::real::{Client, Cluster};
 
 /// Pause between two polls of all nodes.
 const PACE: Duration = Duration::from_millis(100);
-/// Time for a node to answer. If it does not, the next poll tries again.
+/// Time limit for a node's response. After a timeout, the next poll tries again.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The state of one node at one moment.

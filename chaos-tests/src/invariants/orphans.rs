@@ -10,7 +10,7 @@ use swarm_model::task_state::ObservedState;
 use super::slots::programs;
 use crate::real::{Cluster, wait_until};
 
-/// Waits until the programs of a service match the running tasks according to the node `witness`.
+/// Waits until the programs of a service match the tasks that the node `witness` reports as running.
 ///
 /// # Errors
 /// When programs are still extra or missing after `within`. The message lists them.

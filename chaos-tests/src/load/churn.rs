@@ -39,8 +39,8 @@ pub struct Churned {
     pub open: BTreeSet<String>,
     /// The services in `open` whose creation was not acknowledged. They may still be created later.
     pub unborn: BTreeSet<String>,
-    /// Services that were created and kept, with their possible specs: the last acknowledged one, and those whose
-    /// requests got no answer.
+    /// Services that were created and kept, with their possible specs: the last acknowledged spec, and the specs
+    /// of unanswered requests.
     pub kept: BTreeMap<String, Vec<ServiceSpec>>,
     /// Number of acknowledged changes.
     pub changes: u64,
@@ -126,8 +126,8 @@ async fn pause(stop: &CancellationToken) {
 }
 
 impl Churned {
-    /// Updates the possible specs of a service after a change to `spec`. A change without an answer may still be
-    /// applied after later ones.
+    /// Updates the possible specs of a service after a request to change it to `spec`. An unanswered change stays
+    /// possible, since it may still be applied after later changes.
     fn note(
         &mut self,
         ended: Result<Written, ClientError>,

@@ -22,7 +22,8 @@ use crate::register::number;
 const PATIENCE: Duration = Duration::from_secs(12);
 /// One in this many operations is a write.
 const WRITES_EVERY: u64 = 2;
-/// A client that left its own node because the node was unavailable returns to it after this many operations.
+/// A client switches to another node if its own node is unavailable. It returns to its own node after this many
+/// operations.
 const COMES_HOME_EVERY: u64 = 16;
 
 /// A client, and how to reach all nodes.

@@ -1,6 +1,6 @@
 //! The load of a chaos run: clients that use registers and services through all nodes, and their history.
 //!
-//! The clients behave like real ones. If a node is not available, they use the next one. If an answer does not
+//! The clients behave like real clients. If a node is not available, they use the next node. If an answer does not
 //! arrive, the outcome of the write remains unknown.
 
 mod churn;

@@ -43,7 +43,7 @@ impl Block {
         Self { number }
     }
 
-    /// The address before the first one of this block.
+    /// The base address of this block. The usable addresses follow it.
     fn base(&self) -> u32 {
         let pid = std::process::id();
         // 127.0 to 127.15 are left for other uses.

@@ -42,7 +42,7 @@ fn find() -> Result<PathBuf> {
         && is_stale(&binary)?
     {
         let mut build = Command::new(cargo);
-        // Building the whole workspace selects the same features as for the tests.
+        // With `--workspace`, cargo selects the same features as it did for the tests.
         build.args(["build", "--quiet", "--workspace", "--bin", "swarm"]);
         build.arg("--manifest-path").arg(root().join("Cargo.toml"));
         build.arg("--target-dir").arg(profile.parent().context("no target directory")?);

@@ -1,4 +1,5 @@
-//! Starts daemons with a wrong wall clock. libfaketime shifts it and does not change the monotonic clock.
+//! Starts daemons with a wrong wall clock. libfaketime shifts the wall clock and leaves the monotonic clock
+//! unchanged.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,8 +27,8 @@ fn fake_time() -> Option<PathBuf> {
         .find(|it| it.exists())
 }
 
-/// Removes the files that libfaketime leaves in shared memory for each killed process. Create this value before
-/// the cluster: values are dropped in reverse order, and this one has to be dropped after the cluster.
+/// When dropped, removes the files that libfaketime leaves in shared memory for each killed process. This value
+/// has to be dropped after the cluster. Values are dropped in reverse order, so create it before the cluster.
 #[derive(Debug, Default)]
 pub struct ClockLeftovers(Vec<i32>);
 

@@ -244,7 +244,7 @@ impl Cluster {
         &self.tasks
     }
 
-    /// The directory that contains all others.
+    /// The directory that contains all other directories of the cluster.
     pub fn scratch(&self) -> &Path {
         self.scratch.path()
     }

@@ -77,8 +77,8 @@ impl Disk {
     /// When it cannot be mounted.
     pub fn mount(&mut self) -> Result<()> {
         let image = self.image.as_ref().context("this disk is in memory and has no image")?;
-        // Set up a new loop device, because `mount -o loop` would reuse the previous one. A mount namespace that
-        // was created in the meantime can keep the previous device in use, and with it the stopped file system.
+        // Set up a new loop device, because `mount -o loop` would reuse the previous device. That device may still
+        // hold the stopped file system, if a mount namespace that was created in the meantime keeps it in use.
         let device = output(Command::new("losetup").args(["--find", "--show"]).arg(image))?;
         let mounted = run(Command::new("mount").arg(device.trim_end()).arg(&self.at));
         self.mounted = mounted.is_ok();

@@ -46,9 +46,9 @@ fn may_unshare() -> bool {
     tried.is_ok_and(|done| done.status.success())
 }
 
-/// The loopback interface transports a batch of segments (UDP GSO) as one large packet, so rules that match
-/// packets by size or drop a percentage of them would affect whole batches. Between real machines, the segments
-/// are separate packets.
+/// Prepares the loopback interface. By default, it transports a batch of segments (UDP GSO) as one large packet,
+/// whereas real machines exchange the segments as separate packets. Rules that match packets by size or drop a
+/// percentage of packets would then affect whole batches.
 fn prepare() -> Result<()> {
     let done = Command::new("ip")
         .args(["link", "set", "dev", "lo", "up", "gso_max_segs", "1"])

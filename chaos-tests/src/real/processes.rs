@@ -1,7 +1,7 @@
-//! Reads processes from `/proc`: those that belong to a node, and their resource use. Sends signals to them.
+//! Finds the processes of a node in `/proc`, reads their resource use, and sends signals to them.
 //!
 //! A process belongs to a node if its command line or working directory contains the data directory or the node's
-//! in-memory directory. Its child processes belong to the node as well.
+//! in-memory directory. The children of such a process belong to the node as well.
 
 use std::collections::BTreeMap;
 use std::fs;

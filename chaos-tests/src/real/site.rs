@@ -56,7 +56,7 @@ impl Site {
         Ok(site)
     }
 
-    /// The network namespace of a part: a machine by its number, or `switch`.
+    /// The network namespace of a part of the site. `part` is the number of a machine, or `switch`.
     pub fn network(&self, part: &str) -> String {
         format!("{}-{part}", self.name)
     }

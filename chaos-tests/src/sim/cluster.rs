@@ -261,7 +261,7 @@ impl Cluster {
                     ask_at = frame::decode(&refusal.detail)?;
                 }
                 Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::Unavailable => {
-                    // A leader that is cut off from the others would keep refusing forever, so go back to the
+                    // A leader that is cut off from the other nodes would refuse the join forever. Go back to the
                     // first node, which may know a newer leader.
                     ask_at = first;
                     tokio::time::sleep(Duration::from_millis(200)).await;

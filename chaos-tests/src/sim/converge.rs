@@ -159,7 +159,7 @@ pub fn exact(cluster: &Cluster) -> Result<(), String> {
         let wanted = match service.spec.mode {
             ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(0),
             ServiceMode::Global {} => hosts,
-            // The tasks of a job depend on its run.
+            // Jobs are skipped, because the number of their tasks depends on the progress of the run.
             ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob {} => continue,
         };
         let least = if hosts == 0 { 0 } else { wanted };

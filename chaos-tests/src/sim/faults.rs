@@ -52,7 +52,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Repairs what is due.
+    /// Repairs the faults whose time is up.
     async fn mend(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let now = Instant::now();
         if self.heals_at.is_some_and(|at| at <= now) {

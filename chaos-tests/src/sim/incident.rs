@@ -61,8 +61,8 @@ impl Incident {
         Self::Nothing
     }
 
-    /// Starts the clients, and causes the incident under their load. An incident that would lose the clients'
-    /// writes happens before the clients start instead.
+    /// Starts the clients, and causes the incident under their load. If the incident would lose the clients'
+    /// writes, it happens before the clients start.
     ///
     /// # Errors
     /// The violated check.

@@ -71,8 +71,8 @@ impl Observer {
                 }
                 leader = leader.max(Some((status.term, number, status.voters.clone())));
             }
-            // The status is empty until consensus has run for the first time. After a disk failure, the status may
-            // have a term that the node could not store and that no other node knows. Both cases are skipped.
+            // Two cases are skipped. The status is empty until consensus has run for the first time. After a disk
+            // failure, the status may have a term that the node could not store and that no other node knows.
             if !status.voters.is_empty() && status.fault.is_none() {
                 self.progress.see(number, seen(&up, &status))?;
             }
@@ -129,7 +129,8 @@ impl Observer {
     }
 }
 
-/// Whether `leader` reaches a majority of voters. Without one, it cannot commit the decision to stop a task.
+/// Whether `leader` reaches a majority of the voters. Without a majority, the leader cannot commit the decision to
+/// stop a task.
 fn has_majority(world: &World, leader: u32, voters: &BTreeSet<NodeId>) -> bool {
     let up = world.up().into_iter();
     let reached = up.filter(|(number, up)| {

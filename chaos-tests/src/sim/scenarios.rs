@@ -261,7 +261,7 @@ fn leader_of(run: &Run) -> anyhow::Result<u32> {
     leader(&run.cluster).context("there is no leader")
 }
 
-/// Waits for a leader among `numbers` other than `not`.
+/// Waits until one of the machines in `numbers` is the leader. The machine `not` does not count.
 async fn new_leader(run: &Run, numbers: &[u32], not: u32, seconds: u64) -> anyhow::Result<()> {
     let limit = Duration::from_secs(seconds);
     wait_until(&run.cluster, "a new leader", limit, || match leader(&run.cluster) {
@@ -435,8 +435,8 @@ fn daemon_restart_adopts(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A worker that is disconnected, or whose daemon is killed, has its tasks replaced on other nodes. When the
-/// worker returns, it stops its old tasks.
+/// A worker is disconnected or its daemon is killed, and its tasks are replaced on other nodes. When the worker
+/// returns, it stops its old tasks.
 fn worker_lost_and_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;

@@ -1,5 +1,5 @@
-//! Clients of the simulation. Each writes its own configs and services through any node that answers, retries
-//! with the same request id until the outcome is known, and reads the objects of others.
+//! Clients of the simulation. Each client writes its own configs and services through any node that answers, and
+//! retries with the same request id until the outcome is known. It also reads the objects of other clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::history::{Kind, Record};
 
 /// Maximum number of objects of a client at the same time.
 const OBJECTS_MAX: usize = 4;
-/// Maximum number of services among them.
+/// Maximum number of services among a client's objects.
 const SERVICES_MAX: usize = 2;
 /// Maximum number of replicas of a service.
 const REPLICAS_MAX: u32 = 5;

@@ -1,7 +1,7 @@
 //! The state that all parts of a simulation share: the running nodes, the broken links, the events, and the first
 //! violation.
 //!
-//! The driver changes it. Clients and the observer read it.
+//! The driver changes this state. Clients and the observer read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use super::clock::SimClock;
 use super::trace::Trace;
 use crate::history::Recorder;
 
-/// The shared state. Clones refer to the same one.
+/// The shared state. Clones share the same data.
 #[derive(Debug, Clone)]
 pub struct World {
     inner: Arc<Mutex<Inner>>,
@@ -34,14 +34,14 @@ struct Inner {
     replaced: BTreeSet<u32>,
     /// Set after a majority has lost committed records, until the observer has been told.
     went_back: bool,
-    /// For each machine, the incarnation that still has committed records that a majority has lost.
+    /// The incarnations, by machine, that still have committed records after a majority has lost them.
     overtaken: BTreeMap<u32, u32>,
     violation: Option<String>,
     trace: Trace,
     counts: BTreeMap<&'static str, u64>,
 }
 
-/// The state of a machine for other parts of the simulation.
+/// The state of a machine, as other parts of the simulation see it.
 #[derive(Debug, Clone)]
 pub struct MachineState {
     /// The id of its node.

@@ -45,7 +45,7 @@ pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>>
     Ok(times)
 }
 
-/// Sends requests through all machines, and keeps replacing all tasks of `web` until `requests` of them have been
+/// Sends requests through all machines, and keeps replacing all tasks of `web` until `requests` requests have been
 /// answered. Returns the results, and the number of updates.
 pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> {
     let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;

@@ -43,7 +43,8 @@ impl Namespace {
         }))
     }
 
-    /// Runs `work` in the namespace, and blocks until it ends. Sockets that it opens stay in the namespace.
+    /// Runs `work` in the namespace, and blocks until `work` returns. Sockets that `work` opens stay in the
+    /// namespace.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,

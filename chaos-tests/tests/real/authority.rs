@@ -22,7 +22,8 @@ use crate::support::{LONG, SOON, fails};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Whether a manager with this id and a new certificate of `ca` reaches a node.
+/// Whether the node `number` accepts a call from a manager that has the id `id` and a new certificate signed by
+/// `ca`.
 async fn is_let_in(cluster: &Cluster, number: usize, ca: &Root, id: NodeId) -> Result<bool> {
     let (key, tasks) = (NodeKey::generate()?, TaskGroup::new());
     let (request, now) = (key.request()?, SystemClock.now());

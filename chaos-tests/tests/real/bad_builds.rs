@@ -66,7 +66,7 @@ async fn a_build_stops_before_the_disk_is_full() -> Result<()> {
     }
     let cluster = Cluster::start(1, 0).await?;
     let site = Site::of(&cluster).await?;
-    // Builds leave 256 MiB free.
+    // Builds have to leave 256 MiB of the disk free, so a build can use at most 14 MiB of this disk.
     let Ok(_disk) = Disk::small(&site.dir.join("builds"), 270) else {
         return skip("this machine does not allow mounts");
     };

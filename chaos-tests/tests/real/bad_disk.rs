@@ -43,7 +43,7 @@ impl Small<'_> {
 
 impl Drop for Small<'_> {
     fn drop(&mut self) {
-        // The unmount is lazy, since a process may still write its log there.
+        // The unmount is lazy, since a process may still be writing its log to this file system.
         if let Err(error) = Command::new("umount").arg("-l").arg(self.0).status() {
             tracing::error!(at = %self.0.display(), %error, "may still be mounted");
         }

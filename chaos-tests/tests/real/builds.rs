@@ -161,7 +161,7 @@ async fn dockers_client_builds_images() -> Result<()> {
     let (is_built, said) = docker("FROM b:2\nRUN exit 7", "--no-cache").await?;
     ensure!(!is_built && said.contains("Other:2: RUN exit 7: The command"), "{said}");
 
-    // With buildx, which is a separate program, the client would send these requests.
+    // Docker's client would send these requests if buildx, a separate program, were installed.
     let mut client = Client::new(&site.dir.join("docker.sock"), TaskGroup::new());
     let builder = "/containers/buildx_buildkit_default/json";
     for (method, target) in [(Method::POST, "/build?version=2"), (Method::GET, builder)] {

@@ -30,7 +30,7 @@ async fn a_rollback_brings_the_config_back_and_a_restart_keeps_it() -> Result<()
                  --force web`";
     ensure!(updated.stderr.contains(offer), "{updated:?}");
     fails(&run("service update --force web", "").await?, 1, "was rolled back")?;
-    // The failed version of the service uses a different version of the config, so the diff shows that.
+    // The diff shows that the failed version of the service uses a different version of the config.
     let shown = run("service diff web", "").await?.ok()?;
     let differs = |sign: &str| {
         shown

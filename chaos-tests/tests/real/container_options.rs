@@ -11,8 +11,8 @@ use crate::support::{SOON, skip};
 /// Creates a service without waiting longer than its tasks need to start or stop.
 const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
-/// Each case has the options, a command to run in the container, and words that appear in the command's output
-/// only because of those options.
+/// Each case has the options, a command to run in the container, and the words that the command prints only if the
+/// options took effect.
 const OPTIONS: [(&str, &str, &str); 13] = [
     ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
     ("--init", "cat /proc/1/comm", "task-init"),

@@ -1,4 +1,4 @@
-//! Two processes of the same node: only the one that started later continues.
+//! Two processes of the same node: only the process that started later continues.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, wait_until};
@@ -38,7 +38,8 @@ async fn a_leader_stops_if_a_later_process_of_its_node_appears() -> Result<()> {
     gives_way(&mut cluster, leader, load).await
 }
 
-/// The later process has an old copy of the disk, so it needs a new replica. Only a leader can give it one.
+/// The later process has an old copy of the disk, so it needs a new replica. Only a leader can provide that
+/// replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;

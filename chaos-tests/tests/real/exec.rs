@@ -129,7 +129,7 @@ async fn programs_that_cannot_run_give_the_exit_codes_of_a_shell() -> Result<()>
     Ok(())
 }
 
-/// Starts these processes in a task and waits until they run.
+/// Starts the processes of [`FAMILY`] in a task and waits until they run.
 async fn family(asked: &Path, task: &str) -> Result<Child> {
     let mut child = exec(asked, &["-i"], task, &["sh", "-c", FAMILY]).start()?;
     let stdout = child.stdout.as_mut().context("stdout is not a pipe")?;
@@ -139,7 +139,7 @@ async fn family(asked: &Path, task: &str) -> Result<Child> {
     Ok(child)
 }
 
-/// Number of these processes on a node.
+/// Number of processes of [`FAMILY`] on a node.
 fn members(dir: &Path) -> usize {
     let all = processes::of_node(dir).unwrap_or_default();
     all.iter().filter(|process| process.command.contains(MARK)).count()

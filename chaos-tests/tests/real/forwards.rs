@@ -46,7 +46,7 @@ async fn forward(asked: &Path, to: &str) -> Result<(Child, String)> {
     Ok((child, at.to_owned()))
 }
 
-/// Waits for a connection to a task that listens. Returns the connection and the slot.
+/// Connects to `at` repeatedly until a task answers. Returns the connection and the task's slot.
 async fn connect(at: &str) -> Result<(TcpStream, char)> {
     wait_until("a task says who it is", SOON, async || {
         let mut connection = TcpStream::connect(at).await.ok()?;

@@ -22,7 +22,7 @@ use crate::support::{LONG, SOON, fails};
 /// The managers' keys in the backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Keys {
-    /// Those of both CAs.
+    /// The keys of both CAs.
     Both,
     /// Only the key of the former CA: the manager had not received the new key yet.
     Former,

@@ -46,7 +46,7 @@ const SERVER: &str = r#"use IO::Socket::INET; $SIG{PIPE} = "IGNORE"; my ($at, $w
     my $l = IO::Socket::INET->new(LocalAddr => $at, Listen => 9, ReuseAddr => 1) or die $!;
     while (my $c = $l->accept) { sysread $c, my $asked, 4096; my $how = -e $well ? "204 No Content" :
         "503 Service Unavailable"; syswrite $c, "HTTP/1.1 $how\r\n\r\n"; close $c }"#;
-/// Number of tests with that server.
+/// Number of tests that use [`SERVER`].
 const SERVERS: u32 = 3;
 
 /// A port of 127.0.0.1 for this test only. It is below the kernel's ephemeral port range.
@@ -55,7 +55,8 @@ fn own_port(test: u32) -> Result<u16> {
     Ok(u16::try_from(10_000 + std::process::id() % 5000 * SERVERS + test)?)
 }
 
-/// A service that runs this server on `port` with the probe `check`, and the path of the file.
+/// A service that runs [`SERVER`] on `port` with the probe `check`, and the path of the file that the server
+/// checks for.
 fn server(cluster: &Cluster, port: u16, check: Check) -> Result<(ServiceSpec, PathBuf)> {
     let (at, well) = (format!("127.0.0.1:{port}"), cluster.scratch().join("well"));
     let command = ["/usr/bin/perl", "-e", SERVER, &at, &well.display().to_string()];
@@ -176,7 +177,7 @@ async fn health_and_readiness_have_separate_probes() -> Result<()> {
     Ok(())
 }
 
-/// The number of processes on this machine that sleep for this time.
+/// The number of processes on this machine that run `sleep` with the argument `seconds`.
 fn sleepers(seconds: &str) -> Result<usize> {
     let expect = format!("sleep\0{seconds}\0");
     let lines = fs::read_dir("/proc")?.flatten().map(|entry| entry.path().join("cmdline"));

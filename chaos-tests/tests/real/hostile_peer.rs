@@ -100,7 +100,8 @@ async fn invalid_data_from_a_member_is_refused_and_the_cluster_continues() -> Re
         for &method in Method::ALL.iter().filter(|it| it.rule().lane != Lane::Join) {
             let body = garbage(&mut random, 4096);
             if method.rule().kind == Kind::Unary {
-                // An empty body is a valid request to leave, so this method is skipped.
+                // `Leave` is skipped, because the random body might be empty, and an empty body is a valid request
+                // to leave.
                 if method == Method::Leave {
                     continue;
                 }

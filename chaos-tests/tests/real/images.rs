@@ -9,7 +9,7 @@ use swarm_chaos::real::{BUSYBOX, Cluster, PASSWORD, Registry, Swarm, busybox, wa
 use crate::reboots::booted;
 use crate::support::{LONG, SOON, fails, skip};
 
-/// Whether this machine can run containers and has the program for them.
+/// Whether this machine can run containers and has busybox for their images.
 pub(crate) fn can_run() -> bool {
     rustix::process::geteuid().is_root() && Path::new(BUSYBOX).exists()
 }

@@ -15,13 +15,14 @@ use tokio::time::sleep;
 use crate::images::can_run;
 use crate::support::{LONG, SOON, fails, skip};
 
-/// Number of services that are interrupted. Each is killed a bit later than the one before it.
+/// Number of services that are interrupted. For each service, the kill comes a bit later than for the previous
+/// service.
 const ROUNDS: u32 = 8;
 const LATER: Duration = Duration::from_millis(60);
 /// Size of a layer that takes a moment to pull and unpack, in bytes.
 const LAYER: usize = 6 << 20;
-/// Size of a layer that does not fit on the disk, in bytes, and size of that disk in MiB. Images leave 256 MiB
-/// free.
+/// Size of a layer that does not fit on the disk, in bytes, and size of that disk in MiB. The image store always
+/// leaves 256 MiB of the disk free.
 const LARGE: usize = 96 << 20;
 const SMALL: u64 = 320;
 
@@ -123,7 +124,7 @@ async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> 
     let _disk = Disk::small(&dir.join("images"), SMALL)?;
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
-    // The compressed layer is small enough to be pulled.
+    // The compressed layer is small enough to be pulled. Only the unpacked layer does not fit.
     let large = archive(&scratch, "large", LARGE, b'l')?;
     let mut pack = Command::new("gzip");
     let mut pack = pack.arg("-1").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;

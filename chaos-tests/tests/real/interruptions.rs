@@ -1,4 +1,4 @@
-//! Ctrl-C during commands that wait: they fail and say what continues without them.
+//! Ctrl-C during commands that wait: the command fails, and says which work continues in the cluster.
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};

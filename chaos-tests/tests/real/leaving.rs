@@ -109,7 +109,8 @@ async fn all_leave_one_after_another_and_the_last_one_by_force() -> Result<()> {
     Ok(())
 }
 
-/// The managers hand over the leadership to each other. The remaining one must accept tasks again.
+/// The managers hand over the leadership to each other. The last manager cannot leave, and must accept tasks
+/// again.
 #[tokio::test(flavor = "multi_thread")]
 async fn if_all_managers_leave_at_once_one_of_them_stays() -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;

@@ -16,7 +16,7 @@ pub(crate) async fn run(dir: &Path, line: &str) -> Result<String> {
     Swarm::at(dir, &line.split(' ').collect::<Vec<_>>()).run().await?.ok()
 }
 
-/// Waits until a command in a container prints this.
+/// Waits until a command in a container prints `expected`.
 pub(crate) async fn prints(dir: &Path, line: &str, expected: &str) -> Result<()> {
     let mut last = None;
     let found = wait_until(&format!("`{line}` prints {expected}"), SOON, async || {
@@ -93,10 +93,10 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
     for slot in 1..=3 {
         prints(&dir, "exec client busybox wget -qO- http://site/", &format!("web {slot}")).await?;
     }
-    // Tasks have host names, by which the others find them.
+    // Tasks have host names, which other tasks can resolve.
     prints(&dir, "exec client hostname", "client-1").await?;
     prints(&dir, "exec client busybox wget -qO- http://web-2/", "web 2").await?;
-    // Names in this domain are never forwarded to this machine's DNS servers.
+    // Names in `swarm.internal` are never forwarded to this machine's DNS servers.
     let stranger = ["exec", "stranger", "busybox", "wget", "-qO-", "http://web.swarm.internal/"];
     let outside = Swarm::at(&dir, &stranger).run().await?;
     ensure!(outside.stderr.contains("bad address"), "another network has the name: {outside:?}");

@@ -11,12 +11,12 @@ use swarm_node::api::types::{Info, TaskEntry, Written};
 
 use crate::support::{LONG, SOON, skip};
 
-/// Maximum time from the start of the daemon.
+/// Maximum time from the start of the daemon until its tasks run.
 const STARTS_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
 /// Long enough for the leader to check the tasks several times.
 const LOOKED_AT: std::time::Duration = std::time::Duration::from_secs(8);
 
-/// Runs the daemon in its own mount namespace, where the kernel has another boot id.
+/// Runs the daemon in its own mount namespace, where the kernel appears to have the boot id `id`.
 pub(crate) fn booted(id: &str) -> Vec<String> {
     let mount = format!("mount --bind {id} /proc/sys/kernel/random/boot_id && exec \"$@\"");
     ["unshare", "--mount", "sh", "-c", &mount, "sh"].map(str::to_owned).to_vec()

@@ -8,7 +8,8 @@ use swarm_node::api::types::{Info, Written};
 
 use crate::support::{LONG, SOON};
 
-/// Stops a manager, runs `swarm node WORDS` for it on node 0, and starts it with `init --force-new-cluster`.
+/// Stops a manager, runs `swarm node WORDS` for that manager on node 0, and starts the manager with `init
+/// --force-new-cluster`.
 async fn found_its_own(cluster: &mut Cluster, number: usize, words: &[&str]) -> Result<()> {
     let id = cluster.nodes()[number].info().await?.node_id.to_string();
     cluster.node(number).stop().await?;

@@ -75,7 +75,8 @@ async fn a_daemon_that_restarts_slowly_keeps_its_tasks() -> Result<()> {
     cluster.converged(0, "web", SOON).await?;
     let before = task_ids(&cluster).await?;
     let leader = cluster.leader().await?;
-    // The leader is stopped too, because its successor has to know that the old leader was stopped.
+    // The leader is among the stopped nodes, to check that the next leader knows that its predecessor was stopped
+    // rather than lost.
     for number in [leader, (leader + 1) % 3] {
         cluster.node(number).stop().await?;
         let off = Instant::now();

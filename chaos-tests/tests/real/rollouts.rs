@@ -60,7 +60,7 @@ async fn all_nodes_are_upgraded_one_after_the_other() -> Result<()> {
     }
     let home = tempfile::tempdir()?;
     let (next, broken) = (home.path().join("next"), home.path().join("broken"));
-    // Additional bytes at the end of a program only change its digest.
+    // Appending bytes to a program changes its digest, but not its behaviour.
     fs::copy(swarm()?, &next)?;
     fs::File::options().append(true).open(&next)?.write_all(b"next")?;
     fs::write(&broken, BROKEN)?;
@@ -73,7 +73,7 @@ async fn all_nodes_are_upgraded_one_after_the_other() -> Result<()> {
         from.run(&swarm()?, &words.each_ref().map(String::as_str)).await
     };
 
-    // The worker comes first, so the program is only tried there.
+    // The worker is upgraded first, so the broken program never reaches a manager.
     let failed = upgrade(&nodes[1], &broken).await?;
     fails(&failed, 1, "upgrade of n3: its daemon does not run")?;
     fails(&failed, 1, "Not tried: ")?;

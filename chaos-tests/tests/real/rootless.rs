@@ -41,7 +41,8 @@ async fn start(cluster: &mut Cluster, network: Option<String>, words: &[&str]) -
         words.extend(["--listen-addr", &addr, "--advertise-addr", &addr]);
     }
     if geteuid().is_root() {
-        // The user may have no access to the directory of the build.
+        // The unprivileged user may have no access to cargo's target directory, so the daemons run a link to the
+        // program or a copy.
         if !program.exists() && fs::hard_link(swarm()?, &program).is_err() {
             fs::copy(swarm()?, &program)?;
         }
@@ -115,7 +116,8 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     let front = format!("--name front {on_workers} --label swarm.ports=7070,{other}");
     create(&dir, &front, "{{.Task.Address}}", "7070").await?;
 
-    // A task has variables for the services that existed at its start, and a file with all of them.
+    // A task has environment variables for the services that existed when it started, and a file that lists all
+    // services.
     answer(&dir, "front.1", "SWARM_ENDPOINT_API_7070").await?;
     let file = run(&dir, "exec api.1 printenv SWARM_ENDPOINTS_FILE").await?;
     let lines = wait_until("the file lists both services", SOON, async || {
@@ -136,7 +138,7 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     let published = SocketAddr::new(cluster.node(0).addr.ip(), 7070);
     both_answer(published).await?;
 
-    // A task that stops gets no new connections, so none fails.
+    // A task that is stopping gets no new connections, so no connection fails during an update.
     let update = run(
         &dir,
         "service update --force --update-order start-first --update-monitor 0s --monitor 0s api",
@@ -178,14 +180,15 @@ async fn nodes_with_and_without_root_reach_each_other() -> Result<()> {
     for to in ["api:7070", "api.1:7070", "10.66.0.1:7070", "10.66.0.2:7070"] {
         answer(&dir, "web.1", to).await?;
     }
-    // Programs trust clients on their loopback address, so the proxy must not look like one.
+    // Programs trust clients that connect from a loopback address, so connections through the proxy must not come
+    // from such an address.
     let seen = answer(&dir, "api.1", "SWARM_ENDPOINT_WEB_80").await?;
     ensure!(seen.starts_with("1 10.9.0."), "{seen}");
     let own = run(&dir, "exec api.1 printenv SWARM_ENDPOINT_OWN_81").await?;
     let asked = Swarm::at(&dir, &["exec", "api.1", "perl", "-e", CLIENT, own.trim()]).run().await?;
     ensure!(asked.stdout.is_empty(), "a loopback port of a task answers: {asked:?}");
 
-    // A restarted daemon creates the stand-ins again.
+    // A restarted daemon recreates the proxy's stand-ins (see docs/design/proxy.md).
     cluster.node(0).kill()?;
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;

@@ -116,8 +116,8 @@ async fn a_running_task_gets_all_new_versions_even_after_an_absence_of_its_node(
     }
     let mut cluster = Cluster::start(1, 1).await?;
     swarm(&cluster, "secret create key -", FIRST).await?.ok()?;
-    // SIGCONT is used because it has no effect on this program. With `--reschedule never`, the task waits for its
-    // node, however long the node is away.
+    // The reload signal is SIGCONT, because that signal has no effect on this program. With `--reschedule never`,
+    // the task waits for its node, however long the node is away.
     let create = "service create --name web --runtime process --constraint node.role==worker \
                   --reschedule never --secret key --on-change signal --reload-signal SIGCONT \
                   -- /bin/sleep 86400";

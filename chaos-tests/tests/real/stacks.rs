@@ -91,7 +91,7 @@ async fn a_stack_is_deployed_changed_pruned_and_removed() -> Result<()> {
     let pruned = run(&dir, &format!("stack deploy -c {file} -c {rest} --prune shop")).await?;
     ensure!(pruned.contains("service shop_client removed"), "{pruned}");
     let label = "--filter label=com.docker.stack.namespace=shop --format {{.Name}}";
-    // Networks are removed when their tasks have ended.
+    // A network is removed once the tasks in it have ended.
     ensure!(run(&dir, &format!("network ls {label}")).await?.trim() == "shop_front");
 
     run(&dir, "stack rm shop").await?;

@@ -67,7 +67,7 @@ impl Machine {
     }
 
     pub(crate) async fn run(&self, program: &Path, arguments: &[&str]) -> Result<Output> {
-        // The nodes of a cluster are upgraded one by one.
+        // The time limit is long, because a command may upgrade all nodes of a cluster one by one.
         let output = timeout(3 * LONG, self.command(program, arguments).output()).await;
         let output = output.with_context(|| format!("{arguments:?} has no end"))??;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -132,7 +132,8 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     machine.run(&machine.program, &create.split(' ').collect::<Vec<_>>()).await?.ok()?;
     let all = processes::of_node(&machine.data_dir)?;
     let program = all.iter().find(|it| it.command == "/bin/sleep 30000").context("no new task")?;
-    // Compare inodes: the supervisor runs from a mount of the file, so its path does not show which file it is.
+    // Compare inodes, not paths. The supervisor runs from a mount of the program file, so its path does not
+    // identify the file.
     let supervisor = fs::metadata(format!("/proc/{}/exe", program.parent))?;
     ensure!(supervisor.ino() == fs::metadata(&machine.program)?.ino(), "it has an old supervisor");
 

@@ -1,4 +1,4 @@
-//! Checks that each code block in the manual with `swarm`, `docker` or `kubectl` commands is run by a test.
+//! Checks that a test runs each code block of the manual that contains `swarm`, `docker` or `kubectl` commands.
 //!
 //! `real/documents.rs` runs the blocks that are marked `console`. Any other block counts as tested if a test or a
 //! script in `.ci` names the block's page and heading. The rule does not check that the test runs every line of

@@ -86,8 +86,8 @@ impl Source {
     }
 }
 
-/// The module that defines the item that `path` refers to when it is used in `module`. `None` if `path` refers to
-/// a module or to another crate.
+/// Resolves `path` as it is used in `module`, and returns the module that defines the item. `None` if `path`
+/// refers to a module or to another crate.
 fn definition(all: &Crate, module: &[String], path: &[String], depth: usize) -> Option<Path> {
     let mut at = None;
     for (index, name) in path.iter().enumerate() {

@@ -43,8 +43,8 @@ pub fn documents(text: &str) -> Result<Vec<Node>, Fault> {
 }
 
 /// Parses a file. Many files put the closing `]` of a list at the indentation of the list's key. The specification
-/// forbids that, and so does the parser, but other programs accept it. Within brackets, indentation has no
-/// meaning, so this function indents such lines.
+/// and the parser forbid that, but other programs accept it. This function therefore indents such lines, which is
+/// safe because indentation has no meaning within brackets.
 fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     let (mut text, mut last) = (Cow::Borrowed(text), 0);
     for _ in 0..INDENTED_MAX {
@@ -94,7 +94,7 @@ fn indented(text: &str, line: usize) -> String {
 
 struct Reader<'a> {
     events: Parser<'a, StrInput<'a>>,
-    /// The values with anchors, for their aliases.
+    /// The values that have anchors. Aliases are resolved from this map.
     anchors: BTreeMap<usize, Node>,
     /// The number of values that may still be read.
     left: usize,

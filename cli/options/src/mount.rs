@@ -173,8 +173,8 @@ impl Parts {
 const IMAGE: &str = "type=image: images cannot be mounted; a new volume gets the files that the service's \
                      own image has at the target";
 
-/// Accepts only the values that match what swarm always does: submounts of the source are mounted as well, with
-/// the same permissions.
+/// Accepts only the values that match what swarm always does: it also mounts the submounts of the source, with the
+/// same permissions.
 fn recursive(key: &str, value: &str) -> Result<(), String> {
     let is_usual = match key {
         "bind-nonrecursive" => !flag(key, value)?,

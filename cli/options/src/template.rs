@@ -8,8 +8,8 @@ use std::str::FromStr;
 use serde_json::Value;
 use swarm_model::template::{Piece, pieces};
 
-/// Fields whose objects have arbitrary keys. Looking up an unknown key in them yields an empty value, not an
-/// error.
+/// Fields whose objects have arbitrary keys. Looking up an unknown key in such an object yields an empty value,
+/// not an error.
 const FREE_KEYS: [&str; 4] = ["Labels", "Env", "Attributes", "EngineLabels"];
 
 /// Whether the object in `field` has arbitrary keys.
@@ -267,7 +267,8 @@ fn lookup<'a>(object: &'a Value, path: &[String]) -> Result<&'a Value, TemplateE
     let mut parent = "";
     for (at, name) in path.iter().enumerate() {
         value = match value {
-            // An arbitrary key may contain dots. This is unambiguous, because its value has no fields.
+            // An arbitrary key may contain dots. The dots cannot be mistaken for path separators, because the
+            // value of such a key has no fields.
             Value::Object(fields) if has_free_keys(parent) => {
                 return Ok(fields.get(&path[at..].join(".")).unwrap_or(&Value::Null));
             }

@@ -1,4 +1,5 @@
-//! Streams the context of a build to the node. A thread writes the request body, and the answer arrives as lines.
+//! Streams the context of a build to the node. A thread writes the request body, and the response arrives as
+//! lines.
 
 use std::io::{self, BufWriter, Write};
 
@@ -34,7 +35,7 @@ impl Write for Chunks {
 }
 
 impl Client {
-    /// Sends what `produce` writes, and returns the lines of the answer. There is no time limit.
+    /// Sends the data that `produce` writes, and returns the lines of the response. There is no time limit.
     ///
     /// # Errors
     /// The error of `produce`; otherwise the same as for [`Client::post`].
@@ -42,7 +43,7 @@ impl Client {
         let ((chunks, mut body), (fail, mut failed)) = (mpsc::channel(CHUNKS), oneshot::channel());
         let write = move || {
             let mut out = BufWriter::with_capacity(CHUNK, Chunks(chunks.clone()));
-            // If the node has closed the connection, its answer gives the reason.
+            // If the node has closed the connection, its response gives the reason.
             if let Err(failure) = produce(&mut out).and_then(|()| Ok(out.flush()?))
                 && !chunks.is_closed()
             {

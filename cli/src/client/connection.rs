@@ -13,7 +13,7 @@ use swarm_net::task::TaskGroup;
 use super::Endpoint;
 use crate::exit::{Exit, Failure};
 
-/// Maximum size of an answer in bytes.
+/// Maximum size of a response in bytes.
 const ANSWER_MAX: usize = 256 << 20;
 
 /// A request that can be sent again.
@@ -69,7 +69,7 @@ pub(super) struct Reply {
     pub(super) body: Bytes,
 }
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(Debug)]
 pub(super) enum SendError {
     /// The connection could not be made, so nothing was done.
@@ -78,11 +78,11 @@ pub(super) enum SendError {
     Lost(String),
     /// The connection was lost and the socket has no listener any more, so the request cannot be repeated.
     Gone(String),
-    /// The request or the answer is invalid. A retry would not help.
+    /// The request or the response is invalid. A retry would not help.
     Broken(String),
 }
 
-/// Sends `request` and returns the head of the answer.
+/// Sends `request` and returns the head of the response.
 pub(super) async fn open(
     endpoint: &Endpoint,
     request: &Request,
@@ -92,7 +92,8 @@ pub(super) async fn open(
     send(endpoint, request, tasks).await
 }
 
-/// Sends any request and returns the head of the answer, which may arrive before the whole request is sent.
+/// Sends a request with any type of body. Returns the head of the response, which may arrive before the whole
+/// request is sent.
 pub(super) async fn send<B>(
     endpoint: &Endpoint,
     request: http::Request<B>,
@@ -114,7 +115,7 @@ where
     sender.send_request(request).await.map_err(|error| SendError::Lost(error.to_string()))
 }
 
-/// Reads the rest of an answer.
+/// Reads the body of a response.
 pub(super) async fn collect(answer: http::Response<Incoming>) -> Result<Reply, SendError> {
     let (head, body) = answer.into_parts();
     let body = Limited::new(body, ANSWER_MAX).collect().await.map_err(|error| {
@@ -127,7 +128,7 @@ pub(super) async fn collect(answer: http::Response<Incoming>) -> Result<Reply, S
     Ok(Reply { status: head.status, headers: head.headers, body: body.to_bytes() })
 }
 
-/// Sends `request` and reads the complete answer.
+/// Sends `request` and reads the complete response.
 pub(super) async fn exchange(
     endpoint: &Endpoint,
     request: &Request,
@@ -151,8 +152,8 @@ impl SendError {
         matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)
     }
 
-    /// Converts the error of a retry into one that stops further retries if nothing listens on the socket any
-    /// more. `lost` says why the earlier connection was lost.
+    /// Adjusts the error of a retry: if nothing listens on the socket any more, the error becomes
+    /// [`SendError::Gone`], which stops further retries. `lost` says why the earlier connection was lost.
     pub(super) fn after(self, lost: &str) -> Self {
         if self.is_absence() { Self::Gone(lost.to_owned()) } else { self }
     }

@@ -34,7 +34,8 @@ impl Session {
     }
 }
 
-/// Sends all of `input`. Connection errors are ignored: the node reports why it closed the connection.
+/// Sends all of `input`. Connection errors are ignored here, because the node's result says why it closed the
+/// connection.
 async fn send<W: AsyncWrite + Unpin>(
     writer: &mut ChunkWriter<W>,
     mut input: Option<Source>,

@@ -184,7 +184,7 @@ impl Client {
         Ok(Lines::new(self.open(&request).await?.into_body()))
     }
 
-    /// Sends a request once and returns the head of the answer, or the refusal as an error.
+    /// Sends a request once. Returns the head of the response, or an error if the node refuses.
     async fn open(
         &self,
         request: &connection::Request,

@@ -1,11 +1,11 @@
-//! Converts error answers of the API to failures of a command.
+//! Converts error responses of the API to failures of a command.
 
 use http::StatusCode;
 use swarm_node::api::types::ErrorBody;
 
 use crate::exit::{Exit, Failure};
 
-/// The failure for an answer with this status and body.
+/// The failure for a response with this status and body.
 pub(super) fn failure(status: StatusCode, body: &[u8]) -> Failure {
     if let Ok(error) = serde_json::from_slice::<ErrorBody>(body) {
         return of_body(error);

@@ -1,4 +1,4 @@
-//! Forwards requests that this program receives as a server to the node, and streams their bodies.
+//! Forwards requests to the node when this program acts as a server. The bodies are streamed.
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode, header};
@@ -9,7 +9,7 @@ use super::{Client, Query, connection, refusal, target};
 use crate::exit::{Exit, Failure};
 
 impl Client {
-    /// Sends a request once and without a time limit. Returns the answer if it is a success.
+    /// Sends a request once and without a time limit. Returns the response if it is a success.
     ///
     /// # Errors
     /// When the node refuses or does not answer.
@@ -29,7 +29,7 @@ impl Client {
         self.accepted(answer).await
     }
 
-    /// Returns the answer if it is a success. Otherwise, fails with the reason in its body.
+    /// Returns the response if it is a success. Otherwise, fails with the reason that the response body gives.
     pub(super) async fn accepted(
         &self,
         answer: Result<Response<Incoming>, connection::SendError>,
@@ -40,7 +40,7 @@ impl Client {
         }
         let reply = connection::collect(answer).await;
         Err(match reply.map_err(|error| error.into_failure(&self.endpoint))? {
-            // The answer to HEAD has no body.
+            // The response to HEAD has no body.
             reply if reply.status == StatusCode::NOT_FOUND && reply.body.is_empty() => {
                 Failure::new(Exit::NotFound, "it does not exist")
             }

@@ -1,4 +1,4 @@
-//! An answer that arrives as JSON lines.
+//! A response that arrives as JSON lines.
 
 use bytes::BytesMut;
 use http_body_util::BodyExt as _;
@@ -47,7 +47,7 @@ fn read<T: DeserializeOwned>(line: &[u8]) -> Result<T, StreamError> {
     })
 }
 
-/// The lines of an answer as they arrive.
+/// The lines of a response as they arrive.
 #[derive(Debug)]
 pub(crate) struct Lines {
     body: Incoming,

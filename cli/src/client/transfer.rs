@@ -1,5 +1,5 @@
-//! Request and answer bodies that are too large for memory: archives to and from a node. These requests are never
-//! retried.
+//! Request and response bodies that are too large for memory: archives to and from a node. These requests are
+//! never retried.
 
 use std::fmt;
 use std::io;
@@ -91,7 +91,7 @@ impl Source {
 }
 
 impl Client {
-    /// Sends an archive and waits for the answer without a time limit. `sent` is called with the number of bytes
+    /// Sends an archive and waits for the response without a time limit. `sent` is called with the number of bytes
     /// so far.
     ///
     /// # Errors

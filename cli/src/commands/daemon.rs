@@ -36,11 +36,11 @@ pub(crate) struct Daemon {
     /// Only write the systemd unit for this version; the unit takes effect at the next start
     #[arg(long)]
     renew_unit: bool,
-    /// Only print the systemd unit with this program, for packages
+    /// Only print the systemd unit that runs the given program; used for building packages
     #[arg(long, value_name = "PROGRAM", hide = true)]
     print_unit: Option<PathBuf>,
-    /// Only stop the tasks of a stopped node, as the machine's shutdown does; its next daemon starts
-    /// them again. For packages that are removed
+    /// Only stop the tasks of a stopped node, as a shutdown of the machine does; the next daemon starts them
+    /// again. Used when the package is removed
     #[arg(long, hide = true)]
     stop_tasks: bool,
     /// New address of this node for other nodes; stored in the node's settings

@@ -1,4 +1,4 @@
-//! `swarm docker-env`: the variables with which Docker's client talks to a node.
+//! `swarm docker-env`: the variables that point Docker's client at a node.
 
 use clap::Args;
 use swarm_docker::SOCKET_NAME;
@@ -28,7 +28,7 @@ impl DockerEnv {
         line(&format!("export DOCKER_HOST='unix://{path}'"))?;
         // The node serves the API of Docker's classic builder, not BuildKit.
         line("export DOCKER_BUILDKIT=0")?;
-        // These variables would take precedence, or make the client use TLS on the socket.
+        // These variables would take precedence over `DOCKER_HOST`, or make the client use TLS on the socket.
         line("unset DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH")
     }
 }

@@ -73,8 +73,8 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
         false => (Vec::new(), None),
     };
     let (impersonated, rival) = info.map(|it| (it.impersonated, it.rival)).unwrap_or_default();
-    // The default applies if there is no node yet or its settings cannot be read. Unreadable settings are reported
-    // by the node when it starts.
+    // The default listen address applies if there is no node yet or its settings cannot be read. The node itself
+    // reports unreadable settings when it starts.
     let listen = NodeConfig::load(&data_dir)
         .map_or_else(|_| SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)), |it| it.listen);
     Ok(Inputs { data_dir, listen, is_running, now: now(), peers, impersonated, rival })

@@ -1,6 +1,6 @@
-//! A fake node for tests of whole command lines: its socket returns prepared answers and records the requests.
+//! A fake node for tests of whole command lines: its socket returns prepared responses and records the requests.
 //!
-//! Each connection carries one request, like those of the client.
+//! Each connection carries one request, because the client opens a new connection for each request.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -106,7 +106,7 @@ impl Init {
         line(recover::text(&backend::examine(data_dir)?).trim_end())?;
         let report = backend::force(data_dir)?;
         if self.node.foreground {
-            // Unlike the directory of a new node, this one is kept if the start fails.
+            // The data directory is kept if the start fails, unlike that of a new node.
             return backend::run_daemon(data_dir, &Default::default()).await;
         }
         let client = recover::start(data_dir).await?;

@@ -71,13 +71,13 @@ impl Leave {
         let unsure = match asked {
             Ok(_left) => None,
             Err(failure) if socket.exists() => return Err(failure),
-            // The answer can be lost because the daemon exits. In that case, the data directory shows whether the
-            // node left.
+            // The response can be lost because the daemon exits. In that case, the data directory shows whether
+            // the node left.
             Err(failure) => Some(failure),
         };
         progress.show("left the cluster: waiting for the daemon to exit");
-        // The daemon may serve again instead of exiting: a node that learns that it was excluded from the cluster
-        // restarts within the same process.
+        // The daemon may serve again instead of exiting. It restarts within the same process if it learns that the
+        // cluster has excluded its node.
         let is_unsure = unsure.is_some();
         let serves_again = || is_unsure && socket.exists();
         let ended = interrupt::watch(has_ended(info.daemon_pid, serves_again), REST).await?;
@@ -99,7 +99,7 @@ impl Leave {
         line("Node left the cluster.")
     }
 
-    /// Removes a node whose daemon does not answer. `silence` is the error of the request.
+    /// Removes a node whose daemon does not answer. `silence` is the error of the unanswered request.
     async fn discard(self, data_dir: &Path, silence: Failure) -> Result<(), Failure> {
         if !self.force {
             let hint = "to remove the node without its daemon, add --force";

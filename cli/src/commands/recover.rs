@@ -169,7 +169,7 @@ pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
     )
 }
 
-/// Starts the daemon of a stopped node. Unlike the directory of a new node, this one is kept if the start fails.
+/// Starts the daemon of a stopped node. The data directory is kept if the start fails, unlike that of a new node.
 pub(crate) async fn start(data_dir: &Path) -> Result<Client, Failure> {
     let mut daemon = launch::start(data_dir, true)?;
     launch::wait_until_serving(&mut daemon, data_dir).await

@@ -7,7 +7,8 @@ use swarm_options::address::{DEFAULT_PORT, LocalAddress, LocalHost};
 
 use crate::exit::Failure;
 
-/// Name prefixes of the interfaces of containers and virtual machines. Other nodes cannot reach their addresses.
+/// Name prefixes of the interfaces of containers and virtual machines. Other nodes cannot reach the addresses of
+/// these interfaces.
 const INNER: [&str; 10] =
     ["docker", "br-", "veth", "virbr", "cni", "flannel", "cali", "podman", "lxc", "vxlan"];
 
@@ -66,7 +67,7 @@ pub(crate) fn decide(
 /// The IP address for `address` on this machine.
 ///
 /// # Errors
-/// When the interface is unknown. The message lists the existing ones.
+/// When the interface is unknown. The message lists the existing interfaces.
 pub(crate) fn ip_of(
     address: &LocalAddress,
     machine: &[InterfaceAddress],

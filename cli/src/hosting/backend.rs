@@ -272,13 +272,14 @@ fn failed(error: &dyn std::error::Error) -> Failure {
 
 /// Clears the data directory of a node that never served.
 pub(crate) fn discard(data_dir: &Path) {
-    // The directory was empty or missing before. Files that cannot be removed are reported by the next attempt.
+    // The directory was empty or missing before, so everything in it can go. Errors are ignored: the next attempt
+    // to create a node reports any files that remain.
     let _emptied = setup::directory_lock::clear(data_dir);
     let _removed = std::fs::remove_dir(data_dir);
 }
 
-/// Removes a stopped node and its tasks, and returns its id. The callback `stop` removes the systemd unit that
-/// would start the daemon again.
+/// Removes a stopped node and its tasks, and returns the node's id. The callback `stop` removes the systemd unit
+/// that would start the daemon again.
 ///
 /// # Errors
 /// When there is no node, or its daemon runs.

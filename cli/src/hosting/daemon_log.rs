@@ -54,7 +54,7 @@ pub(crate) async fn keep_short(data_dir: &Path) -> Infallible {
 }
 
 /// Removes the oldest lines of a log with more than `most` bytes, so that about `kept` bytes are left. A daemon
-/// that has the log open continues to append to it.
+/// that has the log open can continue to append to the log.
 fn cut(path: &Path, most: u64, kept: u64) -> io::Result<()> {
     let mut log = OpenOptions::new().read(true).append(true).open(path)?;
     let length = log.metadata()?.len();

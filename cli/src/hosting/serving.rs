@@ -56,7 +56,7 @@ pub(crate) async fn until_ready(client: &Client) {
     }
 }
 
-/// Runs the daemon in this process until it is stopped. `announce` is called once it serves.
+/// Runs the daemon in this process until the daemon is stopped. `announce` is called once the daemon serves.
 ///
 /// # Errors
 /// The reason why the daemon stopped or the announcement failed. A node that never served is removed again.

@@ -19,7 +19,7 @@ const PART: usize = 256 << 10;
 /// The number of small datagrams.
 const PINGS: usize = 2000;
 
-/// The CPU time of the thread with this directory.
+/// The CPU time of a thread. `thread` is its directory in `/proc`.
 fn cpu(thread: &Path) -> Result<Duration> {
     let times = fs::read_to_string(thread.join("schedstat"))?;
     Ok(Duration::from_nanos(times.split(' ').next().context("no CPU time")?.parse()?))
@@ -69,7 +69,8 @@ pub(super) fn flow([a, b]: [&Host; 2], way: Way) -> Result<(f64, f64)> {
     Ok((gigabits / time.as_secs_f64(), all.as_secs_f64() / gigabits))
 }
 
-/// The CPU time of a thread. `thread` is its directory in `/proc`.
+/// The round-trip times of small datagrams from the namespace `from` to an echo server at `address` in the
+/// namespace `there`.
 pub(super) fn echo(
     from: &Namespace,
     there: &Namespace,
@@ -90,7 +91,7 @@ pub(super) fn echo(
     server.result().map(|()| times)
 }
 
-/// The round trips of `datagram`, which is sent again after each answer.
+/// The round-trip times of `datagram`, which is sent again after each reply.
 pub(super) fn ping(from: &Namespace, to: SocketAddr, datagram: Vec<u8>) -> Result<Samples> {
     from.run(move || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;

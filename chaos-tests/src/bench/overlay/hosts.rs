@@ -20,7 +20,8 @@ const NETWORK: ObjectId = ObjectId::from_raw(1);
 /// The port for frames.
 const PORT: u16 = 4789;
 
-/// How programs on two hosts reach each other. The value is the second byte of their addresses.
+/// How programs on two hosts reach each other. The discriminant is the second byte of the IP addresses that the
+/// programs use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
     Veth = 99,

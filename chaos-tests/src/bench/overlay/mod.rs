@@ -19,8 +19,8 @@ use crate::real::Stopwatch;
 use crate::traffic::{can_run, look_up, question};
 
 const WAYS: [Way; 3] = [Way::Veth, Way::Vxlan, Way::Overlay];
-/// Two limits on the CPU time per gigabit for both hosts together: one in seconds, and one as a multiple of veth's
-/// CPU time.
+/// Two limits on the CPU time that both hosts together use per gigabit. The first is in seconds, and the second is
+/// a multiple of the CPU time with plain veth.
 const CPU: f64 = 0.6;
 const CPU_RATIO: f64 = 6.0;
 /// Minimum speed of one connection, in gigabits per second.

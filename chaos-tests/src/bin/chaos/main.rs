@@ -63,7 +63,7 @@ fn parse(mut given: impl Iterator<Item = String>) -> Result<Args> {
 }
 
 fn main() -> ExitCode {
-    // This program is also the one that tasks run in scenarios with networks.
+    // In scenarios with networks, the tasks run this same program.
     if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
         return done.map_or_else(|error| skipped(&error), |()| ExitCode::SUCCESS);
     }

@@ -31,9 +31,9 @@ pub(crate) struct Runs<'a> {
 /// How often something happened.
 #[derive(Debug, Default)]
 struct Count {
-    /// In all runs together.
+    /// Number of occurrences in all runs together.
     times: u64,
-    /// Number of runs in which it happened at least once.
+    /// Number of runs with at least one occurrence.
     seeds: u64,
 }
 

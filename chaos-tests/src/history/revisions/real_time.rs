@@ -1,12 +1,12 @@
-//! Checks that revisions agree with real time: an operation that begins after an answer must not have a lower
-//! revision.
+//! Checks that revisions agree with real time: an operation that begins after an answer was received must not have
+//! a lower revision than that answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{F, Operation};
 
 /// Returns, for each operation, the highest revision that any client had received when the operation began. `late`
-/// contains the writes whose revision is known only from the log. They do not count as answered.
+/// contains the writes whose revision is known only from the log. These writes do not count as answered.
 pub(super) fn check(operations: &[Operation], late: &BTreeSet<usize>) -> Result<Vec<u64>, String> {
     one_write_a_revision(operations)?;
     // Each moment consists of a time, whether it is an answer, and the operation's index. Within the same

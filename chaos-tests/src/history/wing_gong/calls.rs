@@ -1,5 +1,5 @@
-//! Two data structures for the search. One is a list of requests and answers in time order, in which operations
-//! are removed and restored in constant time. The other is the set of operations that have taken effect.
+//! Two data structures for the search. The first is a list of requests and answers in time order, which can remove
+//! and restore an operation in constant time. The second is the set of operations that have taken effect.
 
 use crate::history::Operation;
 

@@ -27,13 +27,14 @@ impl Cluster {
         if let Ok(node) = self.node(number) {
             node.core().relocate(addr);
         }
-        // Save the address, since a real daemon would detect it at its next start.
+        // Save the new address in the settings, because a real daemon would detect the address by itself at its
+        // next start.
         let config = NodeConfig::load(&machine.dir)?;
         Ok(NodeConfig { advertise: addr, ..config }.save(&machine.dir)?)
     }
 
     /// Starts the daemon of a machine whose files may grow by `free` bytes in total. Returns false if that is not
-    /// enough for a start: in that case, the daemon waits for disk space without contacting the others.
+    /// enough for a start: in that case, the daemon waits for disk space without contacting the other nodes.
     ///
     /// # Errors
     /// When the daemon does not start for another reason.

@@ -19,7 +19,7 @@ use crate::sim::world::World;
 
 /// Time for the copies to form a cluster.
 const UP_WITHIN: Duration = Duration::from_secs(30);
-/// Pause before their disks are copied, so that everything is synced.
+/// Pause before the disks of the separate cluster are copied, so that everything is synced.
 const REST: Duration = Duration::from_secs(2);
 
 /// A copy of a data directory.
@@ -70,8 +70,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs copies of all machines as a separate cluster that commits `writes` configs, while this one continues.
-    /// Returns the resulting disks, which have a different history.
+    /// Runs copies of all machines as a separate cluster that commits `writes` configs, while the original cluster
+    /// continues. Returns the disks of the copies, whose history now differs from the original.
     ///
     /// # Errors
     /// When the copies do not form a cluster.

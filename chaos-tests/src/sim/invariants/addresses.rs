@@ -1,4 +1,5 @@
-//! Invariant N: addresses in networks are unique, and belong to their services and tasks for life.
+//! Invariant N: addresses in networks are unique, and a service or task keeps its addresses for as long as it
+//! exists.
 
 use std::collections::BTreeMap;
 

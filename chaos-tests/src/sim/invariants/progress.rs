@@ -1,16 +1,17 @@
 //! Invariant M: the term and the log of a node never go back, not even after a power cut. The applied revision
 //! never goes back within an incarnation.
 //!
-//! A node's status may show a term or record shortly before the node writes it to its own disk. This is safe,
-//! because either no other node has been told about it yet, or a majority of the other nodes has already stored
-//! it. After a power cut, the node is therefore compared with its state a few polls earlier.
+//! A node's status may show a term or record shortly before the node writes it to its own disk. This is safe:
+//! either no other node has been told about the term or record yet, or a majority of the other nodes has already
+//! stored it. A power cut can therefore lose the latest status, so afterwards the node is compared with its status
+//! from a few polls earlier.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Verdict;
 
-/// Number of polls after which a state that a node has shown must be on its disk. These polls together take longer
-/// than two syncs.
+/// Once a node has shown a state, that state must be on its disk after this many polls. Together, these polls take
+/// longer than two syncs.
 const LOOKS_TO_DISK: usize = 3;
 
 /// The position of a node.
@@ -40,7 +41,7 @@ struct Past {
 }
 
 impl Progress {
-    /// Forgets a node that lost its replica and gets a new one from the others.
+    /// Forgets a node that lost its replica and gets a new replica from the other nodes.
     pub fn forget(&mut self, number: u32) {
         self.nodes.remove(&number);
     }

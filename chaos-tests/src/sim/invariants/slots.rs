@@ -24,7 +24,7 @@ pub struct Running {
     pub machine: u32,
 }
 
-/// The pairs of tasks in the same slot, and the time since which both have been running.
+/// The pairs of tasks that run in the same slot, each with the time at which the overlap began.
 #[derive(Debug, Default)]
 pub struct Slots {
     doubles: BTreeMap<(TaskId, TaskId), u64>,

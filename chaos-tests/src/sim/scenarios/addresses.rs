@@ -1,4 +1,5 @@
-//! Machines that get new addresses while they are off, and find each other through one that kept its address.
+//! Machines that get new addresses while they are off, and find each other through a machine that kept its
+//! address.
 
 use std::time::Duration;
 
@@ -13,9 +14,9 @@ use super::until_settled;
 use crate::sim::cluster::Kill;
 use crate::sim::run::Run;
 
-/// A node joins, and the others lose power before they have recorded that the join is committed. These other nodes
-/// get new addresses, and start once while the new node is unreachable. At their next start, they must still know
-/// the new node's address, although their replicas do not list that node.
+/// A node joins, and the existing nodes lose power before they have recorded that the join is committed. The
+/// existing nodes get new addresses, and start once while the new node is unreachable. At their next start, they
+/// must still know the new node's address, although their replicas do not list that node.
 pub(super) fn newest_stays(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let moving = run.cluster.numbers();

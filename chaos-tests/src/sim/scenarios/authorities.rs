@@ -25,8 +25,8 @@ use crate::sim::run::Run;
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
 /// How long an attacker with the first CA's key tries to reach a node that has come back.
 const BOTHERED: Duration = Duration::from_secs(8);
-/// The two steps, in days, to which the clocks advance while the worker is away. The other nodes renew their
-/// certificates after the first step.
+/// The clocks advance in two steps while the worker is away. These are their offsets after each step, in days. The
+/// other nodes renew their certificates after the first step.
 const ABSENCE: [i64; 2] = [60, 100];
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Longer than the interval at which running nodes check their certificates.
@@ -146,8 +146,8 @@ pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow
     .boxed()
 }
 
-/// All managers but one are lost during a replacement. The survivor may not know of the replacement, or may lack
-/// the new key.
+/// All managers but one are lost during a CA replacement. The survivor may not know of the replacement, or may
+/// lack the new key.
 pub(super) fn replaced_and_recovered(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 6).await?;

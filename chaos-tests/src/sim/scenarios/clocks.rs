@@ -102,7 +102,7 @@ pub(super) fn retried(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             run.cluster.world.count("fault: leader killed");
             run.cluster.kill(old, Kill::Process).await?;
             new_leader(run, &rest, old, 5).await?;
-            // This change brings the time of the new leader into the state.
+            // Commit a change, so that the replicated state contains a timestamp from the new leader's clock.
             create(run, &format!("other-{at}"), 1).await?;
             let again = ask(run, request, op.clone()).await?;
             ensure!(

@@ -1,4 +1,4 @@
-//! A node description that is committed after that of a later process of the same node.
+//! The description from a node's earlier process is committed after the description from its current process.
 
 use std::time::Duration;
 

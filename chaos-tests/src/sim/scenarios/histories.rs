@@ -86,7 +86,7 @@ pub(super) fn one_against_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         run.chance.shuffle(&mut numbers);
         let (foreign, original, late) = (numbers[0], numbers[1], numbers[2]);
         kill_replaceable(&mut run.cluster, foreign).await?;
-        // Only the process of `original` is killed: after a power cut, that node would not know which of its last
+        // `original` loses only its process, not its power. After a power cut, it would not know which of its last
         // records were committed.
         run.cluster.kill_together(&[(original, Kill::Process), (late, Kill::Power)]).await?;
         run.cluster.restore(
@@ -127,8 +127,8 @@ pub(super) fn majority_went_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
 
 /// One voter gets an old copy of its disk and continues with voters that were off. Together they form a majority
 /// that lacks committed records. Then the remaining voters, which still have those records, are restarted (or
-/// reconnected if they kept running). They must report the lost records. No other writes may happen in the
-/// meantime.
+/// reconnected if they kept running). The remaining voters must report the lost records. No other writes may
+/// happen in the meantime.
 pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<()> {
     write(run, "before").await?;
     until_settled(run, 30).await?;

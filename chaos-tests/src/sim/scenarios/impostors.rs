@@ -1,4 +1,4 @@
-//! An attacker has the disk of a removed manager, and signs certificates with the key of the CA on it.
+//! An attacker has the disk of a removed manager, and signs certificates with the CA key from that disk.
 
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub(super) const PRIZES: [Method; 6] = [
     Method::Exec,
 ];
 
-/// A copy of a removed manager tries to rejoin under three identities: its own, that of a member that is off, and
-/// that of a new manager.
+/// A copy of a removed manager tries to rejoin under three identities: as itself, as a member that is off, and as
+/// a new manager.
 pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -105,8 +105,8 @@ pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     .boxed()
 }
 
-/// Whether the call reached its handler. A call that is refused as malformed counts as served, since these calls
-/// have no valid request body.
+/// Whether the call reached its handler. The test's calls have no valid request body, so a call that is refused as
+/// malformed also counts as served.
 pub(super) fn is_served(answer: &Result<(), CallError>) -> bool {
     match answer {
         Ok(()) => true,

@@ -80,7 +80,8 @@ pub(super) fn twenty_runs_ten_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Re
     .boxed()
 }
 
-/// Waits until a run is complete, and compares it with the ended tasks.
+/// Waits until a run is complete, and checks that the number of slots with a successful task equals the run's
+/// number of completions.
 pub(super) async fn until_complete(run: &Run, id: ServiceId, number: u64) -> anyhow::Result<()> {
     let limit = Duration::from_secs(120);
     wait_until(&run.cluster, "the end of the run", limit, || {

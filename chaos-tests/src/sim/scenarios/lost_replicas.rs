@@ -136,7 +136,7 @@ pub(super) fn two_of_five(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A damaged node cannot recover while the other nodes lack a majority. It recovers once they have one again.
+/// A damaged node cannot recover while the other nodes lack a majority. It recovers once the majority is back.
 pub(super) fn without_a_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -162,7 +162,7 @@ pub(super) fn without_a_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
     .boxed()
 }
 
-/// All tables are lost, but the identity remains. The node must not be mistaken for a new one.
+/// All tables are lost, but the identity remains. The node must not be mistaken for a new node.
 pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -179,14 +179,15 @@ pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenario 38 of the catalogue: a node with an old copy of its data directory detects this before it sends
-/// anything.
+/// Scenario 38 of the catalogue: a node that starts with an old copy of its data directory detects that its data
+/// is outdated before it sends anything.
 pub(super) fn old_copy(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
-        // The copy is made either while the node is down or while it runs. An old copy of a stopped node can be
-        // detected, because the other nodes learn of the node's next start. A running node has to be a follower
-        // for this test, because only the leader knows which records a follower had.
+        // The copy is made either while the node is down or while it runs. A copy of a stopped node can be
+        // recognized as old, because the other nodes learn of the node's next start, which the copy lacks. A copy
+        // of a running node can only be recognized by the leader, which knows the records that each follower had.
+        // In that case, the node has to be a follower.
         let live = run.chance.percent(50);
         let leading = leader_of(run)?;
         let victim = if live { others(run, &[leading])[0] } else { victim(run)? };

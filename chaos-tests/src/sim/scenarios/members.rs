@@ -55,8 +55,8 @@ pub(super) fn one_seven_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
 }
 
 /// A cluster has one manager and two workers. Both workers are promoted, and the first manager fails right
-/// afterwards. A promoted node may lead before it has the managers' keys. It gets them from the first manager
-/// later.
+/// afterwards. A promoted node may become the leader before it has the managers' keys. It gets the keys from the
+/// first manager later.
 pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -94,7 +94,8 @@ pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     async move {
         run.start_clients(3);
         let leading = leader_of(run)?;
-        // Among otherwise equal voters, those with the lowest ids keep their votes.
+        // Among otherwise equal voters, those with the lowest ids keep their votes. The test kills exactly these
+        // voters, which is the worst case.
         let mut rest = others(run, &[leading]);
         rest.sort_by_key(|number| run.cluster.id(*number).ok());
         let living = rest.split_off(rest.len() / 2 - 1);

@@ -28,7 +28,7 @@ const NETWORKS: [(&str, Option<&str>); 2] = [("small", Some("192.168.77.0/26")),
 const SERVICES: u32 = 3;
 /// Duration of the faults.
 const SPAN: Duration = Duration::from_secs(40);
-/// Number of changes before the faults. They use most addresses of the small network once.
+/// Number of changes before the faults. Together, these changes use most addresses of the small network once.
 const EARLY_CHANGES: u32 = 20;
 
 /// Creates, updates and removes services.
@@ -43,7 +43,8 @@ struct Churn {
 impl Churn {
     fn spec(&mut self, name: &str) -> Box<ServiceSpec> {
         let mut spec = service_spec(name, self.chance.between(2, 4), 0, self.changes);
-        // A service that leaves a network keeps its virtual address there.
+        // Vary the number of networks, to cover that a service keeps its virtual address in a network that it has
+        // left.
         let count = if self.chance.percent(50) { 1 } else { self.networks.len() };
         spec.task_template.runtime.program_mut().networks = self.networks[..count].to_vec();
         Box::new(spec)

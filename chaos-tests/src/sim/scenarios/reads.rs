@@ -14,8 +14,8 @@ use super::{create, leader_of, new_leader, others, until_settled};
 /// Longer than a leader can stay leader without contact with the other nodes.
 const UNTIL_DEPOSED: Duration = Duration::from_secs(3);
 
-/// The disconnected node misses a write. It is a follower in the first round, and a leader that still believes
-/// that it leads in the second.
+/// The disconnected node misses a write. In the first round, the node is a follower. In the second round, it is a
+/// leader that does not know yet that it has been replaced.
 pub(super) fn cut_off(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let leader = leader_of(run)?;

@@ -1,5 +1,5 @@
 //! Scenario 50 of the catalogue: a majority of the managers is lost, the survivor continues alone, and the lost
-//! ones return.
+//! managers return.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::sim::converge::settled;
 use crate::sim::faults::leader;
 use crate::sim::run::Run;
 
-/// Time for the kept nodes to follow the survivor, and for the excluded ones to learn that they were excluded.
+/// Time for the kept nodes to follow the survivor, and for the excluded managers to learn that they were excluded.
 const KNOWN_WITHIN: Duration = Duration::from_secs(70);
 
 /// Two of three managers are lost. The survivor and the workers continue without restarting a task. The lost

@@ -19,7 +19,8 @@ use crate::sim::run::Run;
 /// Time for the members to come into contact with the removed manager.
 const MET_WITHIN: Duration = Duration::from_secs(70);
 
-/// No member follows the removed manager: neither one that missed the removal, nor one that joins later.
+/// No member follows the removed manager. This includes a member that missed the removal, and a member that joins
+/// later.
 pub(super) fn takes_over_nobody(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 5).await?;

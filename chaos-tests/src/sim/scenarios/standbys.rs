@@ -1,5 +1,6 @@
-//! Standby managers. One of them replaces a voter that has failed, preferably in the same zone, so that the voters
-//! stay spread. A standby also becomes a voter if its zone has no voter while another zone has several.
+//! Standby managers. A standby replaces a voter that has failed. A standby in the same zone is preferred, so that
+//! the voters stay spread over the zones. A standby also becomes a voter if its zone has no voter while another
+//! zone has several.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -67,7 +68,8 @@ pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Moves a voter to the zone of another one. The standby manager in its old zone then becomes a voter.
+/// Moves a voter to the zone of another voter. The standby manager in the zone that is left without a voter then
+/// becomes a voter.
 async fn one_moves(run: &mut Run, zones: &mut Zones) -> anyhow::Result<()> {
     let before = voters(run)?;
     let mut voting = Vec::new();

@@ -84,9 +84,9 @@ async fn run_on(run: &Run, service: ServiceId, numbers: &[u32]) -> anyhow::Resul
     .await
 }
 
-/// The leader replicates to a group with a limited number of places. A worker that becomes a manager takes the
-/// place of another node in that group. A node that leaves frees its place, and a node that was down for a long
-/// time returns without a place.
+/// The leader replicates to a group of limited size. A worker that becomes a manager displaces another node from
+/// that group. A node that leaves makes room in the group, and a node that was down for a long time is outside the
+/// group when it returns.
 pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(4);

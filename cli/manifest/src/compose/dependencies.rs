@@ -1,4 +1,4 @@
-//! Dependencies and links: which services wait for other services, and which aliases they use for them.
+//! Dependencies and links: which services wait for other services, and the aliases of linked services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::item::{Field, Item, Value};
 /// The dependencies between the services of a stack, by their names in the files.
 #[derive(Debug, Default)]
 pub(super) struct Dependencies<'a> {
-    /// The services that each one waits for.
+    /// For each service, the services that it waits for.
     pub(super) needs: BTreeMap<&'a str, BTreeSet<&'a str>>,
     /// The services that must complete successfully before others start.
     pub(super) awaited: BTreeSet<&'a str>,

@@ -25,7 +25,8 @@ const PROCESSORS: [(&str, &str); 6] = [
     ("arm/v6", "armv6l"),
 ];
 
-/// The number of tasks. `is_awaited` tells whether other services wait for this one to complete.
+/// The mode of a service, with its number of tasks. `is_awaited` tells whether other services wait for this
+/// service to complete.
 pub(super) fn mode(
     service: &Section<'_>,
     deploy: &Section<'_>,
@@ -162,7 +163,7 @@ pub(super) fn restart(
     }
 }
 
-/// Reads a condition of `deploy.restart_policy`. Many files put values of the `restart` key there.
+/// Reads a condition of `deploy.restart_policy`. Many files use values here that belong to the `restart` key.
 fn condition(text: &str) -> Result<RestartCondition, String> {
     match text {
         "always" | "unless-stopped" => Ok(RestartCondition::Any),

@@ -38,7 +38,7 @@ pub(super) fn used(file: &Item, objects: &Objects, services: &[ServiceSpec]) -> 
             found.extend(external(file, Kind::Volume, key, volume));
         }
     }
-    // `objects` has only the configs and secrets that are used.
+    // Unlike volumes, configs and secrets need no check for use: `objects` contains only the used ones.
     found
         .extend(objects.configs.iter().flat_map(|(key, it)| external(file, Kind::Config, key, it)));
     found

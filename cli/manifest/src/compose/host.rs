@@ -7,13 +7,13 @@ pub trait Host {
     /// The text of a file.
     ///
     /// # Errors
-    /// Why it cannot be read, with its name.
+    /// Why the file cannot be read. The message names the file.
     fn text(&self, file: &Path) -> Result<String, String>;
 
     /// The bytes of a file.
     ///
     /// # Errors
-    /// Why it cannot be read, with its name.
+    /// Why the file cannot be read. The message names the file.
     fn bytes(&self, file: &Path) -> Result<Vec<u8>, String>;
 
     /// Whether a file exists.

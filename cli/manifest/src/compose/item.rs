@@ -119,7 +119,7 @@ impl Item {
     /// The text of a scalar.
     ///
     /// # Errors
-    /// When it is something else.
+    /// When the value is not a scalar.
     pub(super) fn text(&self) -> Result<&str, Fault> {
         self.scalar().ok_or_else(|| self.unfit("a text"))
     }
@@ -127,7 +127,7 @@ impl Item {
     /// A scalar as `true` or `false`.
     ///
     /// # Errors
-    /// When it is something else.
+    /// When the value is not a bool.
     pub(super) fn flag(&self) -> Result<bool, Fault> {
         match self.scalar().map(str::to_lowercase).as_deref() {
             Some("true" | "yes" | "on" | "y" | "1") => Ok(true),
@@ -139,7 +139,7 @@ impl Item {
     /// A whole number.
     ///
     /// # Errors
-    /// When it is something else, or out of range.
+    /// When the value is not a whole number, or is out of range.
     pub(super) fn number<T: FromStr>(&self) -> Result<T, Fault> {
         let number = self.scalar().and_then(|text| text.trim().parse().ok());
         number.ok_or_else(|| self.unfit("a whole number in range"))
@@ -168,7 +168,7 @@ impl Item {
     /// The strings of a list, or a single string.
     ///
     /// # Errors
-    /// For an item that is something else.
+    /// When an item is not a scalar.
     pub(super) fn texts(&self) -> Result<Vec<String>, Fault> {
         self.items().iter().map(|item| item.text().map(str::to_owned)).collect()
     }
@@ -176,7 +176,7 @@ impl Item {
     /// The fields of an object. `Value::Nothing` counts as an empty object.
     ///
     /// # Errors
-    /// When it is something else.
+    /// When the value is not an object.
     pub(super) fn fields(&self) -> Result<&[Field], Fault> {
         match &self.value {
             Value::Fields(fields) => Ok(fields),

@@ -1,4 +1,4 @@
-//! Reads Compose files, and those that they include or extend, into one tree.
+//! Reads Compose files into one tree, together with the files that they include or extend.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -223,7 +223,7 @@ impl<'a> Loader<'a, '_> {
     }
 
     /// The service `name` of a file, merged into the service that it extends. `ancestors` is the chain of services
-    /// that extend this one.
+    /// that extend the service `name`.
     fn extended_service(
         &mut self,
         name: &str,

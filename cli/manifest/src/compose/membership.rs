@@ -94,7 +94,8 @@ fn own_aliases(section: &Section<'_>, notes: &mut Notes) -> Vec<Name> {
     all.unwrap_or_default()
 }
 
-/// The value of `ipv4_address`. The cluster checks the address as well, but cannot name the line.
+/// The value of `ipv4_address`. The cluster checks the address as well, but its error cannot name the line in the
+/// file.
 fn own_address(
     section: &Section<'_>,
     network: Option<&Network>,

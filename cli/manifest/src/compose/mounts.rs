@@ -67,7 +67,8 @@ fn volume(
 ) -> Result<MountSource, Fault> {
     match objects.volumes.get(name) {
         Some(Volume::Named(declared)) => {
-            // Docker's client puts these labels on the mount too, so its stacks keep their tasks here.
+            // Docker's client puts the volume's labels on the mount too. Doing the same gives an identical
+            // template, so redeploying a stack that Docker's client created does not replace its tasks.
             let mut labels = declared.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
             labels.extend(options.labels);
             let name = declared.name.to_string();

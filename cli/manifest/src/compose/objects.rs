@@ -144,8 +144,8 @@ impl Scope<'_> {
         objects
     }
 
-    /// The network for services that do not name any network. It is used if the files do not declare it
-    /// themselves.
+    /// The network for services that do not name any network. This default applies unless the files declare the
+    /// network `default` themselves.
     fn default_network(&self) -> Result<Network, String> {
         let name = self.name(DEFAULT)?;
         let spec = NetworkSpec {

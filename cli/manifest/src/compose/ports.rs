@@ -27,7 +27,7 @@ struct Published<'a> {
 }
 
 impl Published<'_> {
-    /// The only address at which the port answers.
+    /// The address that the port is bound to, if the port is published on one address only.
     fn bound(&self) -> Option<Ipv4Addr> {
         self.address.parse().ok().filter(|address: &Ipv4Addr| !address.is_unspecified())
     }
@@ -94,7 +94,8 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         protocol: *protocol,
         target,
         published,
-        // Each node chooses a free port independently, and has its own addresses.
+        // Two cases need host mode. A free port is chosen by each node independently, and a port that is bound to
+        // an address exists only on the node with that address.
         mode: if published == ANY || is_bound { PublishMode::Host } else { *mode },
     };
     let Some(published) = published else {

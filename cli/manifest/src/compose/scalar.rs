@@ -1,12 +1,13 @@
 //! Unquoted numbers and bools in places where Compose files expect strings.
 //!
-//! Docker Compose parses them first and then converts the value to a string: `1.10` becomes `1.1`. This module
-//! does the same, so that a file keeps its meaning.
+//! Docker Compose first parses such a scalar and then converts the value to a string: `1.10` becomes `1.1`. This
+//! module does the same, so that a file keeps its meaning.
 
 use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
 
-/// The text of a scalar, as Docker Compose converts it. Warns if it differs from what the file says.
+/// The text of a scalar, as Docker Compose converts it. Warns if the converted text differs from the text in the
+/// file.
 ///
 /// # Errors
 /// When it is a list or an object.

@@ -1,5 +1,5 @@
-//! Reads the keys of an object in a Compose file. Keys that have no effect, are refused or are unknown are
-//! reported, so that no key is dropped silently.
+//! Reads the keys of an object in a Compose file. Unknown keys, refused keys and keys without effect are reported,
+//! so that no key is dropped silently.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -23,7 +23,7 @@ pub(super) struct Section<'a> {
     place: &'a Place,
     /// The declared object, like `service web`; empty at the top of a file.
     owner: String,
-    /// The key path from the declared object to this nested one, like `deploy.resources`. It is empty for the
+    /// The key path from the declared object to this nested object, like `deploy.resources`. It is empty for the
     /// declared object itself.
     path: String,
 }

@@ -160,8 +160,8 @@ impl Scope<'_> {
     }
 }
 
-/// Whether an image name lacks its registry, repository, tag or digest, as `app:${TAG}` does if `TAG` is unset.
-/// The node checks the rest of the syntax, but cannot report a line number.
+/// Whether the registry, repository, tag or digest of an image name is empty, like the tag of `app:${TAG}` if
+/// `TAG` is unset. The node checks the rest of the syntax, but cannot report a line number.
 fn has_empty_part(image: &str) -> bool {
     image
         .split(['/', '@'])

@@ -7,8 +7,8 @@ const SPECIAL: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "
 /// Punctuation that is safe in an unquoted string.
 const PLAIN: &str = "_./:=@%+-";
 
-/// The text of a whole file. If `escapes` is set, dollar signs are doubled, because all variables have already
-/// been replaced.
+/// The text of a whole file. Set `escapes` if all variables have already been replaced: dollar signs are then
+/// doubled, so that they stay literal when the file is read again.
 pub(super) fn yaml(item: &Item, escapes: bool) -> String {
     let mut writer = Writer { out: String::new(), escapes };
     writer.value(item, 0);

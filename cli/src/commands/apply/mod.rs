@@ -1,7 +1,7 @@
 //! `swarm apply`: creates and changes objects until they match a file.
 //!
-//! The node compares and changes them. `change` sends the declared objects, prints the result and waits for the
-//! services.
+//! The node does the comparison and makes the changes. The `change` module sends the declared objects, prints the
+//! result and waits for the services.
 
 mod change;
 mod show;

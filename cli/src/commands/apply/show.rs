@@ -23,7 +23,7 @@ pub(super) fn text(objects: &[AppliedObject]) -> String {
     objects.iter().map(row).collect::<Vec<_>>().join("\n")
 }
 
-/// A line for each object, followed by the fields that differ if it is a service.
+/// A line for each object. The line of a service is followed by the fields that differ.
 pub(super) fn differences(objects: &[AppliedObject]) -> String {
     let mut lines = Vec::new();
     for object in objects {

@@ -41,8 +41,8 @@ pub(super) struct Passphrase {
 
 impl Passphrase {
     /// Version 0.1.0 treated a byte-order mark and a final `\r` as part of the passphrase, so the first line is
-    /// also tried exactly as it appears in the file. Another variant has a byte-order mark added, since the backup
-    /// may have been created with a different passphrase file.
+    /// also tried exactly as it appears in the file. Another variant adds a byte-order mark, in case the backup
+    /// was created from a different passphrase file that had such a mark.
     fn new(words: &str, bytes: &[u8]) -> Self {
         let read = std::str::from_utf8(bytes).ok().and_then(|text| text.lines().next());
         let marked = format!("{MARK}{words}");

@@ -135,8 +135,8 @@ impl Restore {
     }
 }
 
-/// Adds a hint to `failure`. The restored node is kept, since workers may already follow it, and removing it would
-/// leave them without a cluster.
+/// Adds a hint to `failure` that the restored node is kept. Workers may already follow that node, and removing it
+/// would leave them without a cluster.
 fn stays(failure: &Failure, data_dir: &Path) -> Failure {
     let dir = data_dir.display();
     let start = format!("start it with `swarm start --data-dir {dir}`");

@@ -29,8 +29,8 @@ const PARTS: usize = 8;
 /// task's user. SRC/. copies the content of SRC. `-` is a tar archive on stdin or stdout. An archive from stdin is
 /// unpacked into a directory.
 ///
-/// Links that lead out of the directory are skipped with a warning, or refused if they come from stdin. Incomplete
-/// archives are refused, as are entries other than files, directories and links.
+/// Links that point outside the directory are skipped with a warning, or refused if they come from stdin.
+/// Incomplete archives are refused, as are entries other than files, directories and links.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm cp web.1:log/today.log .\n  \

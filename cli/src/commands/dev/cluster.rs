@@ -53,7 +53,7 @@ impl DevCluster {
     pub(super) fn new(nodes: u16) -> Result<Self, Failure> {
         let dir = tempfile::Builder::new()
             .prefix("swarm-dev-")
-            // Tasks that run as other users need to reach their own directories below this one.
+            // Tasks that run as other users need to reach their own directories, which are inside this directory.
             .permissions(Permissions::from_mode(0o711))
             .tempdir()
             .map_err(|error| Failure::failed(format!("cannot make a directory: {error}")))?;

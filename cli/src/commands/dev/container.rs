@@ -86,7 +86,8 @@ fn pack(scratch: &Path) -> io::Result<PathBuf> {
     let maps = fs::read("/proc/self/maps")?;
     for library in libraries(&String::from_utf8_lossy(&maps)) {
         put(&library, &library.to_string_lossy())?;
-        // The path of the dynamic loader is embedded in the program. That path is usually a link to this file.
+        // The program refers to its dynamic loader by a fixed path, which is usually a link to the mapped file.
+        // The loader is therefore also stored in `/lib` and `/lib64`.
         if let Some(name) = library.file_name().and_then(|name| name.to_str())
             && name.starts_with("ld-")
         {

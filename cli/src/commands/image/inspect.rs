@@ -29,7 +29,7 @@ impl Inspect {
     /// Shows the images.
     ///
     /// # Errors
-    /// When an image is not on the node. The others are shown.
+    /// When an image is not on the node. The other images are still shown.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let path = |image: &str| format!("/v1/images/inspect?name={}", encode(image));
         let show = InspectOptions { format: self.format, pretty: self.pretty, stale: false };

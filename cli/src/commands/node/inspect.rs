@@ -25,7 +25,7 @@ impl Inspect {
     /// Shows the nodes.
     ///
     /// # Errors
-    /// When one does not exist. The others are shown.
+    /// When a node does not exist. The other nodes are still shown.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         inspect_all(client, &self.nodes, path, &self.show, |_whole| ()).await
     }

@@ -85,7 +85,7 @@ impl Inspect {
     /// Shows the objects.
     ///
     /// # Errors
-    /// When one does not exist. The others are shown.
+    /// When an object does not exist. The other objects are still shown.
     pub(crate) async fn run(self, client: &Client, kind: Kind) -> Result<(), Failure> {
         inspect(client, kind, &self.references, &self.show).await
     }
@@ -146,7 +146,7 @@ async fn list<S: Declaration>(client: &Client, options: ListOptions) -> Result<(
 /// Shows objects as JSON.
 ///
 /// # Errors
-/// When one does not exist. The others are shown.
+/// When an object does not exist. The other objects are still shown.
 pub(crate) async fn inspect(
     client: &Client,
     kind: Kind,

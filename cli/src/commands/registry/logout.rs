@@ -21,7 +21,7 @@ impl Logout {
     /// Removes the login.
     ///
     /// # Errors
-    /// When there is none.
+    /// When no login is stored for the registry.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let registry = host(&self.registry);
         let path = object::path(Kind::Secret, &object_name(registry));

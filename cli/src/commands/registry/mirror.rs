@@ -38,7 +38,7 @@ impl Mirror {
     /// Shows, sets or removes the mirrors.
     ///
     /// # Errors
-    /// When there are none to show or remove, or the node refuses the change.
+    /// When there are no mirrors to show or remove, or the node refuses the change.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let registry = host(&self.registry);
         let path = object::path(Kind::Config, &object_name(registry));

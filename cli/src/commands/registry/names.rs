@@ -1,6 +1,6 @@
 //! The names of registries, and of the secrets that store their logins.
 
-/// The name of both the secret that stores a registry's login and the config that stores its mirrors.
+/// The name of the objects that belong to a registry: the secret with its login, and the config with its mirrors.
 pub(super) fn object_name(registry: &str) -> String {
     format!("registry-{}", registry.replace(':', "-"))
 }

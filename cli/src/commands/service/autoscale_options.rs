@@ -92,7 +92,7 @@ impl AutoscaleOptions {
 }
 
 impl Given {
-    /// The complete settings. Those that were not given are taken from `spec`, or from the defaults.
+    /// The complete settings. Settings that were not given are taken from `spec`, or from the defaults.
     fn upon(self, spec: &ServiceSpec) -> Result<Autoscale, Failure> {
         if !matches!(spec.mode, ServiceMode::Replicated { .. }) {
             let mode = spec.mode.word();

@@ -241,7 +241,8 @@ impl ContainerOptions {
             *field = given.unwrap_or(*field);
         }
         spec.shm_size = self.shm_size.or(spec.shm_size);
-        // The last option wins, so the capability is removed from the opposite list.
+        // An option overrides the existing spec, so the capability is removed from the opposite list. If a command
+        // both adds and drops a capability, the capability is dropped.
         for name in self.cap_add {
             spec.capability_drop.remove(&name);
             spec.capability_add.insert(name);

@@ -17,7 +17,7 @@ fn secret(text: &str) -> Result<ConfigMount, String> {
     config_mount::read("secret", text)
 }
 
-/// Configs and secrets to add. A file replaces the one with the same path.
+/// Configs and secrets to add. A new file replaces an existing file with the same path.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Process")]
 pub(super) struct Files {

@@ -28,7 +28,7 @@ impl Inspect {
     /// Shows the services.
     ///
     /// # Errors
-    /// When one does not exist. The others are shown.
+    /// When a service does not exist. The other services are still shown.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         inspect_all(client, &self.services, path, &self.show, brief).await
     }

@@ -1,6 +1,6 @@
 //! The options that add items to lists, and the options of `service update` that remove items from them.
 //!
-//! Options for containers and files are in modules of their own, which this one includes.
+//! The options for containers and for files are in separate modules, which this module includes.
 
 use clap::Args;
 use swarm_model::lifecycle::Sidecar;
@@ -23,7 +23,7 @@ use crate::client::Client;
 use crate::commands::node;
 use crate::exit::Failure;
 
-/// Items to add. In `service update`, `-add` follows the names of the options.
+/// Items to add. In `service update`, the names of these options end in `-add`.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct Lists {
     /// Label the service; may be repeated
@@ -192,7 +192,7 @@ async fn whole_ids(client: &Client, references: &str) -> Result<String, Failure>
 
 impl Removed {
     /// Expands node references to full ids in the rules to be removed, because services store full ids. A rule
-    /// that appears verbatim in `old` is left as it is.
+    /// that appears verbatim in `old` is not changed.
     ///
     /// # Errors
     /// When the node does not answer.

@@ -46,11 +46,12 @@ impl LogTail {
         self.last
     }
 
-    /// Whether `entry` is too old to be shown. This filters the second request (for `--follow`), which repeats the
-    /// lines of the first one before it sends new lines.
+    /// Whether `entry` is too old to be shown. This filters the response to the second request (for `--follow`),
+    /// which repeats the lines of the first response before it continues with new lines.
     pub(super) fn passes_over(&mut self, entry: &LogEntry) -> bool {
         let Some(seen) = self.tasks.get_mut(&entry.task) else { return false };
-        // The API returns a fixed number of lines for each task, so a new line displaces an old one.
+        // The API returns a fixed number of lines for each task, so a new line may have displaced an old line
+        // since the first request. The count alone is therefore not enough, and the time is checked too.
         let is_older = seen.older > 0 && entry.at <= seen.newest;
         seen.older = if is_older { seen.older - 1 } else { 0 };
         is_older

@@ -172,7 +172,7 @@ impl LogOptions {
         output::raw(&line)
     }
 
-    /// The message about missing lines, with the reason why they are missing.
+    /// The message that says that lines are missing, and why.
     fn gap(&self, entry: &LogEntry, error: &str) -> String {
         let tasks = match entry.missing_tasks {
             1 => "1 task".to_owned(),

@@ -97,7 +97,7 @@ impl From<ServiceEntry> for ServiceRow {
 }
 
 /// The ports of a service. Ports that the nodes chose are grouped by target, and consecutive numbers are shown as
-/// a range. A port that answers only at some addresses is shown once for each of them.
+/// a range. A port that is bound to specific addresses is shown once for each address.
 fn published(ports: &[Port], chosen: &[Port], options: &StandaloneOptions) -> Vec<String> {
     let text = |port: &Port| {
         let fixed = |number: u16| ports.iter().any(|it| it.published == number);

@@ -57,7 +57,8 @@ impl SpecOptions {
     pub(super) fn apply(self, lists: Lists, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.autoscale.apply(spec)?;
         spec.priority = self.priority.unwrap_or(spec.priority);
-        // The lists are applied before the hook options, which can set the image of a sidecar.
+        // The lists are applied before the hook options, because the lists add sidecars and the hook options can
+        // set the image of such a sidecar.
         lists.apply(spec)?;
         self.endpoint.apply(&mut spec.endpoint);
         let (template, restart) = (&mut spec.task_template, self.template.restart_condition());

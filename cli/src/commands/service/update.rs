@@ -231,8 +231,8 @@ fn was_steered(before: &Service, now: &Service) -> bool {
     state(before) != state(now)
 }
 
-/// Writes the new spec of `entry`. It is not a conflict if the service's update or autoscaling has advanced in the
-/// meantime: in that case, the change is reapplied to the new state.
+/// Writes the new spec of `entry`. If only the service's update or autoscaling has advanced in the meantime, the
+/// change is reapplied to the new state instead of failing with a conflict.
 async fn post(
     client: &Client,
     entry: &ServiceEntry,

@@ -47,7 +47,7 @@ impl Expect {
     /// Waits until the service runs, regardless of its updates.
     pub(super) const RUNNING: Self = Self { since: None, back: false };
 
-    /// Waits for the update, if any, that was started by the change with this `version`.
+    /// Waits for the update that the change with this `version` started, if it started one.
     pub(super) fn update(version: Version) -> Self {
         Self { since: Some(version), back: false }
     }

@@ -31,7 +31,7 @@ pub(crate) struct Awaited {
 /// for the services that depend on it, and a warning names the updates that stay in effect.
 ///
 /// # Errors
-/// The first failure, together with the messages of the others.
+/// The first failure, together with the messages of the other failures.
 pub(crate) async fn wait_for_all(
     client: &Client,
     global: &Global,
@@ -62,7 +62,7 @@ pub(crate) async fn wait_for_all(
     Err(first)
 }
 
-/// The failures of the services. Each service that fails itself is removed from `updated`.
+/// Waits for the services and returns their failures. A service whose own wait fails is removed from `updated`.
 async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
     client: &Client,
     services: &[Awaited],
@@ -83,7 +83,8 @@ async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
             continue;
         }
         failed.push(failure);
-        // After a failed update, the previous version may still be running.
+        // After a failed update, the previous version may still be running. In that case, the services that depend
+        // on it can still start.
         let entry = client.get::<ServiceEntry>(&path(&services[at].id), &[]).await;
         if entry.is_ok_and(|entry| entry.service_status.running_tasks > 0) {
             continue;

@@ -21,7 +21,8 @@ pub(crate) type Output<'a> = &'a mut (dyn AsyncWrite + Unpin + Send);
 /// Where the data for `--output FILE` is written until it is complete.
 #[derive(Debug)]
 enum Place {
-    /// To the file itself: a device, a pipe, or a file that another program has open, such as `/dev/stdout`.
+    /// To `FILE` itself, if it is a device, a pipe, or a file that another program has open, such as
+    /// `/dev/stdout`.
     Itself,
     /// To a temporary file next to this path. Once complete, the temporary file is renamed to this path.
     Beside(PathBuf),

@@ -1,4 +1,4 @@
-//! Options, waits and answers that several commands share.
+//! Options, waits and requests that several commands share.
 
 pub(crate) mod absent;
 pub(crate) mod archive_file;

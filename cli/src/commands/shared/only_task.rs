@@ -40,7 +40,7 @@ async fn of_service(client: &Client, name: &str, unknown: Failure) -> Result<Str
         matches!(entry.task.status.state, ObservedState::Starting | ObservedState::Running)
     };
     let mut running: Vec<_> = tasks.iter().filter(runs).collect();
-    // During an update, the old task may still be stopping.
+    // During an update, the old task may still be stopping. Active tasks are therefore preferred.
     if running.iter().any(|entry| entry.task.is_active()) {
         running.retain(|entry| entry.task.is_active());
     }
@@ -95,7 +95,7 @@ mod tests {
         let (failure, asked) = exec(&[(1, "Failed", true), (2, "Running", true)]).await;
         assert_eq!(failure.message, "it was asked");
         assert_eq!(asked[1], format!("POST /v1/tasks/{:025}/exec", 2));
-        // The first one is being replaced.
+        // The first task is being replaced.
         let (_, asked) = exec(&[(1, "Running", false), (2, "Running", true)]).await;
         assert_eq!(asked[1], format!("POST /v1/tasks/{:025}/exec", 2));
     }

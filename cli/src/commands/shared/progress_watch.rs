@@ -133,7 +133,7 @@ impl Watch {
 
     fn show(&mut self, entry: &ProgressEntry) {
         self.is_job = entry.state == ProgressState::Running;
-        // Skip reasons that are already part of the message, as they are in the message of a failure.
+        // Skip reasons that the message already contains. This is the case for the message of a failure.
         let reasons = entry.reasons.iter().map(|reason| &reason.message);
         for reason in reasons.filter(|reason| !entry.message.contains(*reason)) {
             self.progress.say(reason);

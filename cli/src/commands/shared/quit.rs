@@ -5,7 +5,8 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Waits for these signals. Once this value has been created, the signals no longer terminate the process.
+/// Waits for the signals that end a command. Once this value has been created, the signals no longer terminate the
+/// process.
 #[derive(Debug)]
 pub(crate) struct Quit(Vec<(u8, Signal)>);
 

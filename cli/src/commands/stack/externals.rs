@@ -1,4 +1,5 @@
-//! Checks that the external objects of a stack exist. The node checks that too, but cannot name the line.
+//! Checks that the external objects of a stack exist. The node checks that too, but its error cannot name the line
+//! in the file.
 
 use swarm_manifest::compose::External;
 use swarm_model::kind::Kind;
@@ -10,7 +11,8 @@ use crate::output;
 /// Looks the objects up. A missing volume causes only a warning: as in Docker Swarm, a task creates it.
 ///
 /// # Errors
-/// All other missing objects with their lines, or when no node answers.
+/// When an object other than a volume is missing, or no node answers. The message lists all missing objects with
+/// their lines.
 pub(super) async fn check(client: &Client, externals: &[External]) -> Result<(), Failure> {
     let mut missing = Vec::new();
     for External { kind, name, place } in externals {

@@ -23,7 +23,7 @@ pub(super) fn filter(stack: &Name) -> (String, String) {
 /// The services of a stack.
 ///
 /// # Errors
-/// When it has none, or no node answers.
+/// When the stack has no services, or no node answers.
 pub(super) async fn services_of(
     client: &Client,
     stack: &Name,

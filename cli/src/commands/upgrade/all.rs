@@ -46,7 +46,7 @@ impl<'a> Rollout<'a> {
     /// Reads the programs.
     ///
     /// # Errors
-    /// When a program cannot be read or is not one that a node can run.
+    /// When a program cannot be read, or has a format that no node can run.
     pub(super) fn new(
         client: &'a Client,
         binaries: &[PathBuf],
@@ -123,7 +123,7 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    /// Replaces the program of one node, and waits until it is back.
+    /// Replaces the program of one node, and waits until the node is back.
     async fn upgrade(&self, node: &NodeEntry) -> Result<(), Failure> {
         let name = name(node);
         let progress = Progress::new(false);
@@ -201,7 +201,7 @@ impl<'a> Rollout<'a> {
         Ok(session.feed(Some(input)).await.ok().as_ref().and_then(state))
     }
 
-    /// Polls until the upgrade has ended. `begun` is the node's first answer.
+    /// Polls until the upgrade has ended. `begun` is the state in the node's first response.
     async fn follow(
         &self,
         node: &NodeEntry,

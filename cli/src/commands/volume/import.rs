@@ -39,8 +39,8 @@ impl Import {
     /// Sends the archive to the node.
     ///
     /// # Errors
-    /// When the volume already has data there or is in use, the archive is refused, or the user presses Ctrl-C. In
-    /// these cases, nothing from the archive is left on the node.
+    /// When the volume already has data on the node or is in use, the archive is refused, or the user presses
+    /// Ctrl-C. In these cases, nothing from the archive is left on the node.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let input = Source::open(&self.file).await?;
         let mut quit = Quit::new()?;

@@ -25,7 +25,7 @@ impl Inspect {
     /// Shows the volumes.
     ///
     /// # Errors
-    /// When one does not exist; those that do are shown.
+    /// When a volume does not exist. The other volumes are still shown.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         object::inspect(client, Kind::Volume, &self.volumes, &self.show).await
     }

@@ -48,7 +48,7 @@ pub(super) async fn remove(
 ) -> Result<(), Failure> {
     for_each(references, async |reference| {
         let path = object::path(Kind::Volume, &reference);
-        // If this fails, the removal reports the reason.
+        // An error of this read is ignored, because the removal below reports the reason.
         let volume: Option<Entry> = client.get(&path, &[]).await.ok();
         guard.follow(&client.delete(&path, &guard.query(&[])).await?);
         line(&reference)?;

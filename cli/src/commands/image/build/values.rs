@@ -37,7 +37,7 @@ pub(super) fn secret(text: &str) -> Result<SecretSource, String> {
 }
 
 impl SecretSource {
-    /// Its id and its content.
+    /// The id and the content of the secret.
     pub(super) fn read(&self) -> Result<(String, Secret), Failure> {
         let Self { id, file, variable } = self;
         let value = std::env::var_os(variable.as_ref().unwrap_or(id));

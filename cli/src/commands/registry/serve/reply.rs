@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::exit::{Exit, Failure};
 
-/// An answer, whose body may come from the node.
+/// A response, whose body may come from the node.
 pub(super) type Reply = Response<Either<Full<Bytes>, Incoming>>;
 
 /// A refused request: its status, the code of the protocol, and a message.
@@ -37,7 +37,7 @@ impl Refusal {
     }
 }
 
-/// An answer with a body in memory.
+/// A response with a body in memory.
 pub(super) fn reply(status: StatusCode, headers: &[(&'static str, &str)], body: Bytes) -> Reply {
     let mut reply = Response::new(Either::Left(Full::new(body)));
     *reply.status_mut() = status;

@@ -15,8 +15,8 @@ pub(super) enum Target<'a> {
         reference: &'a str,
     },
     Blob(Digest),
-    /// An upload. Once the content is stored, the upload's path ends with the digest, so the server does not have
-    /// to keep any state.
+    /// An upload. Once the content is stored, the server hands out an upload path that ends with the digest. The
+    /// server therefore does not have to keep any state.
     Upload {
         repository: &'a str,
         stored: Option<Digest>,
@@ -45,8 +45,8 @@ pub(super) fn digest(text: &str) -> Option<Digest> {
     text.replace("%3A", ":").replace("%3a", ":").parse().ok()
 }
 
-/// Whether the `Authorization` header contains the password with this digest. Digests are compared instead of
-/// passwords, so that timing reveals nothing about the password.
+/// Whether the `Authorization` header contains the right password. `password` is the digest of that password.
+/// Digests are compared instead of passwords, so that timing reveals nothing about the password.
 pub(super) fn has_password(header: &str, password: Digest) -> bool {
     let login = header.split_once(' ').filter(|(kind, _)| kind.eq_ignore_ascii_case("basic"));
     let login = login.and_then(|(_, login)| STANDARD.decode(login.trim()).ok()).unwrap_or_default();

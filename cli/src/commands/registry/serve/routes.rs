@@ -165,7 +165,7 @@ impl Registry<'_> {
     }
 }
 
-/// The answer about an upload that has `size` bytes.
+/// The response that reports that an upload has `size` bytes.
 fn upload(repository: &str, id: &str, size: u64) -> Reply {
     let (place, range) =
         (format!("/v2/{repository}/blobs/uploads/{id}"), format!("0-{}", size.saturating_sub(1)));
