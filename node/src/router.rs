@@ -22,8 +22,8 @@ use crate::{dispatch, images, network, propose, proxy, reach};
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
 pub(crate) struct Router {
-    /// A weak reference, because the core owns the transport, and the transport owns the router. A strong one
-    /// would keep the port in use after a restart of the node.
+    /// A weak reference, because the core owns the transport, and the transport owns the router. A strong
+    /// reference would form a cycle, which would keep the port in use after a restart of the node.
     core: Weak<Core>,
 }
 

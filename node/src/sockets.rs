@@ -1,5 +1,5 @@
-//! Reconnects containers that have mounted a socket of the API, like a proxy with `docker.sock`. Each daemon
-//! creates new sockets, while the containers keep running.
+//! Reconnects containers that have mounted a socket of the API, like a proxy with `docker.sock`. The containers
+//! keep running when the daemon restarts, but the new daemon creates new sockets.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -43,8 +43,9 @@ impl LocalContainers {
         self.0.board.get().into_iter().for_each(|board| board.set_stop(task, stop));
     }
 
-    /// Stops a task of a service without the leader, so that its end counts like any other exit. Without `how`,
-    /// the task's own signal and grace period apply. The stop continues if the future is dropped.
+    /// Stops a task of a service without involving the leader, so that the stop counts like any other exit of the
+    /// task. Without `how`, the task's own signal and grace period apply. The stop continues if the future is
+    /// dropped.
     pub(crate) async fn stop(
         &self,
         task: TaskId,
@@ -70,8 +71,8 @@ impl LocalContainers {
         self.runtime()?.set_paused(task, is_paused).await.map_err(|failure| failure.to_line())
     }
 
-    /// Pauses `task` for a commit. Returns `false` if it is paused already, or has just ended. Otherwise
-    /// [`Self::end_commit`] has to follow, in this daemon or in the next one.
+    /// Pauses `task` for a commit. Returns `false` if the task is already paused or has just exited. Otherwise
+    /// [`Self::end_commit`] must be called later, by this daemon or by the next one.
     pub(crate) async fn pause_for_commit(&self, task: TaskId) -> Result<bool, String> {
         if !self.paused(vec![task]).await.is_empty() {
             return Ok(false);
@@ -188,7 +189,8 @@ impl LocalContainers {
         let task = TaskId::from_raw(core.draw());
         let (launch, lease) = idle::launch(service, task, Arc::new(images), volumes).await?;
         let (launch, (ours, theirs)) = (Arc::new(launch), MessageStream::pair(MESSAGES));
-        // If the daemon ends first, the next one removes the task, because it is not assigned.
+        // If the daemon exits first, the next daemon removes the temporary task, because the task is not assigned
+        // to this node.
         self.spawn("files of a container", async move {
             let session = async {
                 runtime.prepare(launch.clone()).await?;

@@ -22,17 +22,17 @@ pub const MAC_ADDRESS: &str = "swarm.mac";
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StandaloneOptions {
-    /// The namespaces that it shares.
+    /// The namespaces that the container shares.
     pub sharing: Sharing,
-    /// Its share of the CPUs.
+    /// The container's share of the CPUs.
     pub cpu: Cpu,
-    /// The size limits of its log; the defaults apply when unset.
+    /// The size limits of the container's log; the defaults apply when unset.
     pub log: Option<LogLimits>,
-    /// The unnamed volumes of other containers that it mounts.
+    /// The unnamed volumes that this container mounts from other containers.
     pub borrowed: Vec<Borrowed>,
     /// The published ports that answer only at some addresses. A port occurs once for each of its addresses.
     pub bound: Vec<(Port, Ipv4Addr)>,
-    /// Its own names for other containers, by alias.
+    /// The other containers that this container knows under an alias, keyed by the alias.
     pub links: BTreeMap<String, Link>,
 }
 
@@ -40,9 +40,10 @@ pub struct StandaloneOptions {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Link {
-    /// Its name in the networks.
+    /// The linked container's name in the networks.
     pub name: String,
-    /// Variables that describe it. The container's own variables take precedence.
+    /// Variables that describe the linked container. The variables of the container that declares the link take
+    /// precedence.
     pub variables: BTreeMap<String, String>,
 }
 
@@ -50,7 +51,7 @@ impl StandaloneOptions {
     /// The settings of a container; the default ones for `None`.
     ///
     /// # Errors
-    /// When they were written by a newer version. The message is for users.
+    /// When the settings were written by a newer version. The message is for users.
     pub fn read(spec: Option<&StandaloneSpec>) -> Result<Self, String> {
         let Some(text) = spec.and_then(|spec| spec.annotations.get(KEY)) else {
             return Ok(Self::default());
@@ -77,7 +78,7 @@ impl StandaloneOptions {
     /// The settings for the ports of any task. Services name the addresses of their ports in their template.
     ///
     /// # Errors
-    /// When they cannot be read. No port may be published in that case.
+    /// When the settings cannot be read. No port may be published in that case.
     pub fn for_ports(template: &TaskTemplate) -> Result<Self, String> {
         let mut options = Self::read(template.standalone())?;
         options.bound.extend(template.listen_addresses.iter().map(|it| (it.port(), it.address)));

@@ -29,7 +29,7 @@ pub(crate) async fn clean(core: &Core) {
     }
 }
 
-/// Runs until the daemon ends.
+/// Runs until the daemon exits.
 pub(crate) async fn run(core: Arc<Core>) {
     let (cancel, mut views) = (core.tasks.token(), core.consensus.views());
     let work = async {
@@ -143,7 +143,7 @@ pub(crate) async fn delete_unused(
             "the data of volume {name} are deleted, but that is not recorded: {error}; try again"
         )
     })?;
-    // A short task may have made a new directory in the meantime.
+    // A short-lived task may have created a new directory for the volume in the meantime.
     let volumes = core.volumes.clone();
     if slot.is_none() && core.work.run(move || volumes.find(id).is_some()).await {
         note(core, id).await?;

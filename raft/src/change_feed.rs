@@ -20,7 +20,7 @@ pub const NEWS_KEPT: usize = 1024;
 pub enum News {
     /// The records up to a revision were applied.
     Applied {
-        /// The newest of them.
+        /// The revision of the newest applied record.
         upto: Revision,
         /// The changes, in order; empty for records without effect.
         events: Vec<Arc<Event>>,
@@ -32,7 +32,7 @@ pub enum News {
     },
 }
 
-/// The newest events, shared by both sides.
+/// The newest events, shared by the sending and the receiving side.
 #[derive(Debug, Clone, Default)]
 struct SharedFeed(Arc<Mutex<Feed>>);
 
@@ -66,7 +66,7 @@ pub(crate) struct Published {
     kept: SharedFeed,
 }
 
-/// Both sides, at the empty state.
+/// Creates the sending and the receiving side, starting with the empty state.
 pub(crate) fn channel() -> (Publisher, Published) {
     let (views, viewer) = watch::channel(Arc::new(View::default()));
     let (news, _) = broadcast::channel(NEWS_KEPT);

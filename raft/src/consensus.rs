@@ -106,8 +106,8 @@ async fn restore(
     let machine = StateMachine::new(publisher, snapshots, schedule.clone());
     let raft = Raft::new(id, Arc::new(config), peers, log, machine).await;
     let raft = raft.map_err(start_error)?;
-    // openraft reports an empty group until its core has run once, so wait for it here. If the core has failed,
-    // the status reports the fault.
+    // openraft reports an empty group until its core has run once, so wait for that first run here. If the core
+    // has failed, the status reports the fault.
     drop(raft.with_raft_state(|_state| ()).await);
     Ok(Restored { raft, published, archive, store_closed })
 }
@@ -243,9 +243,9 @@ impl Consensus {
         self.inner.published.events(after)
     }
 
-    /// The state of the group according to this node. It is published when this node's Raft role, the leader, the
-    /// term or the members change. The positions and times in it date from the moment of publication;
-    /// [`Consensus::status_now`] has the current ones.
+    /// The state of the group according to this node. The status is published when this node's Raft role, the
+    /// leader, the term or the members change. Its positions and times date from the moment of publication. Use
+    /// [`Consensus::status_now`] for the current values.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.inner.status.clone()
     }
@@ -284,7 +284,7 @@ impl Consensus {
         Ok((machine, Position { index, term }))
     }
 
-    /// A summary of this replica's log at the positions `ends`, at its beginning and at its end. If `ends` is
+    /// A summary of this replica's log at the positions `ends`, and at the log's beginning and end. If `ends` is
     /// empty, the positions are spread over the whole log.
     ///
     /// # Errors
@@ -293,7 +293,8 @@ impl Consensus {
         self.inner.records.outline(ends).await
     }
 
-    /// The same summary of the log of `peer`; `None` if the peer's version does not support it.
+    /// Like [`Consensus::outline`], for the log of `peer`. Returns `None` if the peer's version does not support
+    /// the call.
     ///
     /// # Errors
     /// When the peer does not answer.
@@ -356,7 +357,7 @@ impl Consensus {
         {
             tracing::info!(%error, "stopping without transferring leadership");
         }
-        // openraft logs an error for each call that it cannot answer any more.
+        // Shut the gate first, because openraft logs an error for each call that it can no longer answer.
         self.inner.gate.shut();
         drop(tokio::time::timeout(STOP_DEADLINE, self.inner.service.idle()).await);
         self.halt().await;

@@ -19,7 +19,7 @@ struct Times {
 }
 
 impl Contact {
-    /// Starts with a contact now.
+    /// Creates a value whose last contact is the current time.
     pub(crate) fn new() -> Self {
         let now = Instant::now();
         Self(Arc::new(Mutex::new(Times { last: now, direct: now })))

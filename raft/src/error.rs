@@ -39,7 +39,7 @@ pub enum Error {
     /// The command is over the limit of one log record. Nothing changed: split it.
     #[error("a command of {size} bytes is over the limit of {limit} bytes")]
     TooLarge {
-        /// Its size in bytes.
+        /// The command's size in bytes.
         size: usize,
         /// The maximum size in bytes.
         limit: usize,
@@ -71,7 +71,7 @@ pub enum Error {
     /// The node already holds the state of a cluster. Nothing changed.
     #[error("this node already belongs to a cluster")]
     AlreadyBootstrapped,
-    /// The store does not open or is inconsistent: its message says what to do.
+    /// The store cannot be opened or is inconsistent. The source error says what to do.
     #[error("cannot start consensus from the data directory")]
     Start(#[source] std::io::Error),
     /// Consensus has stopped on this node, by request or because its disk failed. Pending commands have an unknown
@@ -87,7 +87,7 @@ fn led_by(leader: &Option<NodeId>) -> String {
     leader.map_or_else(|| "; no leader is known".into(), |leader| format!("; node {leader} does"))
 }
 
-/// The error after openraft has ended.
+/// The error after openraft has stopped.
 pub(crate) fn stopped(fatal: &Fatal) -> Error {
     Error::Stopped { reason: fatal.to_string() }
 }

@@ -28,7 +28,7 @@ impl Consensus {
     /// Makes this node the only voter of a new group, and waits until it leads.
     ///
     /// # Errors
-    /// [`Error::AlreadyBootstrapped`] if it is in a group already; nothing changed.
+    /// [`Error::AlreadyBootstrapped`] if this node is in a group already; nothing changed.
     pub async fn bootstrap(&self) -> Result<(), Error> {
         let me = BTreeMap::from([(Id(self.node_id()), ())]);
         self.inner.raft.initialize(me).await.map_err(|error| match error {
@@ -116,8 +116,8 @@ impl Consensus {
 
     /// On the leader: this node, and the members that have answered it recently and in this term.
     ///
-    /// Only these nodes can be relied on. The recorded reachability of a node is seconds behind, and cannot be
-    /// updated while the group needs that node for a majority.
+    /// Only these nodes can be relied on. The recorded reachability of a node lags by seconds. It also cannot be
+    /// updated at all if the group has no majority without that node.
     pub fn answering(&self) -> BTreeSet<NodeId> {
         leader_transfer::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
     }

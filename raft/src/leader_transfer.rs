@@ -25,7 +25,8 @@ pub(crate) fn successor(
     fit: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
     let status = Status::read(metrics);
-    // A leader that has named a successor accepts no more writes, even if the successor is dead.
+    // Choose only a voter that answers: a leader that has named a successor accepts no more writes, even if the
+    // successor is dead.
     let mut able = answering(metrics, timing);
     able.retain(|node| *node != metrics.id.0 && status.voters.contains(node) && fit(*node));
     able.into_iter().min_by_key(|node| status.lag.get(node).copied().unwrap_or(u64::MAX))

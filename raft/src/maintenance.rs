@@ -52,9 +52,9 @@ pub(crate) async fn run(
     status.send_replace(Status { part: Part::Stopped, fault, ..last });
 }
 
-/// Returns the status once openraft's short report `server` and its full report `all` agree. The short report is
-/// updated first. After the full report has caught up, no further status is published until the short report
-/// changes again.
+/// Returns the status once openraft's short report `server` and its full report `all` agree. openraft updates the
+/// short report first. A status must not be built from a full report that still lags, because no further status is
+/// published until the short report changes again.
 fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<Status> {
     let same = all.state == server.state
         && all.vote == server.vote

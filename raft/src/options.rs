@@ -31,8 +31,8 @@ pub struct Options {
     pub node_id: NodeId,
     /// The timeouts of elections.
     pub timing: Timing,
-    /// Records between two snapshots until the state contains the cluster's settings. Each snapshot allows older
-    /// records to be purged; a quarter of this number is kept.
+    /// Number of records between two snapshots. It applies only until the replicated state contains the cluster's
+    /// settings. Each snapshot allows older records to be purged, but the log keeps a quarter of this number.
     pub snapshot_interval: u64,
     /// The tables on disk; consensus is their only user.
     pub tables: Tables,

@@ -1,9 +1,10 @@
 //! Raft's timers. They send heartbeats while this node leads, and start a campaign when the leader has been silent
-//! for a whole lease. openraft's own ticker is disabled, because it wakes up five times per heartbeat and adds a
-//! random wait after the lease.
+//! for a whole lease. openraft's own ticker is disabled, because that ticker wakes up five times per heartbeat and
+//! adds a random wait after the lease.
 //!
-//! Campaigns begin with a pre-vote, so a wrong guess costs nothing. Voters take turns: the one with the lowest id
-//! campaigns when the lease expires, and the next one after the `stagger` delay.
+//! Campaigns begin with a pre-vote, so a campaign against a leader that is still alive does no harm. Voters take
+//! turns: the voter with the lowest id campaigns when the lease expires, and the next voter after the `stagger`
+//! delay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +101,7 @@ impl Pacemaker {
         }
     }
 
-    /// When a new duty is first due.
+    /// The time of the first wake-up for a new duty.
     fn first_wake(&mut self, duty: Duty) -> Instant {
         match duty {
             Duty::Lead | Duty::Rule | Duty::Rest => Instant::now(),
@@ -166,9 +167,9 @@ fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> D
         ServerState::Shutdown => Duty::Rest,
         ServerState::Follower | ServerState::Candidate | ServerState::Learner => {
             if !voters.contains(&server.id) {
-                // The newest membership record removes this node's vote. Until the record is committed, this node
-                // may be the only one that has it, and therefore the only one that can win an election (Raft
-                // dissertation, section 4.2.2). This node campaigns last.
+                // The newest membership record removes this node's vote, but the node must still campaign. Until
+                // the record is committed, this node may be the only one that has the record, and therefore the
+                // only one that can win an election (Raft dissertation, section 4.2.2). This node campaigns last.
                 let mut former = server.committed_membership_config.voter_ids();
                 if former.any(|id| id == server.id) {
                     return Duty::Watch { rank: u32::try_from(voters.len()).unwrap_or(u32::MAX) };

@@ -30,7 +30,7 @@ const MAX_RETRY: Duration = Duration::from_millis(64);
 /// The result of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// Its position in the cluster's history.
+    /// The position of the command in the cluster's history.
     pub revision: Revision,
     /// The answer of the state machine.
     pub outcome: Outcome,
@@ -127,11 +127,11 @@ impl Consensus {
         Ok(revision)
     }
 
-    /// Waits until the view contains all records of this node's log. On a new leader, it waits for the records
-    /// inherited from earlier leaders. Later, it also waits for proposals with an unknown outcome. Decisions based
+    /// Waits until the view contains all records of this node's log. On a new leader, these include the records
+    /// inherited from earlier leaders. Later, they also include proposals with an unknown outcome. Decisions based
     /// on an older view would miss these records.
     ///
-    /// It waits while there is no majority, and never returns if another node has become the leader.
+    /// The call keeps waiting while there is no majority, and never returns if another node has become the leader.
     ///
     /// # Errors
     /// [`Error::Stopped`] when nothing will be applied any more.

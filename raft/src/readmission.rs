@@ -23,11 +23,11 @@ const MAJORITY: Duration = Duration::from_secs(2);
 /// Interval at which a member checks whether it has enough records, even without a notification.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The condition for a removed member's return: the member must have a certain record, which a majority committed
-/// without the member's help.
+/// The condition for a removed member's return: the member must have a certain record. A majority committed that
+/// record without the member's help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readmission {
-    /// The term of the leader that removed the member, and of the record.
+    /// The term of the leader that removed the member. This is also the term of the record.
     pub term: Term,
     /// The record. The member does not vote until it has this record.
     pub record: Revision,
@@ -38,9 +38,9 @@ impl Consensus {
     /// voters, not counting `node`.
     ///
     /// A member that lost its replica may return when it has recorded a vote of that term
-    /// ([`Consensus::adopt_vote`]) and has received that record. At that point, it has every record that the lost
-    /// replica acknowledged. Until then, `node` must take no part in the group (see [`crate::Gate`]). Call this
-    /// only on the leader. Repeating the call is not an error.
+    /// ([`Consensus::adopt_vote`]) and has received that record. At that point, the member has every record that
+    /// the lost replica acknowledged. Until then, `node` must take no part in the group (see [`crate::Gate`]).
+    /// Call this only on the leader. Repeating the call is not an error.
     ///
     /// # Errors
     /// [`Error::NoQuorum`] when the other voters do not form a majority: nothing changed. [`Error::NotLeader`],
@@ -84,8 +84,8 @@ impl Consensus {
     }
 
     /// Lets this node receive records, and waits until the record that `grounds` names is durable here. Only then
-    /// may the node take part fully. It must not vote earlier: without the records that the lost replica had
-    /// acknowledged, it could help to elect a leader that also lacks them.
+    /// may the node take part fully. The node must not vote earlier, because it may still lack records that the
+    /// lost replica had acknowledged. Its vote could then elect a leader that also lacks those records.
     ///
     /// # Errors
     /// [`Error::Stopped`].
@@ -109,9 +109,9 @@ impl Consensus {
         }
     }
 
-    /// Whether this node would accept a heartbeat from the leader in `vote`, with `last` as the newest record.
-    /// This is true if this node follows that leader and has that record. In that case, the vote and the record
-    /// are durable here.
+    /// Whether this node would accept a heartbeat from the leader in `vote`, with `last` as the newest record. The
+    /// node accepts such a heartbeat if it follows that leader and has that record. In that case, the vote and the
+    /// record are durable here.
     async fn would_accept(&self, vote: Vote, last: Option<LogId>) -> Result<bool, Error> {
         let heartbeat =
             AppendRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: None };

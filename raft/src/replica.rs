@@ -25,9 +25,9 @@ use crate::snapshot;
 use crate::types::{self, Id, Membership, Payload, SnapshotMeta, StoredMembership};
 use crate::wire::{Ballot, LogAt, SnapshotHead};
 
-/// A new group's first term and log index exceed the highest ones that its founder knows by this amount. The lost
-/// members may have committed records that the founder never received. The gap ensures that no new record gets the
-/// same term or index as one of those records.
+/// The gap between the highest term and log index that a founder knows and the first term and log index of its new
+/// group. The lost members may have committed records that the founder never received. The gap ensures that no new
+/// record gets the same term or index as one of those records.
 pub const LEAP: u64 = 1 << 20;
 /// Bytes of log records read at once.
 const CHUNK: usize = 4 << 20;
@@ -132,12 +132,12 @@ impl Replica {
         &self.machine
     }
 
-    /// A view of that state.
+    /// A view of the state that a recovery keeps.
     pub fn view(&self) -> &View {
         self.machine.view()
     }
 
-    /// The position of its snapshot: newer records were read from the log.
+    /// The position of the replica's snapshot. Newer records were read from the log.
     pub fn snapshot(&self) -> Revision {
         self.snapshot
     }
@@ -185,10 +185,10 @@ pub fn beyond(last: Position) -> Position {
 /// Makes `founder` the only voter of a new group. The group starts at position `at` with the state `machine`.
 /// Discards the old group. Blocks on the disk.
 ///
-/// Writing the new snapshot is the commit point. Before that point, the replica belongs to the old group; the only
-/// change is a vote for itself, in a term that no other node reaches. After that point, the replica belongs to the
-/// new group. The call can therefore be repeated after a crash, and the next start removes the rest of the old
-/// log.
+/// Writing the new snapshot is the commit point. Before that point, the replica belongs to the old group, and the
+/// only change is the founder's vote for itself in a term that no other node reaches. After that point, the
+/// replica belongs to the new group. The call can therefore be repeated after a crash, and the next start removes
+/// the rest of the old log.
 ///
 /// # Errors
 /// When the disk fails. The replica then belongs to either the old group or the new one, and is complete in both

@@ -1,4 +1,4 @@
-//! Stores snapshots: the state's bytes, with a header that has their position in the log.
+//! Stores snapshots: the state's bytes, with a header that has the snapshot's position in the log.
 //!
 //! Other modules decide when a snapshot is made and which node gets it.
 

@@ -29,15 +29,15 @@ pub enum Part {
 pub struct Status {
     /// This node's Raft role.
     pub part: Part,
-    /// The term it is in.
+    /// This node's current term.
     pub term: Term,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The newest record of its log.
+    /// The newest record of this node's log.
     pub last_log: Revision,
-    /// The newest record in its view.
+    /// The newest record in this node's view.
     pub applied: Revision,
-    /// The position of its newest snapshot.
+    /// The position of this node's newest snapshot.
     pub snapshot: Option<Revision>,
     /// The voters; both sets while a change is under way.
     pub voters: BTreeSet<NodeId>,

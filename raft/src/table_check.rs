@@ -1,7 +1,7 @@
 //! Checks that vote, log and snapshot of a data directory belong together. One of them may be an old but
 //! internally consistent copy.
 //!
-//! The tables themselves make the checks that do not depend on their contents.
+//! Checks that do not depend on the meaning of the stored data are made by the tables themselves.
 
 use std::path::PathBuf;
 

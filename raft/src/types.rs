@@ -10,7 +10,7 @@ use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
 use swarm_model::outcome::Outcome;
 
-/// A node id for openraft, whose test suite makes ids from numbers.
+/// A node id for openraft. It is a separate type because openraft's test suite makes ids from numbers.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]

@@ -133,8 +133,8 @@ fn payloads(seed: u64, count: u64) -> Vec<Bytes> {
     (0..count).map(|at| payload(seed << 20 | at)).collect()
 }
 
-/// Measures one engine in a process of its own. Prints the device bytes per entry and the peak memory; the parent
-/// process reads them.
+/// Measures one engine in a process of its own. Prints the device bytes per entry and the peak memory for the
+/// parent process to read.
 fn measure(engine: &str, batch: u64, dir: &Path) {
     let mut engine = open(engine, dir);
     let before = device_bytes(dir);

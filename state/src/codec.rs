@@ -1,7 +1,7 @@
 //! The stored form of commands and snapshots: a version byte, then the model's encoding.
 //!
 //! Each value is written in the oldest format that can express it, so programs of several versions can share a
-//! cluster until somebody uses a new feature. Golden bytes in the tests pin each format.
+//! cluster until a new feature is used. Golden bytes in the tests pin each format.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -86,7 +86,7 @@ pub fn encode_command(command: &Command) -> Result<Vec<u8>, CodecError> {
     encode_command_from(Format::First, command)
 }
 
-/// The same, in a format that is not older than `oldest`.
+/// Like [`encode_command`], in a format that is not older than `oldest`.
 ///
 /// # Errors
 /// The same as for [`encode_command`].
@@ -243,8 +243,8 @@ mod tests {
         }
     }
 
-    /// Applies `change` to a service that format 1 can express, and returns the format of the command that creates
-    /// it.
+    /// Applies `change` to a service that format 1 can express. Returns the format of the command that creates the
+    /// changed service.
     fn create(change: &dyn Fn(&mut ServiceSpec)) -> u8 {
         let mut found = sample::ops().into_iter().find_map(|op| match without_newer_fields(op) {
             Op::CreateService { spec, .. } => Some(spec),

@@ -28,7 +28,7 @@ pub struct Gone {
 #[derive(Debug, Clone, Default)]
 pub struct Feed {
     events: VecDeque<Arc<Event>>,
-    /// Every event after this revision is here.
+    /// The feed has every event after this revision.
     floor: Revision,
 }
 

@@ -81,7 +81,7 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
 /// Checks whether users of a node with this role may request a change from this leader.
 ///
 /// # Errors
-/// The reason, and which node's users may do so.
+/// A refusal that gives the reason and says on which nodes users may request the change.
 pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     let Peer { node_id, role, .. } = from;
     // Each node may report its own volumes and certificate.

@@ -19,7 +19,7 @@ use crate::core::Core;
 const TRIES_MAX: usize = 8;
 /// Time limit for a node to admit the stream.
 const OPEN_DEADLINE: Duration = Duration::from_secs(3);
-/// Time limit for the node's answer. It is longer than the node's own limits.
+/// Time limit for the answer of the task's node. It is longer than the timeouts that apply on that node.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(6);
 
 /// Why a task did not get the connection.

@@ -10,7 +10,7 @@ use swarm_model::id::TaskId;
 
 use super::endpoints::Endpoints;
 
-/// Their directory in the data directory.
+/// The directory of the endpoint files, inside the data directory.
 const DIR: &str = "endpoints";
 
 /// The file of `task`.

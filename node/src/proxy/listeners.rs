@@ -42,7 +42,8 @@ impl Listeners {
         let failed_before = std::mem::take(&mut self.failed);
         for (at, route) in wanted {
             if let Some(current) = self.open.get(&at) {
-                // Replace the route without waking the listener. It only has to wake when the channel closes.
+                // Replace the route without waking the listener. The listener only has to wake when the channel
+                // closes.
                 current.send_if_modified(|current| {
                     *current = route;
                     false

@@ -1,15 +1,17 @@
 //! The loopback addresses of tasks and services on a node without root. Pure.
 //!
 //! Every user may listen on any address in 127.0.0.0/8. The addresses are hashes, so nothing has to be stored, and
-//! they stay the same after a restart of the daemon. Running tasks keep them, so the hash must never change.
+//! they stay the same after a restart of the daemon. Running tasks keep using the addresses that they got at their
+//! start, so the hash function must never change.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ring::digest::{SHA256, digest};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 
-/// The port of all endpoints; the address identifies the service and its port. Using the service's own port would
-/// need root below 1024, and would conflict with programs that listen on this port at all addresses.
+/// The port of all endpoints. The address alone identifies the service and the service's port. An endpoint cannot
+/// use the service's own port: ports below 1024 need root, and the endpoint would conflict with programs that
+/// listen on that port at all addresses.
 pub(super) const PORT: u16 = 12_377;
 /// The addresses of tasks are in 127.64.0.0/10.
 const TASKS: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);

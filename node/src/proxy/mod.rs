@@ -51,7 +51,7 @@ enum Sockets {
     Rootless(Rootless),
 }
 
-/// Runs until the node ends. `listen` is the listening address of the mesh.
+/// Runs until the node stops. `listen` is the listening address of the mesh.
 pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
     core.tasks.token().run_until_cancelled(Box::pin(follow(&core, listen))).await;
 }

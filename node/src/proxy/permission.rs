@@ -1,7 +1,7 @@
 //! Decides whether a node may connect to a port of a task on this node. Pure.
 //!
 //! The decision uses only the caller's certificate and this node's own state. A request names a task, never an
-//! address, so it cannot lead to other programs of the machine.
+//! address, so the caller cannot reach other programs of the machine.
 
 use std::net::Ipv4Addr;
 
@@ -28,8 +28,8 @@ pub(super) enum Denial {
     Outsider,
 }
 
-/// Checks a request that node `caller` has sent to node `own`. Returns the task's address in the network through
-/// which the caller may reach it.
+/// Checks a request that node `caller` has sent to node `own`. Returns the task's address in a network that the
+/// caller may use to reach the task.
 pub(super) fn check(
     view: &View,
     own: NodeId,
@@ -58,8 +58,8 @@ pub(super) fn check(
     shared.map(|(_, address)| address).or(is_published.then_some(first)).ok_or(Denial::Outsider)
 }
 
-/// Whether the task of `ask` takes the connection now. `newest` is the agent's status of the task. The agent marks
-/// a task as not ready before its stop signal, with or without a leader.
+/// Whether the task of `ask` accepts the connection now. `newest` is the agent's status of the task. The agent
+/// marks a task as not ready before it sends the stop signal, even if the cluster has no leader.
 pub(super) fn is_welcome(view: &View, ask: Ask, newest: Option<&TaskStatus>) -> bool {
     view.tasks.get(&ask.task).is_some_and(|task| {
         let is_ready = newest.unwrap_or(&task.status).is_ready();

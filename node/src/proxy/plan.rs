@@ -120,14 +120,14 @@ fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16
     for port in published_ports(view, own, heard) {
         let target = |at: &SocketAddrV4| {
             let task = holders.get(at.ip())?;
-            // A port in host mode leads to one task, whether it is ready or not.
+            // A port in host mode is forwarded to a single task, even if that task is not ready.
             let only_if_ready =
                 task.ports().iter().any(|it| it.is_ingress() && it.published == port.published);
             Some(Target { task: task.id, node: task.node?, port: at.port(), only_if_ready })
         };
         let targets: Vec<Target> = port.targets.iter().filter_map(target).collect();
-        // Open a port whose number the node chose only once it has a target. Until the task starts, the agent
-        // checks that the port is free.
+        // If the node chose the port number, open the port only once it has a target. Opening it earlier would
+        // disturb the agent, which checks that the port is free until the task starts.
         let is_due = port.is_reserved || !targets.is_empty();
         if port.protocol == Protocol::Tcp && port.addresses.is_empty() && is_due {
             routes.insert(

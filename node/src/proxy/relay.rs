@@ -71,8 +71,8 @@ async fn failure(socket: &WriteHalf<'_>) {
     socket.ready(Interest::ERROR).await.ok();
 }
 
-/// Copies one direction between two sockets. Ends without an error if `to` fails while idle, because an answer may
-/// still wait in that socket.
+/// Copies one direction between two sockets. Returns without an error if `to` fails while idle, because a response
+/// may still be waiting to be read from `to`.
 async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
     let mut part = vec![0; DATA_MAX];
     loop {
@@ -111,8 +111,8 @@ async fn send(
     }
 }
 
-/// Writes the other node's data to the socket. Ends without an error if the program no longer reads, because its
-/// answer may still wait in the socket.
+/// Writes the other node's data to the socket. Returns without an error if the program no longer reads, because
+/// the program's response may still be waiting in the socket.
 async fn deliver(
     mut from: MessageReceiver,
     mut to: WriteHalf<'_>,

@@ -48,14 +48,16 @@ impl Rootless {
         }
     }
 
-    /// Adapts everything to `view`. Returns whether the call has to be repeated even if the view stays the same.
+    /// Updates the sockets, the files and the tasks' variables to match `view`. Returns whether the call has to be
+    /// repeated even if the view stays the same.
     pub(super) async fn apply(&mut self, core: &Arc<Core>, view: &View) -> bool {
         let Plan { services, published, mut tasks } = plan::of(view, core.id, &core.heard());
-        // The addresses of the machine can change at any time.
+        // Published ports require the call to be repeated, because the machine's addresses can change at any time.
         let has_ports = !published.is_empty();
         self.publish(core, published).await;
         self.services.set(core, services, TcpListener::bind);
-        // Another program may listen at an address that the proxy could not open, so tasks must not learn it.
+        // If the proxy could not open an address, another program may be listening there. Tasks must therefore not
+        // be given that address.
         for endpoints in tasks.values_mut() {
             endpoints.0.retain(|_name, at| !self.services.failed().contains_key(at));
         }

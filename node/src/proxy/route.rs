@@ -14,7 +14,8 @@ pub(super) struct Target {
     pub(super) task: TaskId,
     pub(super) node: NodeId,
     pub(super) port: u16,
-    /// Whether the task must be ready. Its node decides that, because the replica may be out of date.
+    /// Whether the task must be ready. The task's node checks the readiness, because this node's replica may be
+    /// out of date.
     pub(super) only_if_ready: bool,
 }
 

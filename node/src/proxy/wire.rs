@@ -1,7 +1,7 @@
 //! The messages of [`Method::Proxy`]: one stream carries one TCP connection.
 //!
 //! The hello is an [`Ask`]. The task's node answers with [`Message::Connected`] or [`Message::Refused`]. Then both
-//! sides send data. A direction that ends without [`Message::End`] means that the connection was reset.
+//! sides send data. If one direction ends without [`Message::End`], the connection was reset.
 //!
 //! [`Method::Proxy`]: swarm_net::rpc::Method::Proxy
 
@@ -22,7 +22,8 @@ pub(super) struct Ask {
     pub(super) port: u16,
     /// Whether the request is refused if the task is not ready, or is about to stop.
     pub(super) only_if_ready: bool,
-    /// Whether the client came through a published port. This selects a limit, and grants nothing.
+    /// Whether the client came through a published port. The flag only selects the connection limit that applies.
+    /// It grants no access.
     pub(super) is_outside: bool,
 }
 

@@ -29,7 +29,7 @@ pub struct TaskTop {
     pub task: TaskId,
     /// Its processes, by id.
     pub processes: Vec<Busy>,
-    /// Why they are unknown or incomplete.
+    /// Why the list of processes is missing or incomplete.
     pub error: Option<String>,
 }
 

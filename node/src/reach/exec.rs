@@ -66,7 +66,8 @@ pub(crate) async fn relay(
     let ExecSession { input, output } = session;
     let stop = core.tasks.token();
     let unread = sender.closed();
-    // If either end closes, the session ends: dropping its input kills everything that was started.
+    // If either end closes, the session ends. Dropping the session's input kills every process that the session
+    // started.
     tokio::select! {
         () = tell(output, sender) => {}
         () = listen(receiver, input, silence) => {}

@@ -19,8 +19,9 @@ use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 /// Connects and forwards data. The first message is a ping if the task has accepted the connection, otherwise the
 /// error.
 ///
-/// Unlike a program, a connection does no harm while its caller is silent. It lasts as long as the mesh's
-/// connection, so it survives a caller that is slow for some seconds.
+/// Unlike a running program, an open connection does no harm while its caller is silent, so there is no timeout.
+/// The forwarded connection lasts as long as the mesh connection, and survives a caller that stalls for some
+/// seconds.
 pub(super) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();

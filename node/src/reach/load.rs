@@ -44,7 +44,7 @@ pub(crate) async fn serve(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal
     Ok(frame::encode(&look(&core, tasks).await))
 }
 
-/// Asks each runtime for the tasks that the previous ones do not know.
+/// Asks the runtimes in turn. Each runtime is asked only about the tasks that no earlier runtime knew.
 async fn look(core: &Core, tasks: Vec<TaskId>) -> CpuTimes {
     let mut known = CpuTimes::new();
     for runtime in core.runtimes.iter() {

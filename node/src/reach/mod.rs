@@ -40,7 +40,8 @@ pub const PING: Duration = Duration::from_millis(400);
 const SILENCE: Duration = Duration::from_millis(1600);
 /// Number of round trips that are added to [`SILENCE`], because messages may be lost and sent again.
 const ROUND_TRIPS: u32 = 8;
-/// The limit for a caller in this process. It cannot disappear without closing its stream.
+/// The silence limit for a caller in this process. It can be long, because such a caller cannot disappear without
+/// closing its stream.
 const LOCAL_SILENCE: Duration = Duration::from_secs(3600);
 
 /// Opens a request to `node`, which may be this one; the stream then carries chunks.

@@ -27,7 +27,7 @@ pub enum Reach {
 }
 
 impl Reach {
-    /// The form for the mesh.
+    /// Encodes the request for the mesh, as a method and a hello.
     pub(crate) fn to_hello(&self) -> (Method, Bytes) {
         match self {
             Self::Exec(ask) => (Method::Exec, frame::encode(ask)),
@@ -88,7 +88,7 @@ pub struct FilesAsk {
 pub struct ForwardAsk {
     /// The task.
     pub task: TaskId,
-    /// The port on which it listens.
+    /// The port on which the task listens.
     pub port: u16,
 }
 
@@ -97,7 +97,7 @@ pub struct ForwardAsk {
 pub struct VolumeAsk {
     /// The volume.
     pub volume: ObjectId,
-    /// Its name, for messages and for users who look at the disk.
+    /// The volume's name, for messages and for users who look at the disk.
     pub name: String,
     /// The operation.
     pub transfer: VolumeOperation,
@@ -107,9 +107,9 @@ pub struct VolumeAsk {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "VolumeTransfer")]
 pub enum VolumeOperation {
-    /// Sends them as a tar archive.
+    /// Sends the files as a tar archive.
     Export,
-    /// Receives them as a tar archive. The volume has no data on the node yet.
+    /// Receives the files as a tar archive. The volume has no data on the node yet.
     Import,
     /// Deletes them.
     Delete {

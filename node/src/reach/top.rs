@@ -70,7 +70,7 @@ async fn measure(core: &Core, tasks: Vec<TaskId>) -> Vec<TaskTop> {
     all
 }
 
-/// Asks each runtime for the tasks that the previous ones do not know.
+/// Asks the runtimes in turn. Each runtime is asked only about the tasks that no earlier runtime knew.
 async fn look(core: &Core, tasks: &[TaskId]) -> Samples {
     let mut known = Samples::new();
     for runtime in core.runtimes.iter() {

@@ -1,7 +1,7 @@
 //! Receives a new program for this node: the answering end of [`Method::Upgrade`].
 //!
-//! This module receives and checks the program. The [`Upgrader`] then replaces the old one, because the daemon
-//! ends during the replacement.
+//! This module only receives and checks the new program. Replacing the old program is left to the [`Upgrader`],
+//! because the daemon exits during the replacement.
 //!
 //! [`Method::Upgrade`]: swarm_net::rpc::Method::Upgrade
 
@@ -92,7 +92,7 @@ async fn take(
     begun.map(|version| UpgradeState::Running { version })
 }
 
-/// Writes the program to `place`, which only its owner may use, and checks it.
+/// Writes the program to the file `place` and checks the program. Only the file's owner may access the file.
 async fn receive(
     place: &Path,
     file: &ProgramFile,

@@ -20,8 +20,8 @@ use crate::recovery::quarantine;
 
 /// Interval at which a participating node compares its replica with the others.
 const LOOK: Duration = Duration::from_secs(60);
-/// The pause while the leader's records contradict this log. The leader resends the records until the conflict is
-/// resolved.
+/// The pause between comparisons while the leader's records contradict this log. The leader resends the records
+/// until the conflict is resolved.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The interval while histories differ and none has a majority.
 const UNDECIDED: Duration = Duration::from_secs(5);
@@ -43,8 +43,9 @@ pub(crate) enum Verdict {
 
 /// What this replica knew before it asked the others.
 ///
-/// A voter's answer counts only against records that were committed before the voter answered. While other answers
-/// are pending, a leader may overwrite that voter's uncommitted records and commit new ones.
+/// A voter's answer is compared only with records that were committed before the voter answered. Later records
+/// prove nothing: while other answers are pending, a leader may overwrite that voter's uncommitted records and
+/// commit new ones.
 #[derive(Debug)]
 struct Baseline {
     /// Records below this index were committed.
@@ -115,7 +116,7 @@ fn judge(
         }
     }
     let Some(&(first, divergence, _)) = diverged.first() else { return Verdict::Own };
-    // A log that ends before the histories diverge matches both.
+    // A log that ends before the point of divergence matches both histories, so it counts for neither.
     let with = |outline: &Outline, divergence: Divergence| {
         let others = told.iter().filter(|(id, _)| voters.contains(id));
         let same = others.filter(|(_, told)| {
@@ -174,7 +175,7 @@ pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
 }
 
 /// Discards this replica, because from `divergence` onwards its records differ from those of `peer` and the
-/// majority. Records what is lost; the node gets a new replica after its restart.
+/// majority. Stores a note of the lost changes. The node gets a new replica after its restart.
 pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
     let divergence = narrow(core, peer, divergence).await;
     let (from, to) = (Revision(divergence.same), core.consensus.status_now().last_log);
@@ -197,7 +198,8 @@ pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
 pub(crate) async fn run(core: Arc<Core>) {
     let cancel = core.tasks.token();
     loop {
-        // No comparison is needed until the node participates, because its startup already includes one.
+        // No comparison is needed until the node participates, because the node already compares its log at
+        // startup.
         let open = cancel.run_until_cancelled(core.consensus.gate().opened()).await;
         if open.is_none() {
             return;
@@ -329,16 +331,16 @@ mod tests {
         check("abx", "abcd abc", "foreign 2 2");
         check("abc", "abc abx", "own");
         check("abc", "abx abc", "own");
-        // One against one: undecided until a third one answers.
+        // One voter against one: undecided until the third voter answers.
         check("abc", "abx -", "undecided 2");
-        // A log that ends before the histories diverge matches both.
+        // A log that ends before the point of divergence matches both histories, so it counts for neither.
         check("abc", "abx ab", "undecided 2");
         check("abc", "ab abx", "undecided 3");
         // All differ: no node discards its replica.
         check("abc", "abx aby", "undecided 2");
         check("abc", "abx abx aby aby", "undecided 2");
         check("abc", "abx abx abx aby", "foreign 2 2");
-        // A leader already has a majority.
+        // A leader's history wins, because a leader already has a majority.
         check("abc", "abx! -", "foreign 2 2");
         // A single voter is the majority.
         check("abc", "", "own");

@@ -49,9 +49,9 @@ const RIVAL_GONE: Duration = CALL_INTERVALS.1.saturating_mul(3);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Fence {
-    /// The newer epoch, from which it is excluded.
+    /// The newer epoch, which excludes the node.
     pub epoch: Epoch,
-    /// The node that reported it.
+    /// The node that reported the newer epoch.
     pub by: NodeId,
     /// When it was reported.
     pub at: Timestamp,
@@ -73,7 +73,7 @@ impl Fence {
 enum Verdict {
     /// Nothing.
     Ignore,
-    /// Report it: only a user can decide which cluster should continue.
+    /// Report the rival cluster: only a user can decide which cluster should continue.
     Rival,
     /// Join the newer epoch with an empty replica.
     Adopt,
@@ -179,7 +179,7 @@ async fn heed(core: &Core) {
     }
 }
 
-/// The reaction to a meeting, according to the replica as it is now.
+/// The reaction to contact with a node of another epoch, based on the current state of the replica.
 fn verdict(core: &Core, met: &Foreign) -> Verdict {
     let view = core.consensus.view();
     if has_retired_ca(&view, met) {
@@ -208,7 +208,7 @@ async fn catch_up(core: &Core, began: Instant) -> bool {
     }
 }
 
-/// Whether gossip reaches another manager. It only reaches nodes of the same epoch.
+/// Whether gossip reaches another manager. Gossip only reaches nodes of the same epoch.
 fn hears_managers(core: &Core) -> bool {
     let (view, members) = (core.consensus.view(), core.gossip.members());
     let is_manager =
@@ -238,8 +238,8 @@ fn is_quarantined(core: &Core) -> bool {
     core.quarantine.borrow().is_some()
 }
 
-/// Whether to take it as final when the leader reports that this node was removed in the epoch `told`. If not,
-/// [`heed`] decides what the report means.
+/// The leader has reported that this node was removed in the epoch `told`. Returns whether that removal is final.
+/// If it is not, [`heed`] decides what the report means.
 pub(crate) fn dismisses(core: &Core, told: Epoch) -> bool {
     is_own(core.members.epoch(), is_quarantined(core), told)
 }
@@ -251,8 +251,8 @@ fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
     ours.unwrap_or_default() == told && (!quarantined || told == Epoch::FIRST)
 }
 
-/// The reaction to another epoch. Workers are not believed: otherwise a single worker could end the cluster.
-/// `usurped` means that the founder is no longer a manager of this cluster.
+/// The reaction to another epoch. Reports from workers are ignored: otherwise a single worker could shut down the
+/// cluster. `usurped` means that the epoch's founder is no longer a manager of this cluster.
 fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -> Verdict {
     if met.role != Role::Manager {
         return Verdict::Ignore;
@@ -345,7 +345,8 @@ async fn adopt(core: &Core, met: Foreign) {
         config::save_peers(&dir, &peers)
     };
     if let Err(error) = core.work.run(work).await {
-        // The old replica no longer takes part in consensus. After the next start, the node meets the epoch again.
+        // The old replica no longer takes part in consensus. After the next start, the node detects the newer
+        // epoch again.
         tracing::error!(%error, "cannot record the newer epoch");
     }
     core.restart.cancel();

@@ -37,8 +37,8 @@ const ALONE: Duration = Duration::from_millis(500);
 
 /// The pause while replicas have different histories and none of them has a majority.
 const UNDECIDED: Duration = Duration::from_millis(500);
-/// How long to wait for the other voters once a majority has answered. One of them may lead, and only the leader
-/// knows which records this node had.
+/// How long to wait for the other voters once a majority has answered. One of the missing voters may be the
+/// leader, and only the leader knows which records this node had.
 const ABSENT: Duration = Duration::from_secs(1);
 /// How long to wait for a majority to decide between conflicting logs. The wait is limited because the other
 /// voters may be lost. After the timeout, the logs count as one history, and Raft overwrites the conflicting
@@ -52,8 +52,8 @@ const JOINT: Duration = Duration::from_secs(5);
 /// by one.
 const UNTOLD: u32 = 6;
 
-/// How often a leader, or a node without a leader, asks the others whether they know a newer incarnation of it. A
-/// follower starts to ask once its leader has been silent for this long.
+/// How often a leader, or a node without a leader, asks the other voters whether they know a newer incarnation of
+/// the asking node. A follower starts to ask once its leader has been silent for this long.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
 
 /// A node's first message after a start. It asks which incarnations of the caller the callee knows.
@@ -123,7 +123,7 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
             }
         }
         if let Some(peer) = undecided {
-            // Ask all of them again: one may have a new replica, or another node may have joined.
+            // Ask all peers again: a peer may have a new replica by now, or another node may have joined.
             (heard, first) = (BTreeSet::new(), None);
             rounds += 1;
             if rounds > UNTOLD {
@@ -144,7 +144,8 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
     }
 }
 
-/// Asks `peer` for the newest incarnation of this node that it knows, and for the outline of its log at `places`.
+/// Asks `peer` for the newest incarnation of this node that the peer knows, and for the outline of the peer's log
+/// at the positions `places`.
 async fn visit(
     core: &Core,
     peer: NodeId,
@@ -328,10 +329,10 @@ async fn recorded_double(core: &Core) -> Option<String> {
     }
 }
 
-/// Waits until another node knows a newer incarnation of this node. A follower need not ask: if a newer process
-/// existed, the leader would send its records there instead, so the follower can rely on the replicated state. A
-/// leader must ask the other nodes, because it receives no records, and a newer process of its node finds no other
-/// leader to report to.
+/// Waits until another node knows a newer incarnation of this node. A follower need not ask while it hears from
+/// its leader. If a newer process existed, the leader would send the records to that process instead, so the
+/// follower can rely on the replicated state. A leader must ask the other nodes: it receives no records, and a
+/// newer process of the same node finds no other leader to report to.
 async fn remembered_double(core: &Core) {
     loop {
         tokio::time::sleep(LOOK_AROUND).await;
@@ -362,8 +363,8 @@ async fn remembered_double(core: &Core) {
 }
 
 /// Hands the leadership to another node, because only a leader can readmit a node and a leader cannot readmit its
-/// own node. This process keeps running until the newer process has been readmitted, because the others may have
-/// no majority without this one.
+/// own node. This process keeps running until the newer process has been readmitted, because the other voters may
+/// need this process for a majority.
 async fn hand_over(core: &Core) {
     tracing::warn!(
         "handing over the leadership, because a newer process of this node needs a new replica"
@@ -392,7 +393,7 @@ pub(crate) mod fuzz {
                     .to_vec(),
             ]
         });
-    /// The answer to it.
+    /// The answer to a node's first message.
     pub(crate) const ANSWER: Target =
         Target::new("node.incarnation-answer", message::<IncarnationAnswer>, || {
             let had = Some((Term(3), Revision(40)));

@@ -13,7 +13,7 @@ use crate::config::{self, ConfigError};
 
 /// The file.
 const LOSS_FILE: &str = "lost.json";
-/// How long it is shown.
+/// How long a loss is shown to users.
 const SHOWN: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Records of this node's replica that are missing in the cluster's history.

@@ -1,4 +1,4 @@
-//! A user's order to continue without a majority, which the next start carries out.
+//! A user's order to continue without a majority. The node carries out the order at its next start.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use swarm_model::units::Timestamp;
 pub struct Order {
     /// Members that are removed permanently.
     pub lost: BTreeSet<NodeId>,
-    /// When it was given.
+    /// When the order was given.
     pub at: Timestamp,
     /// Random bits for the new epoch.
     pub draw: u64,

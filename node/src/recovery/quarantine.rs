@@ -27,7 +27,7 @@ pub const MARKER_FILE: &str = "quarantine.json";
 pub struct Quarantine {
     /// The reason, for users.
     pub reason: String,
-    /// The progress of replacing it.
+    /// The progress of replacing the replica.
     step: Step,
 }
 
@@ -36,7 +36,7 @@ pub struct Quarantine {
 enum Step {
     /// The lost replica is still in place.
     Found,
-    /// An empty replica has replaced it, and waits for readmission.
+    /// An empty replica has replaced the lost one, and waits for readmission.
     Emptied,
     /// The node was readmitted: it receives records, and may vote when it has enough of them.
     Granted(Readmission),
@@ -121,7 +121,7 @@ pub enum OpenError {
         marker.display()
     )]
     Superseded {
-        /// The observation that proves it.
+        /// The evidence that another process uses this node's identity.
         reason: String,
         /// The marker.
         marker: PathBuf,
@@ -147,7 +147,8 @@ pub async fn enter(core: &Core, reason: &str) {
     stop(core, reason, Step::Found).await;
 }
 
-/// Stops a node whose identity another process uses, until a user decides.
+/// Stops this node because another process uses its identity. The node stays stopped until a user decides which
+/// process should run.
 pub(crate) async fn supersede(core: &Core, reason: &str) {
     stop(core, reason, Step::Superseded).await;
 }

@@ -1,7 +1,7 @@
 //! How a node rejoins consensus after a start. A node that is confirmed as the newest incarnation continues. A
-//! node without a trusted replica asks the leader to remove it from the consensus group and promises its vote to
-//! the leader's term. It then receives records as a learner, and votes again once it has all the records that it
-//! had before.
+//! node without a trusted replica asks the leader to be removed from the consensus group, and promises its vote
+//! for the leader's term to that leader. The node then receives records as a learner, and votes again once it has
+//! all the records that it had before.
 //!
 //! Until then, the node neither votes nor answers calls of the consensus group; its tasks keep running. If the
 //! other nodes have no majority, the node waits. docs/design/recovery.md has the protocol and its proof.
@@ -105,8 +105,8 @@ fn announce(core: &Core, reason: &str) {
 }
 
 /// Confirms with the other members that this is the newest incarnation. If too many of the known voters are gone,
-/// asks the leader for readmission and keeps the present replica. Returns the readmission, if any, which names the
-/// record that the replica needs before it may vote.
+/// asks the leader for readmission and keeps the present replica. Returns the readmission, if any. The readmission
+/// names the record that the replica must have before this node may vote.
 async fn hello(core: &Core, peers: &Peers, known: Option<Readmission>) -> Option<Readmission> {
     if incarnation::confirm(core, peers, Some(STRANDED)).await {
         return known;
@@ -210,8 +210,9 @@ async fn accept(
     }
     match core.consensus.adopt_vote(leader, grounds.term).await {
         Err(Error::Unknown { .. }) if !emptied => {
-            // The node has voted in a newer term than the leader's. The candidate of that term can no longer win,
-            // and the others have all of this node's records.
+            // This node has voted in a term that is newer than the leader's. Discarding the vote and the replica
+            // is safe: the candidate of that term can no longer win, and the other nodes have all of this node's
+            // records.
             quarantine::enter(core, "it has voted in a consensus group that no longer exists")
                 .await;
             std::future::pending::<()>().await;
@@ -229,8 +230,8 @@ async fn accept(
 /// Answers [`Method::Readmit`]: removes the caller, and only the caller, from the group.
 ///
 /// # Errors
-/// When this node does not lead (the detail names the leader), the caller is not a member, or the others have no
-/// majority without it.
+/// When this node does not lead (the detail names the leader), the caller is not a member, or the other voters
+/// have no majority without the caller.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let ask: Ask = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
@@ -301,7 +302,7 @@ pub(crate) mod fuzz {
         let reason = "the log is damaged".to_owned();
         vec![frame::encode(&Ask { incarnation: Incarnation::of_boot(7, 1), reason }).to_vec()]
     });
-    /// The answer to it.
+    /// The answer to a request for readmission.
     pub(crate) const GRANT: Target = Target::new("node.readmit-grant", message::<Grant>, || {
         let grounds = Readmission { term: Term(3), record: Revision(40) };
         vec![frame::encode(&Grant { grounds, boot: 6 }).to_vec()]

@@ -31,10 +31,10 @@ pub enum RecoverError {
     /// There is no node, or its files are invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Its keys are invalid.
+    /// The node's keys are invalid.
     #[error(transparent)]
     Keys(#[from] KeyError),
-    /// Its daemon is running.
+    /// The node's daemon is running.
     #[error(
         "a daemon runs on {0}: use `swarm recover` instead. If the daemon does not answer, see \
          {0}/daemon.log, or stop the daemon", dir.display()
@@ -43,7 +43,7 @@ pub enum RecoverError {
         /// The data directory.
         dir: PathBuf,
     },
-    /// Its tables cannot be used.
+    /// The node's tables cannot be used.
     #[error(transparent)]
     Store(#[from] store::Error),
     /// The replica cannot be read or written.
@@ -61,7 +61,7 @@ pub enum RecoverError {
         /// The reason, and what to do.
         reason: String,
     },
-    /// The state does not allow it.
+    /// The replicated state does not allow the recovery.
     #[error(transparent)]
     Rejected(#[from] Rejection),
 }
@@ -91,7 +91,7 @@ pub struct Survivor<'a> {
     pub heard: &'a BTreeSet<NodeId>,
     /// Time since a leader was last heard.
     pub silent_ms: Option<u64>,
-    /// When its newest command was created.
+    /// When the survivor's newest command was created.
     pub newest: Option<Timestamp>,
 }
 
@@ -146,8 +146,8 @@ impl Survivor<'_> {
     }
 }
 
-/// Reports the data of the stopped node in `dir`, and the members that a recovery would remove, which are all
-/// other managers. Blocks on the disk.
+/// Reports the data of the stopped node in `dir`, and lists the members that a recovery would remove. A recovery
+/// removes all other managers. Blocks on the disk.
 ///
 /// # Errors
 /// See [`RecoverError`].
@@ -207,7 +207,7 @@ pub(crate) fn tables(store: Store) -> Tables {
 /// Makes the stopped node in `dir` the only voter of the cluster's next epoch. Blocks on the disk.
 ///
 /// # Errors
-/// See [`RecoverError`]. After an error of the disk it may be repeated.
+/// See [`RecoverError`]. The call may be repeated after a disk error.
 pub fn perform(dir: &Path, order: &Order) -> Result<Epoch, RecoverError> {
     let (config, tables, replica) = open(dir)?;
     let failed = |source| RecoverError::Replica { dir: dir.to_owned(), source };

@@ -27,8 +27,9 @@ fn unfit(reason: impl Into<String>) -> ProposeError {
     ProposeError::Forbidden { reason: reason.into() }
 }
 
-/// Whether this node can be used for a recovery. This checks the quarantine marker on disk, not the published
-/// quarantine reason. A healthy node also publishes such a reason while it waits for a lost majority.
+/// Whether this node can be used for a recovery. This checks the quarantine marker on disk. The published
+/// quarantine reason is not a reliable sign, because a healthy node also publishes a reason while it waits for a
+/// lost majority.
 async fn fit(core: &Core) -> Result<(), ProposeError> {
     if let Some(reason) = &core.fence {
         return Err(unfit(reason));

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use swarm_model::id::NodeId;
 
-/// Whether a peer's log has the same history as this one. If not, what the peer knows may be about a copy of this
-/// node.
+/// Whether a peer's log has the same history as this node's log. If the histories differ, the peer's information
+/// may be about a copy of this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum History {
     /// There is no sign of different histories.
@@ -53,8 +53,8 @@ impl Doubts {
         self.reason.is_none() || self.most_agree(me, voters)
     }
 
-    /// Whether the comparison of logs has a result. It has one if no log conflicts with that of this node (`me`).
-    /// It also has one if most voters agree with this node's log, or if most voters disagree with it.
+    /// Whether the comparison of logs is decided. It is decided if no log conflicts with the log of this node
+    /// (`me`), if most voters agree with this node's log, or if most voters disagree with it.
     pub(super) fn is_settled(&self, me: NodeId, voters: &BTreeSet<NodeId>) -> bool {
         self.unlike.is_empty() || self.most_differ(voters) || self.most_agree(me, voters)
     }

@@ -48,7 +48,7 @@ impl LockedDirectory {
     /// Locks `dir` and creates it if necessary.
     ///
     /// # Errors
-    /// When it contains a node or other files, another process prepares it, or it cannot be used.
+    /// When `dir` contains a node or other files, is being prepared by another process, or cannot be used.
     pub(crate) fn take(dir: &Path) -> Result<Self, SetupError> {
         let failed = |source: io::Error| match source.kind() {
             // If a parent is a file, the system reports an "already exists" error.
@@ -147,7 +147,7 @@ impl Drop for LockedDirectory {
     }
 }
 
-/// Removes everything in `dir`, but not `dir` itself and [`LOST_AND_FOUND`].
+/// Removes everything in `dir` except [`LOST_AND_FOUND`]. `dir` itself stays.
 ///
 /// # Errors
 /// The first entry that could not be removed.

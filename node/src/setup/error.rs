@@ -12,7 +12,7 @@ use crate::membership::keys::KeyError;
 /// Why a directory was not prepared. It is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
-    /// It contains a node.
+    /// The directory contains a node.
     #[error(
         "{} already holds a node: leave its cluster first with `swarm leave`, or choose another \
          --data-dir", dir.display()
@@ -21,7 +21,7 @@ pub enum SetupError {
         /// The directory.
         dir: PathBuf,
     },
-    /// Another `init` or `join` is preparing it.
+    /// Another `init` or `join` is preparing the directory.
     #[error(
         "another `swarm init` or `swarm join` is preparing {}: wait for it, or choose another \
          --data-dir", dir.display()
@@ -30,7 +30,7 @@ pub enum SetupError {
         /// The directory.
         dir: PathBuf,
     },
-    /// It contains other files.
+    /// The directory contains other files.
     #[error(
         "{} is not empty and holds no node (it contains {}): choose another --data-dir",
         dir.display(), entry.display()
@@ -41,7 +41,7 @@ pub enum SetupError {
         /// The name of one of the files.
         entry: PathBuf,
     },
-    /// It, or a part of its path, is a file.
+    /// The path, or one of its parents, is a file.
     #[error("{} is not a directory: choose another --data-dir", dir.display())]
     NotDirectory {
         /// The given path.

@@ -46,19 +46,19 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// A new cluster.
 #[derive(Debug, Clone)]
 pub struct InitOptions {
-    /// The data directory of its first node.
+    /// The data directory of the cluster's first node.
     pub data_dir: PathBuf,
     /// The UDP address on which the node listens.
     pub listen: SocketAddr,
-    /// The address at which peers reach it.
+    /// The address at which peers reach the node.
     pub advertise: SocketAddr,
-    /// Whether it accepts tasks.
+    /// Whether the node accepts tasks.
     pub availability: Availability,
     /// The cluster's settings.
     pub spec: ClusterSpec,
-    /// Its labels for placement.
+    /// The node's labels for placement.
     pub labels: BTreeMap<String, String>,
-    /// Its own labels, and its resources besides CPU and memory.
+    /// The labels that the node declares itself, and its resources besides CPU and memory.
     pub offers: Offers,
 }
 
@@ -67,19 +67,19 @@ pub struct InitOptions {
 pub struct JoinOptions {
     /// The data directory of the node.
     pub data_dir: PathBuf,
-    /// The UDP address on which it listens.
+    /// The UDP address on which the node listens.
     pub listen: SocketAddr,
-    /// The address at which peers reach it. If `None`, the source address of its packets is used.
+    /// The address at which peers reach the node. If `None`, the source address of the node's packets is used.
     pub advertise: Option<SocketAddr>,
-    /// Whether it accepts tasks.
+    /// Whether the node accepts tasks.
     pub availability: Availability,
     /// The join token.
     pub token: JoinToken,
     /// The managers to ask.
     pub managers: Vec<SocketAddr>,
-    /// Its labels for placement; only for managers.
+    /// The node's labels for placement; only for managers.
     pub labels: BTreeMap<String, String>,
-    /// Its own labels, and its resources besides CPU and memory.
+    /// The labels that the node declares itself, and its resources besides CPU and memory.
     pub offers: Offers,
 }
 
@@ -92,7 +92,7 @@ pub struct Prepared {
     pub cluster_id: ClusterId,
     /// Its role.
     pub role: Role,
-    /// The address at which peers reach it.
+    /// The address at which peers reach the node.
     pub advertise: SocketAddr,
 }
 
@@ -224,8 +224,8 @@ async fn ask(
     frame::decode(&answer.await?).map_err(|error| SetupError::Answer(error.to_string()))
 }
 
-/// Calls managers until one gives a final answer. The reported leader is asked first, then the others, because
-/// that leader may be gone. Repeating the request is safe: it keeps its id.
+/// Calls managers until one gives a final answer. The reported leader is asked first. The other managers are asked
+/// next, because that leader may be gone. Repeating the request is safe, because the request id stays the same.
 async fn ask_all(
     managers: &[SocketAddr],
     mut call: impl AsyncFnMut(Vec<SocketAddr>, Duration) -> Result<Bytes, swarm_net::Error>,
@@ -277,12 +277,13 @@ fn in_vain(error: swarm_net::Error, named: Option<SocketAddr>) -> swarm_net::Err
 enum Next {
     /// Ask the same managers a little later.
     Again,
-    /// Ask this one first.
+    /// Ask the manager at this address first.
     Ask(SocketAddr),
     GiveUp,
 }
 
-/// The reaction to a failed call; `redirected` means that another manager had named this one as the leader. Pure.
+/// The reaction to a failed call. `redirected` means that another manager had named the callee as the leader.
+/// Pure.
 fn next_step(error: &swarm_net::Error, redirected: bool) -> Next {
     match error {
         swarm_net::Error::Refused(refusal) => match refusal.code {

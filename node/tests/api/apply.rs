@@ -92,7 +92,8 @@ async fn a_set_removes_only_objects_that_it_created() {
     apply(&it, "?set=shop", &declared).await;
     let refused = it.client.post("/v1/apply?prune=true", &declared).await;
     assert_eq!(refused.code(), "invalid", "a set has to be named: {refused:?}");
-    // An object that existed before does not belong to the set, although the set changes it.
+    // An object that existed before the set does not become part of the set, even though applying the set changes
+    // the object.
     declared["Services"] = json!([mine]);
     let refused = it.client.post("/v1/apply?set=shop", &declared).await;
     assert_eq!(refused.code(), "invalid", "a service keeps its mode: {refused:?}");

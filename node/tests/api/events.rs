@@ -1,4 +1,4 @@
-//! Events: history, live streams, filters, ends.
+//! Events: history, live streams, filters, and where streams end.
 
 use serde_json::json;
 use swarm_model::slot::Slot;

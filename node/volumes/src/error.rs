@@ -65,7 +65,7 @@ pub enum Error {
     Refused {
         /// Its path.
         entry: String,
-        /// What is wrong with it.
+        /// What is wrong with the file.
         why: String,
     },
 }
@@ -86,7 +86,7 @@ impl Error {
         move |source| Self::Io { what, path, source }
     }
 
-    /// The same for errors of `rustix`.
+    /// Like [`Self::io`], for errors of `rustix`.
     pub(crate) fn errno(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Self {
         let failed = Self::io(what, path);
         move |error| failed(error.into())

@@ -26,7 +26,8 @@ const FIND: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC)
 /// The longest name that fits into a header.
 const NAME_MAX: usize = 100;
 
-/// The sockets that were skipped, because nobody could connect to a copy. Skipping them is not an error.
+/// The sockets that were skipped, because no program could connect to a copy of a socket. Skipping them is not an
+/// error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeftOut {
     /// How many.
@@ -132,8 +133,8 @@ impl<W: Write> Packer<W> {
         let about = fstat(&found).map_err(Error::errno("look at", name))?;
         let special = match FileType::from_raw_mode(about.st_mode) {
             kind @ (FileType::RegularFile | FileType::Directory) => {
-                // By now a program may have replaced this file with a device, and opening some devices restarts
-                // the machine. The file is therefore opened through its descriptor, not by its name.
+                // By now a program may have replaced this file with a device, and merely opening some devices
+                // reboots the machine. The file is therefore opened through its descriptor, not by its name.
                 let path = format!("/proc/self/fd/{}", found.as_raw_fd());
                 let flags = OFlags::RDONLY | OFlags::CLOEXEC;
                 let file = openat(CWD, path, flags, Mode::empty()).map_err(failed)?;

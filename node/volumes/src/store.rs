@@ -186,7 +186,7 @@ impl Volumes {
     /// Records that the volume has been filled from its first image.
     ///
     /// # Errors
-    /// When the disk fails. The volume may then be filled again after somebody empties it.
+    /// When the disk fails. In that case, the volume may be filled again if a task or a user empties it.
     pub fn settle(&self, id: ObjectId) -> Result<(), Error> {
         let path = self.own(id).join(FILLED);
         File::create(&path).map(drop).map_err(Error::io("write", &path))
@@ -218,9 +218,11 @@ impl Volumes {
             if given.get(&id).copied().unwrap_or_default() != before.given {
                 return Err(Error::Mounted { name: name.to_owned() });
             }
-            // The data must not reappear after a power cut, because the cluster forgets them.
+            // The data must not reappear after a power cut, because the cluster no longer records that this node
+            // has data of the volume.
             let sync = || File::open(path.parent().unwrap_or(&self.dir))?.sync_all();
-            // The entry may be a file or a link, but only directories are swept.
+            // The entry may be a file or a link, but [`Volumes::sweep`] only deletes directories. The entry is
+            // therefore moved into a new directory.
             let gone = self.nameless(GONE, id);
             match fs::create_dir(&gone).and_then(|()| fs::rename(&path, gone.join(DATA))) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -269,7 +271,8 @@ impl Volumes {
     }
 
     /// The first step of an import or a deletion. After this call, the caller must check that no task uses the
-    /// volume. If a task starts using it after that check, [`Volumes::import`] and [`Volumes::delete`] notice.
+    /// volume. If a task starts using the volume after that check, [`Volumes::import`] and [`Volumes::delete`]
+    /// detect the use and fail.
     pub fn unused(&self, id: ObjectId) -> Unused {
         Unused { id, given: self.naming().get(&id).copied().unwrap_or_default() }
     }
@@ -292,8 +295,8 @@ impl Volumes {
             if given.get(&id).copied().unwrap_or_default() != before.given {
                 return Err(Error::InUse { name: name.to_owned() });
             }
-            // If the directory exists, it is empty and was left by an earlier task. If it exists again at the
-            // check below, a new task has created it.
+            // If the volume's directory exists, it is empty and was left by an earlier task. It is removed here,
+            // so if the check below finds a directory again, a new task has created it.
             self.discard(id)?;
         }
         self.sweep(id)?;

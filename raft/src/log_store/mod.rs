@@ -226,8 +226,8 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
-            // The position reaches the disk a moment later. If the node restarts before then, it finds an older
-            // position, and learns the current one from the leader.
+            // The commit position reaches the disk a moment later. If the node restarts before then, it finds an
+            // older position, and learns the current position from the leader.
             self.meta.note_committed(committed.index, &frame::encode(&LogAt::from(&committed)));
             self.agreed = committed.index.saturating_add(1);
         }

@@ -36,8 +36,8 @@ const BATCHES: u32 = 64;
 /// power cut, the node therefore still knows what had been committed earlier.
 const BUSY: Duration = Duration::from_secs(5);
 
-/// Duration of a simulated sync. It is longer than a round trip, so that a simulated power cut reveals the bug if
-/// a majority acknowledges records before syncing them.
+/// Duration of a simulated sync. It is longer than a round trip. If a bug let a majority acknowledge records
+/// before syncing them, a simulated power cut could then expose that bug.
 const SIMULATED_SYNC: Duration = Duration::from_millis(8);
 
 pub(super) enum Job {

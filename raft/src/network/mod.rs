@@ -1,7 +1,7 @@
 //! openraft's connections to the other members over the mesh. Heartbeats, votes and leadership transfers are
 //! separate calls, records go through one pipelined stream, snapshots are sent in chunks.
 //!
-//! This module does not retry: openraft does, after the back-off that is defined here.
+//! This module does not retry. openraft retries, after the back-off that is defined here.
 
 mod call;
 mod pipeline;
@@ -120,7 +120,8 @@ impl RaftNetworkV2<Types> for Client {
             return stream_append_sequential(self, requests, option);
         }
         Box::pin(async move {
-            // openraft waits for the back-off inside the request stream, so read a request before dialing.
+            // openraft applies the back-off by delaying the request stream. Read a request before dialing, so that
+            // the back-off also delays the dial.
             let Some(first) = requests.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };

@@ -42,7 +42,7 @@ pub(crate) struct Ask {
 pub struct OutlineAnswer {
     /// The outline of its log.
     pub outline: Outline,
-    /// Whether it is the leader, and has a majority even without the asking node.
+    /// Whether the answering node is the leader, and has a majority even without the asking node.
     pub leads: bool,
 }
 
@@ -74,7 +74,8 @@ impl Records {
     pub(crate) async fn outline(&self, ends: &[u64]) -> Result<Outline, Error> {
         // Read the status first: the log then contains everything that the status reports as committed.
         let status = Status::read(&self.raft.metrics().borrow_watched());
-        // Records that a snapshot replaced may still be in the log, and may never have been committed.
+        // Ignore the purged range. Records that a snapshot replaced may still be in the log, and may never have
+        // been committed.
         let purged = self.raft.with_raft_state(|state| state.log_ids.purged().copied());
         let purged = purged.await.map_err(|fatal| stopped(&fatal))?;
         let kept = purged.map_or(0, |last| last.index.saturating_add(1));

@@ -1,9 +1,9 @@
 //! Outlines (summaries) of logs. Two replicas compare their outlines to find out whether their records belong to
 //! different histories, even if the terms and indexes are equal.
 //!
-//! Two clones of a cluster commit records independently. Raft treats records of the same term and index as equal,
-//! so if a disk from one clone ends up in the other, only the records' content reveals it. The node decides how to
-//! react.
+//! Two clones of a cluster commit records independently. Raft treats records of the same term and index as equal.
+//! If a disk from one clone ends up in the other clone, only the content of the records reveals the mix-up. The
+//! node decides how to react.
 
 mod exchange;
 
@@ -28,10 +28,10 @@ pub struct Outline {
     pub agreed: u64,
     /// The replica's term.
     term: u64,
-    /// Whether the replica was elected in that term. If so, it has every record that was committed before its
+    /// Whether the replica was elected leader in `term`. If so, it has every record that was committed before its
     /// election.
     elected: bool,
-    /// For some indexes: the term of the record before the index, and the digest of the log up to there.
+    /// For some indexes: the term of the record before the index, and the digest of the log up to that index.
     places: BTreeMap<u64, (u64, u64)>,
     /// The marks in the replica's state; `None` if there are none.
     #[serde(default)]
@@ -108,10 +108,10 @@ impl Outline {
         first.into_iter().chain(last).copied().chain([self.agreed]).collect()
     }
 
-    /// Whether no log of this history can have a record of `term` before index `end`.
+    /// Whether this replica's history rules out a record of `term` before index `end`.
     ///
     /// The records before `agreed` were committed no later than this replica's term. Every leader of a later term
-    /// had them and replaced none of them.
+    /// had these records and replaced none of them, so no record before `agreed` can have a later term.
     fn excludes(&self, end: u64, term: u64) -> bool {
         end <= self.agreed && term > self.term
     }

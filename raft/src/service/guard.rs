@@ -1,8 +1,8 @@
-//! Rejects data that contradicts the records that are committed here. A leader that lacks such a record either was
-//! elected by replicas that were restored from old copies, or belongs to another history.
+//! Rejects data that contradicts the records that are committed here. A leader can lack a committed record for two
+//! reasons: it was elected by replicas that were restored from old copies, or it belongs to another history.
 //!
-//! openraft does not check this: it accepts any record that has the index of a committed record. The node decides
-//! what to do about such a leader.
+//! openraft does not check for such contradictions: it accepts any record that has the index of a committed
+//! record. The node decides what to do about such a leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,7 +43,7 @@ impl Guard {
     }
 
     /// Whether the records of `request` agree with the records that are committed here. Records from a deposed
-    /// leader may pass: openraft ignores them, and its answer tells that leader the new term.
+    /// leader may pass this check, because openraft ignores them and answers that leader with the new term.
     pub(crate) fn allows(&self, from: NodeId, request: &AppendRequest) -> bool {
         if request.vote.leader_id.term < self.records.term() {
             return true;
@@ -122,7 +122,7 @@ mod tests {
         check(&[(1, 4), (2, 5), (2, 6)], 10, None);
         check(&[(1, 4), (3, 5), (3, 6)], 10, Some(5));
         check(&[(1, 4), (3, 5), (3, 6)], 6, Some(5));
-        // Not committed: the leader's record replaces it.
+        // The local record is not committed, so the leader's record replaces it.
         check(&[(1, 4), (3, 5), (3, 6)], 5, None);
         check(&[(3, 9)], 9, None);
         // Purged here.

@@ -44,7 +44,7 @@ pub(crate) struct Service {
     tail_server: TailServer,
     records: Records,
     guard: Guard,
-    /// Each call holds a read lock on this while openraft works on the call.
+    /// Each call holds a read guard of this lock while openraft works on the call.
     calls: Arc<RwLock<()>>,
 }
 

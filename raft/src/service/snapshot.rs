@@ -109,8 +109,8 @@ pub(crate) async fn install(
 /// Passes a snapshot from the leader in `vote` to openraft, and returns this node's vote.
 ///
 /// If the log already has the snapshot's last record and later ones, the snapshot only proves that this record is
-/// committed (Raft paper, figure 13, step 6). openraft would install the snapshot anyway, and move its write
-/// position back to before records that it has already stored.
+/// committed (Raft paper, figure 13, step 6). A heartbeat is passed to openraft in that case. Given the snapshot,
+/// openraft would install it anyway, and would rewind its write position past records that are already stored.
 async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, RaftError<Types>> {
     let last = snapshot.meta.last_log_id;
     let is_in_log = raft.with_raft_state(move |state| {
@@ -132,7 +132,7 @@ async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, Raf
     Ok(raft.install_full_snapshot(vote, snapshot).await?.vote)
 }
 
-/// All chunks, if together they have exactly `length` bytes. Memory grows with the bytes that have arrived.
+/// Collects all chunks, which must total exactly `length` bytes. Memory is allocated only as the bytes arrive.
 async fn collect(stream: &mut MessageStream, length: usize) -> Result<Option<Bytes>, CallError> {
     let mut bytes = BytesMut::new();
     while let Some(chunk) = within(CHUNK_DEADLINE, stream.recv()).await? {

@@ -58,8 +58,8 @@ impl Archive {
         self.reader()?.read(first..u64::MAX, MESSAGE_BYTES)
     }
 
-    /// The records after `at`. Only records in the range `agreed` are returned: they have been applied here and
-    /// are still in the log, so they cannot change.
+    /// The records after `at`. Only records in the range `agreed` are returned. These records are still in the
+    /// log, and they cannot change because they have been applied here.
     pub(super) fn after(
         &self,
         at: Option<LogAt>,

@@ -1,4 +1,4 @@
-//! Tailing: a replica to which the leader sends no records gets them from another replica.
+//! Tailing: if the leader sends no records to a replica, that replica gets them from another replica.
 //!
 //! The tailing replica passes the records to openraft as if they came from the leader. The records are committed,
 //! and come with the vote of a leader whose log has them. The replica sends no acknowledgements, so it never
@@ -40,8 +40,8 @@ use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNe
 
 /// If the leader is silent for this many leases, a node assumes that the leader is not replicating to it.
 const UNFED: u32 = 2;
-/// The same limit for a node that is a member of the group according to its own log. It is higher because the
-/// leader may be slow, or an election may be under way.
+/// Replaces [`UNFED`] for a node that is a member of the group according to its own log. This limit is higher
+/// because the leader may be slow, or an election may be under way.
 const UNFED_MEMBER: u32 = 10;
 /// A source is dropped if it has no more records to send and has had no leader for this many leases.
 const STALE: u32 = 10;
@@ -243,8 +243,8 @@ impl Tail {
         }
     }
 
-    /// Checks that the vote names an elected leader other than this node. If this node were the leader, it would
-    /// not learn that from another replica.
+    /// Checks that the vote names an elected leader other than this node. A vote that names this node is invalid,
+    /// because a node never learns of its own leadership from another replica.
     fn check(&self, vote: Ballot) -> Result<(), Error> {
         if vote.committed && vote.node != self.node_id {
             return Ok(());

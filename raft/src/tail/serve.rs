@@ -25,7 +25,7 @@ use crate::status::Status;
 use crate::types::{AppendRequest, Vote};
 use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
 
-/// Maximum number of replicas that tail this one; others ask another replica.
+/// Maximum number of replicas that tail this one. Further replicas have to ask another source.
 const SEATS: usize = 64;
 /// Maximum number of snapshots that are sent at the same time. Each one is held in memory while it is sent.
 const SNAPSHOTS: usize = 2;
@@ -53,7 +53,7 @@ struct Known {
     /// The vote for the leader.
     vote: Vote,
     /// The first valid record. The log may still have older records that were never committed. A snapshot has
-    /// replaced them, but the log is truncated only after the snapshot's state is published.
+    /// replaced those records, but the log is truncated only after the snapshot's state is published.
     kept: u64,
 }
 
@@ -111,8 +111,8 @@ impl TailServer {
                 send(stream, frame::encode(&TailNews::Heard(self.heard()))).await?;
                 beat = Instant::now() + self.beat;
             }
-            // Read the applied position first, then the leader: that leader's log is sure to contain all the
-            // applied records.
+            // Read the applied position first, then the leader. In this order, the leader's log is sure to contain
+            // all the applied records.
             let applied = views.borrow_and_update().revision.0;
             let Known { vote, kept } = self.known().await?;
             if vote.is_committed() {
@@ -169,7 +169,8 @@ impl TailServer {
         let _turn = self.snapshots.try_acquire().map_err(|_full| Ended::Busy)?;
         let snapshot = self.raft.get_snapshot().await.map_err(|_fatal| Ended::Closed)?;
         let snapshot = snapshot.ok_or(Ended::Closed)?;
-        // Read the vote after the snapshot: that leader's log is sure to contain everything in the snapshot.
+        // Read the vote after the snapshot. In this order, the log of the leader in the vote is sure to contain
+        // everything in the snapshot.
         let vote = self.known().await?.vote;
         if !vote.is_committed() {
             return Err(Ended::Closed);

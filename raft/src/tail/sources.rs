@@ -13,7 +13,7 @@ use crate::status::Status;
 pub struct Sources(Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>);
 
 impl Sources {
-    /// Calls `nearest_first` for each search; it must not block.
+    /// Creates a list that calls `nearest_first` for each search. `nearest_first` must not block.
     pub fn new(nearest_first: impl Fn() -> Vec<NodeId> + Send + Sync + 'static) -> Self {
         Self(Arc::new(nearest_first))
     }

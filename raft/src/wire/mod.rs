@@ -96,7 +96,7 @@ impl TryFrom<Members> for Membership {
     }
 }
 
-/// A candidate asks for a vote, or whether it would get one.
+/// A candidate's request for a vote or a pre-vote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoteAsk {
     pub(crate) vote: Ballot,
@@ -174,7 +174,7 @@ impl From<TransferAsk> for TransferLeaderRequest<Types> {
 /// The answer to [`TransferAsk`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum TransferAnswer {
-    /// The callee will act on it.
+    /// The callee accepts the transfer and will act on it.
     Taken,
     /// The callee has seen another vote since.
     VoteChanged { expected: Ballot, actual: Ballot },

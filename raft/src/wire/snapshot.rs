@@ -72,7 +72,7 @@ pub(crate) enum SnapshotAnswer {
     Installed(Ballot),
     /// The bytes are not those that were announced.
     Damaged,
-    /// The follower cannot install it.
+    /// The follower cannot install the snapshot.
     Failed(String),
 }
 

@@ -1,12 +1,11 @@
-//! The messages for tailing. A replica that gets no records from the leader exchanges them with the replica that
-//! supplies its records instead.
+//! The messages for tailing. They are exchanged between a replica that gets no records from the leader and the
+//! replica that supplies the records instead.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Append, LogAt, SnapshotHello};
 
-/// The first message of a stream: asks for everything after this record, or for everything if the asker has no
-/// record.
+/// The first message of a stream. It asks for all records after `after`, or for all records if the asker has none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TailAsk {
     /// The newest record that the asker knows to be committed.

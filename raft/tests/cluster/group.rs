@@ -73,7 +73,7 @@ async fn group_continues_without_a_removed_voter() {
     assert_eq!((status.voters, status.learners), (ids(&[1, 2]), ids(&[])));
     cluster.write(&[1, 2], 1).await;
     cluster.node(1).remove(id(3)).await.expect("repeating it is no error");
-    // Its campaigns have no effect.
+    // The removed node's campaigns have no effect.
     sleep(Duration::from_secs(30)).await;
     assert!(cluster.node(1).status_now().is_leader());
 }

@@ -1,5 +1,6 @@
 //! Replicas that committed different records. One voter is restored from an old copy of its disk, and another one
-//! has fallen behind. Together they are a majority that lacks records which the third replica has committed.
+//! has fallen behind. Together they are a majority, although they lack some of the third replica's committed
+//! records.
 
 use std::time::Duration;
 

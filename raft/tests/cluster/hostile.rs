@@ -110,7 +110,7 @@ async fn snapshot_that_differs_from_its_announcement_is_refused() {
     cluster.all_have(2).await;
 }
 
-/// The answers of a replica that is tailed, in their wire format.
+/// The answers that a source sends to a tailing replica, in their wire format.
 #[derive(Serialize)]
 enum News {
     Heard(Option<u64>),

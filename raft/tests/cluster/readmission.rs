@@ -25,7 +25,7 @@ async fn emptied_voter_comes_back_as_a_learner_and_nothing_is_lost() {
     let status = cluster.node(leader).status_now();
     assert!(!status.voters.contains(&id(old)) && !status.learners.contains(&id(old)));
     assert_eq!(status.term, grounds.term);
-    // Repeating it is not an error, and commits another record.
+    // Repeating the expulsion is not an error, and commits another record.
     let again = cluster.node(leader).expel(id(old)).await.expect("nothing to do");
     assert!(again.record > grounds.record, "{again:?} after {grounds:?}");
 

@@ -17,7 +17,7 @@ async fn read_sees_every_write_acknowledged_before_it() {
         let revision = leader.read_index(SECOND).await.expect("a quiet network");
         assert!(revision >= written.revision);
         assert!(has(&leader, number));
-        // Any node that has waited for that revision sees it, too.
+        // Any node that has waited for that revision sees the write, too.
         let follower = cluster.node(3);
         follower.wait_applied(revision, SECOND).await.expect("a quiet network");
         assert!(has(&follower, number));

@@ -85,7 +85,7 @@ async fn far_behind_learner_gets_a_snapshot_in_chunks() {
     assert_eq!(late.view().objects, node.view().objects);
     assert!(late.status_now().snapshot.is_some(), "it was fed records one by one");
 
-    // The records that it received are on its disk, too.
+    // The records that the late node received are on its disk, too.
     cluster.kill(4, true).await;
     let again = cluster.start(4).await;
     assert!(has(&again, 1), "the snapshot was acknowledged and is lost");

@@ -1,4 +1,4 @@
-//! Nodes to which the leader sends no records: they get everything from other replicas.
+//! Nodes that get no records from the leader, and tail other replicas instead.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ async fn crowded(seed: u64, interval: u64) -> Cluster {
     let mut cluster = Cluster::with_interval(3, seed, interval).await;
     cluster.max_learners = 1;
     for number in [1, 2, 3] {
-        // The setting matters on the node that leads.
+        // Restart each voter with the new limit, because any of them may become the leader.
         cluster.kill(number, false).await;
         cluster.start(number).await;
     }

@@ -58,7 +58,7 @@ impl DiskReserve {
     /// Counts a new file or directory on the disk of `dir`, regardless of its size.
     ///
     /// # Errors
-    /// [`Errno::NOSPC`] as above, or if the disk is close to its maximum number of files.
+    /// [`Errno::NOSPC`] if less than the reserve is free, or if the disk is close to its maximum number of files.
     pub fn take_file(&mut self, dir: impl AsFd) -> Result<(), Errno> {
         self.files += 1;
         if self.files % LOOK_EVERY_FILES == 1 { self.look(dir) } else { Ok(()) }

@@ -1,6 +1,6 @@
 //! Decodes text files: with or without a byte-order mark, in UTF-8 or UTF-16, with any line endings.
 //!
-//! Other encodings are not guessed, since the same bytes mean different letters in each.
+//! Other encodings are not guessed, because the same bytes mean different letters in different encodings.
 
 /// The byte-order mark that Windows writes at the start of a file. It is not part of the text.
 pub const MARK: char = '\u{feff}';

@@ -235,8 +235,8 @@ fn correct(bytes: &[u8], sum: u32) -> Option<(Bytes, Option<usize>)> {
     if wrong == 0 {
         return Some((bytes, None));
     }
-    // A flipped bit changes the checksum by a value that depends only on the bit and the number of bytes after it.
-    // That value is the CRC of the bit followed by zeros, computed with an initial register of zero.
+    // Flipping a bit changes the checksum by a value that depends only on that bit and on the number of bytes
+    // after the bit. The value is the CRC of the bit followed by zeros, computed with an initial register of zero.
     let shift = |register: u32, byte: u8| !crc32c::crc32c_append(!register, &[byte]);
     for bit in 0..8 {
         let mut change = shift(0, 1 << bit);

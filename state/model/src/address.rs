@@ -21,14 +21,14 @@ pub enum Holder {
     Last,
     /// A service, which keeps this virtual address until it is removed.
     Service(ServiceId),
-    /// A task, until it has ended.
+    /// A task, which keeps this address until it has ended.
     Task(TaskId),
-    /// A balancer: its virtual address.
+    /// A balancer, which uses this address as its virtual address.
     Balancer(ObjectId),
 }
 
 impl BalancerSpec {
-    /// Whether its selector matches the tasks of `template`. The network is not checked.
+    /// Whether the balancer's selector matches the tasks of `template`. The network is not checked.
     pub fn selects(&self, template: &TaskTemplate) -> bool {
         template.runtime.container().is_some_and(|container| {
             self.selector.iter().all(|(key, value)| container.labels.get(key) == Some(value))

@@ -19,7 +19,7 @@ use crate::task_template::TaskTemplate;
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct Generation {
-    /// The term of the leader that sent it.
+    /// The term of the leader that sent the message.
     pub term: Term,
     /// The number of the message within the term.
     pub sequence: u64,
@@ -69,14 +69,14 @@ pub enum AssignmentMessage {
     /// First message of a session: the ids of all tasks of the node. The agent stops and removes all other tasks;
     /// new and changed assignments follow in deltas.
     Full {
-        /// Its position in the order of messages.
+        /// The message's position in the order of messages.
         generation: Generation,
         /// The ids of all assigned tasks.
         tasks: Vec<TaskId>,
     },
     /// The changes since the previous message (`sequence` - 1).
     Delta {
-        /// Its position in the order of messages.
+        /// The message's position in the order of messages.
         generation: Generation,
         /// New or changed assignments.
         changed: Vec<Assignment>,
@@ -87,7 +87,7 @@ pub enum AssignmentMessage {
     /// already has the secrets when the tasks arrive. After an [`AssignmentMessage::Full`], all secrets are sent
     /// again.
     Secrets {
-        /// Its position in the order of messages.
+        /// The message's position in the order of messages.
         generation: Generation,
         /// New versions.
         contents: Vec<SecretContent>,
@@ -97,7 +97,7 @@ pub enum AssignmentMessage {
 }
 
 impl AssignmentMessage {
-    /// Its position in the order of messages.
+    /// The message's position in the order of messages.
     pub fn generation(&self) -> Generation {
         match self {
             Self::Full { generation, .. }

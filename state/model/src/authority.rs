@@ -23,8 +23,8 @@ pub struct Authority {
 pub struct FormerAuthority {
     /// The CA's certificate (DER).
     pub certificate: Vec<u8>,
-    /// The successor's certificate (DER), signed by this CA. If this CA's key was lost, an earlier CA signed it. A
-    /// node that was away can follow these certificates to the current CA.
+    /// The successor's certificate (DER), signed by this CA. If this CA's key was lost, the certificate is signed
+    /// by an earlier CA. A node that was offline can follow the chain of these certificates to the current CA.
     pub bridge: Vec<u8>,
     /// Whether certificates from this CA are still accepted, because some members still use them.
     pub trusted: bool,
@@ -33,13 +33,13 @@ pub struct FormerAuthority {
 /// A CA that replaces the present one. Its key is not included: only managers get it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAuthority {
-    /// The certificate (DER) of the CA that it replaces.
+    /// The certificate (DER) of the CA that is replaced.
     pub former: Vec<u8>,
-    /// Its own certificate (DER), self-signed.
+    /// The new CA's certificate (DER), self-signed.
     pub certificate: Vec<u8>,
-    /// Its own certificate (DER), signed by the CA that it replaces.
+    /// The new CA's certificate (DER), signed by the CA that is replaced.
     pub bridge: Vec<u8>,
-    /// The nodes that may have its key.
+    /// The nodes that may have the new CA's key.
     pub holders: Vec<NodeId>,
     /// The new join tokens. All earlier ones become invalid.
     pub tokens: Vec<(TokenId, LimitedToken)>,

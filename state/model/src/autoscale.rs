@@ -17,8 +17,8 @@ pub const DEFAULT_WINDOW_MS: u64 = 300_000;
 pub const WINDOW_MAX_MS: u64 = 24 * 3600 * 1000;
 /// The highest CPU target, in percent.
 pub const CPU_PERCENT_MAX: u32 = 1000;
-/// A dip in load is recorded in the state only after it has lasted for the window divided by this number.
-/// Recording every short dip would fill the log.
+/// A dip in load is recorded in the state only after it has lasted for `window / UNRECORDED_PART`. Recording every
+/// short dip would fill the log.
 const UNRECORDED_PART: u32 = 4;
 
 /// Limits and target of an autoscaled service.
@@ -120,7 +120,7 @@ pub struct ScaleState {
 pub enum ScaleStep {
     /// Fewer tasks are sufficient.
     Low {
-        /// The largest number that was needed during this period.
+        /// The largest number of tasks that was needed during the period of low load.
         most: u32,
     },
     /// All tasks are needed again.

@@ -113,11 +113,11 @@ impl TokenRotation {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct LimitedToken {
-    /// SHA-256 of its secret.
+    /// SHA-256 of the token's secret.
     pub secret_sha256: [u8; 32],
-    /// The role of nodes that join with it.
+    /// The role of nodes that join with the token.
     pub role: Role,
-    /// When it becomes invalid.
+    /// When the token becomes invalid.
     pub expires_at: Option<Timestamp>,
     /// Number of joins that the token still allows.
     pub uses_left: Option<u32>,

@@ -61,7 +61,7 @@ pub const RELOCATIONS_MAX: usize = 100;
 pub struct Relocation {
     /// The task.
     pub task: TaskId,
-    /// Its version at the time of the decision.
+    /// The task's version at the time of the decision.
     pub version: Version,
     /// The new node.
     pub to: NodeId,
@@ -117,7 +117,7 @@ pub enum Op {
     DescribeNode {
         /// The node.
         id: NodeId,
-        /// The incarnation of its new process.
+        /// The incarnation of the node's new process.
         incarnation: Incarnation,
         /// The node's own description.
         description: NodeDescription,
@@ -139,7 +139,7 @@ pub enum Op {
     RemoveNode {
         /// The node.
         id: NodeId,
-        /// Remove it even if it is not Down.
+        /// Whether to remove the node even if it is not Down.
         force: bool,
     },
     /// Creates a service.
@@ -158,8 +158,9 @@ pub enum Op {
         /// The new spec.
         spec: Box<ServiceSpec>,
         /// If true, a new template is rolled out according to the spec's update rules, and the old spec is kept in
-        /// the history. It is `false` in commands from old versions of the program, which had neither update rules
-        /// nor a history. Replicas apply such commands without either.
+        /// the history. The field is `false` in commands from old versions of the program, which had neither
+        /// update rules nor a history. Replicas apply such commands without update rules and without recording a
+        /// history.
         #[serde(default)]
         steered: bool,
     },
@@ -200,7 +201,7 @@ pub enum Op {
     ApplyPlan {
         /// The leader's term when it decided.
         term: Term,
-        /// The revision of the view on which the plan is based.
+        /// The revision of the view that the plan is based on.
         base: Revision,
         /// The decisions.
         changes: Vec<Change>,
@@ -211,7 +212,7 @@ pub enum Op {
         id: ServiceId,
         /// The expected version; `None` accepts any.
         version: Option<Version>,
-        /// The version of that spec; `None` means the last one that ran.
+        /// The version of the earlier spec; `None` means the last spec that ran.
         to: Option<Version>,
     },
     /// Pauses or resumes a service's update.
@@ -279,7 +280,7 @@ pub enum Op {
     SetSealingKey {
         /// The key's id.
         id: SealingKeyId,
-        /// The nodes that may have it.
+        /// The nodes that may have the key.
         holders: Vec<NodeId>,
     },
     /// A node created or deleted data of a volume on request, rather than for a task.
@@ -302,7 +303,7 @@ pub enum Op {
     PinKey {
         /// The node.
         id: NodeId,
-        /// The key in its certificate.
+        /// The key in the member's certificate.
         key: PublicKey,
     },
     /// Begins to replace the cluster's certificate authority (CA).
@@ -332,7 +333,8 @@ pub enum Op {
         node: NodeId,
         /// The volume.
         volume: ObjectId,
-        /// The number of a slot, if only its directory was deleted. The node then still has other data.
+        /// The number of a slot, if only that slot's directory was deleted. The node then still has other data of
+        /// the volume.
         slot: Option<u32>,
     },
 }

@@ -19,8 +19,9 @@ use crate::template;
 pub const COMPANIONS_MAX: usize = 16;
 /// The prefix of the targets that belong to companions.
 pub const COMPANIONS: &str = "/.swarm/containers/";
-/// A config or secret with a target like `/.swarm/env/NAME` also sets the environment variable `NAME`. Its value
-/// replaces `$(NAME)` in the command and the other variables. The value is therefore never written to a disk.
+/// A config or secret with a target like `/.swarm/env/NAME` also sets the environment variable `NAME`. The
+/// variable's value replaces `$(NAME)` in the command and in the other variables. This happens on the node when
+/// the container starts, so the value is never written to a disk.
 pub const VARIABLES: &str = "/.swarm/env/";
 
 /// The prefix of the targets that belong to the companion `name`, without a trailing slash.

@@ -20,7 +20,7 @@ use crate::units::Bytes;
 
 /// The address at which a container in a cluster network reaches its own node. It is the same on all nodes.
 pub const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 2);
-/// What people write for [`NODE_ADDRESS`], as in Docker.
+/// The name that users write for [`NODE_ADDRESS`], as in Docker.
 const GATEWAY: &str = "host-gateway";
 
 /// A program in its own container.
@@ -42,7 +42,7 @@ pub struct ContainerSpec {
     pub init: bool,
     /// Whether the program has a terminal.
     pub tty: bool,
-    /// Whether it has all capabilities and devices, and no system call filter.
+    /// Whether the container has all capabilities and devices, and no system call filter.
     pub privileged: bool,
     /// Capabilities in addition to the default ones, such as `NET_ADMIN`.
     pub capability_add: BTreeSet<String>,

@@ -1,8 +1,8 @@
 //! Prepares a service spec before it is proposed: translates syntax that the stored form lacks, and runs stricter
 //! checks than replicas do.
 //!
-//! This is separate from [`ServiceSpec::validate`], because replicas of all versions run that function and must
-//! get the same result.
+//! These checks are separate from [`ServiceSpec::validate`], because replicas of all versions run `validate` and
+//! must get the same result.
 
 use crate::companion::CompanionSpec;
 use crate::id::ObjectId;
@@ -35,7 +35,8 @@ impl ServiceSpec {
     }
 
     /// Refuses global jobs with an empty value in a constraint. Every replica computes the nodes for a global
-    /// job's run, and version 0.1.0 does not support empty values.
+    /// job's run. Version 0.1.0 does not support empty values, so replicas of different versions could compute
+    /// different nodes.
     fn check_empty_values(&self) -> Result<(), SpecError> {
         let rules = &self.task_template.placement.constraints;
         match rules.iter().find(|rule| rule.asks_for_empty()) {
@@ -92,7 +93,7 @@ pub(crate) fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut St
 /// Refuses a host name that is too long even if all its template fields are empty.
 ///
 /// # Errors
-/// When it is too long. The error gives the minimum length.
+/// When the host name is too long. The error gives the name's length with all template fields empty.
 pub fn check_hostname(text: &str) -> Result<(), SpecError> {
     let least = template::expand(&template::stored(text), &Context::default());
     match least.map_or(0, |text| text.len()) {

@@ -68,9 +68,9 @@ impl Epoch {
 
     /// Whether `node` founded this epoch.
     ///
-    /// Epochs of version 0.1.0 have random marks, so the answer is "no" for every node. The chance of a false
-    /// positive is one in 4 billion. The answer does not authenticate the node, because anybody can compute the
-    /// hash.
+    /// Epochs of version 0.1.0 have random marks, so for these epochs the result is false for every node. The
+    /// chance of a false positive is one in 4 billion. The result does not authenticate the node, because anybody
+    /// can compute the hash.
     pub fn is_founded_by(self, node: NodeId) -> bool {
         let founder = (1 << FOUNDER_BITS) - 1;
         self.mark & founder == self.tag_of(node)

@@ -78,7 +78,7 @@ pub struct Score {
     pub preferences: Vec<PreferenceScore>,
     /// Whether five tasks of the service failed on the node within five minutes.
     pub last_choice: bool,
-    /// Number of tasks of the service there.
+    /// Number of the service's tasks on the node.
     pub service_tasks: u32,
     /// Number of tasks of all services on the node.
     pub tasks: u32,
@@ -95,8 +95,8 @@ pub struct Score {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct PreferenceScore {
-    /// For `spread`: the number of the service's tasks on all nodes that have the same value as this node, both
-    /// for this preference and for the preceding ones. Fewer is better.
+    /// For `spread`: the number of the service's tasks in this node's group. The group consists of the nodes that
+    /// have the same values as this node for this preference and for all preceding preferences. Fewer is better.
     pub tasks: u32,
     /// The preference, as it is written.
     #[cfg_attr(feature = "schema", schema(value_type = String))]

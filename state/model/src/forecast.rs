@@ -59,7 +59,7 @@ pub enum StepKind {
     Replace,
     /// A task is replaced by one on another node.
     Move,
-    /// A task has no node, or cannot leave the node that it should leave.
+    /// A task has no node, or should leave its node but cannot.
     Wait,
 }
 
@@ -89,7 +89,7 @@ pub struct Step {
     pub from: Option<NodeName>,
     /// The new node of the slot.
     pub to: Option<NodeName>,
-    /// Why the task waits, or which task it is stopped for; may be empty.
+    /// Why the task waits, or which other task needs its resources; may be empty.
     pub reason: String,
 }
 
@@ -109,9 +109,9 @@ pub struct ServiceForecast {
     pub steps: BTreeMap<StepKind, u64>,
     /// Number of tasks that do not change.
     pub unchanged: u64,
-    /// Number of tasks that have no node at the end, or cannot leave a node that they should leave.
+    /// Number of tasks that have no node at the end, or should leave their node but cannot.
     pub waiting: u64,
-    /// The final state of its update, as in `UpdateStatus`; empty if it has none.
+    /// The final state of the service's update, as in `UpdateStatus`; empty if the service has no update.
     pub update: String,
     /// The reason for that state.
     pub reason: String,
@@ -156,7 +156,7 @@ pub struct Move {
     pub from: NodeName,
     /// The node for its replacement.
     pub to: NodeName,
-    /// The imbalance that the move reduces.
+    /// The size of the imbalance before the move.
     pub gain: u64,
     /// A description of that imbalance.
     pub reason: String,

@@ -1,4 +1,4 @@
-//! History: the earlier specs of a service, and the choice of the spec to which a failed update returns.
+//! History: the earlier specs of a service, and the choice of the rollback target for a failed update.
 
 use std::sync::Arc;
 
@@ -39,19 +39,20 @@ pub struct SpecRecord {
     pub template_version: Version,
     /// The spec.
     pub spec: Arc<ServiceSpec>,
-    /// When the service got it.
+    /// When the service got this spec.
     pub at: Timestamp,
-    /// The user who asked for it; `None` if unknown.
+    /// The user who asked for this spec; `None` if unknown.
     pub by: Option<Actor>,
     /// The reason.
     pub cause: Cause,
-    /// Whether its template once ran in all slots, which makes it a possible rollback target.
+    /// Whether the spec's template once ran in all slots, which makes the spec a possible rollback target.
     pub proven: bool,
 }
 
 impl SpecRecord {
-    /// The record for the creation of `service`, which was never updated. The record uses the template's version,
-    /// because scaling or a run that a user started may have changed the service's version since then.
+    /// The record for the creation of a `service` that was never updated. The record uses the template's version
+    /// instead of the service's version. The service's version may have changed since the creation, through
+    /// scaling or through a run that a user started.
     pub fn of_creation(service: &Service) -> Self {
         Self {
             version: service.template_version,
@@ -87,9 +88,9 @@ impl History {
         self.0.iter().rev().find(|record| record.proven && record.template_version != current)
     }
 
-    /// The record whose template is used for new tasks in slots that the update has not reached yet. A failed
-    /// update returns to the same record. `None` if `service` is not being updated, or if the new template once
-    /// ran in all slots.
+    /// The record that supplies the template for new tasks in slots that are not updated yet. A failed update
+    /// returns to the same record. `None` if `service` is not being updated, or if the new template once ran in
+    /// all slots.
     pub fn former(&self, service: &Service) -> Option<&SpecRecord> {
         let (current, open) = (service.template_version, service.update.as_ref()?.is_open());
         let proven = |record: &SpecRecord| record.proven && record.template_version == current;

@@ -1,7 +1,7 @@
-//! Ingress: ports on which every node answers. They forward to containers in networks.
+//! Ingress: ports that every node listens on. Their traffic is forwarded to containers in networks.
 //!
 //! A container without a network joins the network [`INGRESS`]. The cluster creates this network when a service
-//! needs it, unless a user has already done so.
+//! needs it, unless a user has already created it.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Jobs: services whose tasks end. A run is one execution of a job; its progress is the set of slots that
-//! succeeded.
+//! Jobs: services whose tasks run to completion. A run is one execution of a job. The progress of a run is the set
+//! of slots that succeeded.
 //!
 //! Plain data and its validation; node/control decides which tasks a run needs.
 
@@ -74,11 +74,11 @@ pub enum RunPhase {
         #[serde(rename = "Reason")]
         reason: String,
     },
-    /// A newer run replaced it.
+    /// A newer run replaced this run.
     Replaced,
-    /// A user stopped it.
+    /// A user stopped the run.
     Stopped,
-    /// It was due but did not start.
+    /// The run was due but did not start.
     Skipped {
         /// The reason.
         #[serde(rename = "Reason")]
@@ -141,7 +141,7 @@ pub struct Run {
     pub ended_at: Option<Timestamp>,
     /// The revision at which it ended.
     pub ended: Option<Revision>,
-    /// The scheduled time, if the schedule started it.
+    /// The scheduled time, if the schedule started the run.
     pub due: Option<Timestamp>,
 }
 

@@ -42,7 +42,7 @@ impl Lineage {
     }
 
     /// Compares the marks of two states up to `end`, the revision of the older state. `None` if nothing shows that
-    /// they belong to different histories.
+    /// the states belong to different histories.
     pub fn fork(&self, other: &Self, end: Revision) -> Option<Fork> {
         let begin = self.complete_from().max(other.complete_from());
         let known = |lineage: &Self| -> Vec<(Revision, u64)> {
@@ -58,7 +58,7 @@ impl Lineage {
         Some(Fork { same, differ })
     }
 
-    /// No mark at or after this revision has been dropped.
+    /// The revision from which the marks are complete: no mark at or after it has been dropped.
     fn complete_from(&self) -> Revision {
         let first = self.0.first().filter(|_| self.0.len() >= KEPT);
         first.map_or(Revision(0), |(at, _)| *at)

@@ -1,4 +1,4 @@
-//! The addresses of its node at which a port in host mode answers.
+//! The node addresses that a port in host mode listens on.
 
 use core::net::Ipv4Addr;
 
@@ -41,8 +41,9 @@ impl ListenAddress {
 }
 
 impl TaskTemplate {
-    /// Removes the listen addresses of ports that are no longer published. Those of a port that has only changed
-    /// its mode stay, so that the change is refused instead of opening the port at all addresses.
+    /// Removes the listen addresses of ports that are no longer published. A port that has only changed its mode
+    /// keeps its listen addresses, so that validation refuses the change. Removing them would open the port at all
+    /// addresses.
     pub fn prune_listen_addresses(&mut self) {
         let ports = &self.ports;
         self.listen_addresses
@@ -52,7 +53,7 @@ impl TaskTemplate {
     /// Checks the listen addresses.
     ///
     /// # Errors
-    /// When one of them would have no effect. Its port would then answer at all addresses.
+    /// When a listen address would have no effect, so that its port would answer at all addresses.
     pub(crate) fn validate_listen_addresses(&self) -> Result<(), SpecError> {
         let can_bind = self
             .runtime

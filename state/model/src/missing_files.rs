@@ -1,4 +1,5 @@
-//! Finds paths like `{{.Configs}}/app.conf` in a service's texts that match none of its configs or secrets.
+//! Finds paths like `{{.Configs}}/app.conf` in a service's texts that match none of the service's configs or
+//! secrets.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ const ENDS: &[char] =
 const UNKNOWN: &[char] = &['*', '?', '[', '$', '\\'];
 
 impl ServiceSpec {
-    /// The paths below `{{.Configs}}` and `{{.Secrets}}` in its texts.
+    /// The paths below `{{.Configs}}` and `{{.Secrets}}` in the service's texts.
     pub fn file_paths(&self) -> BTreeSet<(Kind, String)> {
         let mut template = self.task_template.clone();
         let mut paths = BTreeSet::new();
@@ -31,8 +32,8 @@ impl ServiceSpec {
         paths
     }
 
-    /// The paths of [`Self::file_paths`] at which the service has no config or secret, each with the kind of
-    /// object that is missing.
+    /// The paths of [`Self::file_paths`] that match no config or secret of the service. Each path comes with the
+    /// kind of object that is missing.
     pub fn missing_files(&self) -> BTreeSet<(Kind, String)> {
         let program = self.task_template.runtime.program();
         let configs: Vec<_> = program.configs.iter().map(|it| it.target.as_str()).collect();
@@ -68,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_path_without_a_file_is_found() {
-        // Its only config is the file `etc/app`.
+        // The service's only config is the file `etc/app`.
         let mut spec = sample::service(ServiceMode::Global {});
         for (command, missing) in [
             ("web --config={{.Configs}}/etc/app", &[][..]),

@@ -103,8 +103,8 @@ pub struct VolumeSource {
     pub subpath: Option<String>,
     /// Labels of the volume, if it is declared by this mount.
     pub labels: BTreeMap<String, String>,
-    /// Whether the volume is made writable for all users if it is empty. With this setting, a missing subpath is
-    /// also created.
+    /// Whether an empty volume is made writable for all users. With this setting, a missing subpath is also
+    /// created.
     pub writable_by_all: bool,
     /// For a volume without a name: within a task, all mounts with the same key share one directory. That
     /// directory starts empty, and all users may write to it.
@@ -134,7 +134,7 @@ impl Mount {
     }
 }
 
-/// Whether `path` is absolute and has no `..`, so that it names one place.
+/// Whether `path` is absolute and has no `..`, so that it is unambiguous.
 fn is_settled(path: &str) -> bool {
     path.starts_with('/') && !path.contains('\0') && path.split('/').all(|part| part != "..")
 }

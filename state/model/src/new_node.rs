@@ -19,7 +19,7 @@ pub struct NewNode {
     pub addr: String,
     /// The limited token that it used.
     pub token: Option<TokenId>,
-    /// The key in its certificate. `None` while a member runs a program that does not know this field.
+    /// The key in the node's certificate. `None` while any member runs a program that does not know this field.
     #[serde(default)]
     pub public_key: Option<PublicKey>,
 }

@@ -59,7 +59,7 @@ pub enum Availability {
     Active,
     /// Keeps its tasks and accepts no new ones.
     Pause,
-    /// Its tasks are replaced on other nodes.
+    /// The node's tasks are replaced on other nodes.
     Drain,
 }
 
@@ -193,7 +193,8 @@ pub struct NodeStatus {
     pub message: String,
     /// When `reachability` last changed.
     pub since: Timestamp,
-    /// `ip:port` at which peers last reached it. This is only a hint: a node is identified by its key pair.
+    /// The `ip:port` at which peers last reached the node. This is only a hint: a node is identified by its key
+    /// pair.
     pub addr: String,
     /// The daemon process that this status refers to.
     pub incarnation: Incarnation,

@@ -94,7 +94,7 @@ impl Answers {
         Self { different, numbers }
     }
 
-    /// The number of the value of the node at `at`.
+    /// The number that stands for the value of the node at index `at`.
     pub fn number(&self, at: usize) -> u32 {
         self.numbers[at]
     }

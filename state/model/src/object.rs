@@ -26,7 +26,7 @@ pub struct Use<'a> {
     pub kind: Kind,
     /// The object.
     pub id: ObjectId,
-    /// Its name when the service was created or updated.
+    /// The object's name when the service was created or updated.
     pub name: &'a str,
     /// The version; `None` is always the newest one.
     pub version: Option<Version>,

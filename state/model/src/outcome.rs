@@ -64,8 +64,8 @@ fn no_run(given: Option<u64>) -> String {
     }
 }
 
-/// The action that a user asked for, given the verb in [`Rejection::NoUpdate`]. The verbs are part of the
-/// replicated state, so they never change.
+/// Translates the verb in [`Rejection::NoUpdate`] into the action that the user asked for. The verbs themselves
+/// cannot be reworded, because they are part of the replicated state.
 fn action(verb: &str) -> &str {
     match verb {
         "stop" => "pause",
@@ -125,7 +125,7 @@ pub enum Rejection {
         kind: Kind,
         /// Its name.
         name: String,
-        /// The services that use it, or the tasks that still use it if no service does.
+        /// The services that use the object. If no service does, the tasks that still use it.
         users: Vec<String>,
     },
     /// The spec is invalid.

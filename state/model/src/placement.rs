@@ -80,7 +80,7 @@ impl fmt::Display for NodeAttribute {
 /// Why a text is neither a constraint nor a preference.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParsePlacementError {
-    /// It has no operator.
+    /// The text has no operator.
     #[error(
         "\"{0}\" is not a constraint: write KEY==VALUE, KEY!=VALUE, 'KEY in A,B' or KEY>NUMBER (or \
          <, >=, <=)"
@@ -98,10 +98,10 @@ pub enum ParsePlacementError {
     /// The value is missing.
     #[error("constraint \"{0}\" has no value: write KEY=='' for a label that is set without one")]
     NoValue(String),
-    /// It has parentheses other than the pair around a list.
+    /// The text has parentheses other than the pair around a list.
     #[error("constraint \"{0}\" has parentheses in its list: write 'KEY in A,B' or 'KEY in (A,B)'")]
     Parentheses(String),
-    /// Its suffix could be either a weight or part of an address.
+    /// The end of the text could be either a weight or part of an address.
     #[error(
         "\"{0}\" is ambiguous, because its end could be a weight or part of an address: write \
          ADDRESS/128:WEIGHT"
@@ -250,7 +250,7 @@ impl Constraint {
     }
 
     /// The same as [`Self::allows_answer`], but quotes are part of the value. Replicas use this function for their
-    /// decisions, because all versions must get the same result, and version 0.1.0 does not support empty values.
+    /// decisions, because they must get the same result as version 0.1.0, which does not support empty values.
     pub fn allows_literally(&self, answer: Option<&str>) -> bool {
         answer.map_or(self.comparison == Comparison::NotEqual, |actual| {
             self.comparison.holds(&self.attribute, actual, &self.value)
@@ -391,7 +391,8 @@ fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     }
 }
 
-/// The last address in a rule's value. A weight that follows this address could be mistaken for a part of it.
+/// The last address in a rule's value. A weight that follows this address could be mistaken for a part of the
+/// address.
 fn last_address(rule: &str) -> Option<String> {
     let rule: Constraint = rule.parse().ok()?;
     let address = rule.value.rsplit(',').next()?.to_owned();

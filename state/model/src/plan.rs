@@ -1,5 +1,5 @@
-//! Plans: the leader's decisions as a list of small changes, each guarded by the object version on which it is
-//! based.
+//! Plans: the leader's decisions as a list of small changes. Each change is guarded by the version that its object
+//! had at the time of the decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub struct NewTask {
     pub template_version: Version,
     /// Its slot.
     pub slot: Slot,
-    /// Its node; `None` if it waits for one, for the reason in `pending`.
+    /// The task's node. `None` if the task waits for a node; `pending` then has the reason.
     pub node: Option<NodeId>,
     /// Why no node is suitable; empty if `node` is set.
     pub pending: String,
@@ -37,8 +37,8 @@ pub struct NewTask {
     pub not_before: Option<Timestamp>,
     /// The restarts of its slot.
     pub restart: RestartRecord,
-    /// Whether it replaces a working task. If so, the new task is refused if the service or one of its tasks
-    /// changed since the decision.
+    /// Whether the new task replaces a working task. If so, the new task is refused if the service or one of the
+    /// service's tasks changed since the decision.
     #[serde(default)]
     pub voluntary: bool,
 }
@@ -125,8 +125,8 @@ pub enum Change {
         /// The step.
         step: UpdateStep,
     },
-    /// Ends a run of a job. Refused if the run has ended, or if fewer of its slots have succeeded than the
-    /// decision assumed.
+    /// Ends a run of a job. Refused if the run has already ended, or if the decision assumed more successful slots
+    /// than the run has.
     EndRun {
         /// The job.
         service: ServiceId,

@@ -2,8 +2,8 @@
 //!
 //! An *ingress* port belongs to a service: every node accepts traffic on it. Other ports belong to individual
 //! tasks. Only one task on a node can use a given port, so these ports are counted as generic resources with names
-//! like `port/8080/tcp`. A port without a number is [`ANY`]: the node chooses a free one when it gets the task,
-//! and reports it in the task's status.
+//! like `port/8080/tcp`. A port without a number is [`ANY`]. The node chooses a free port when it gets the task,
+//! and reports the chosen port in the task's status.
 
 use std::fmt;
 use std::str::FromStr;
@@ -109,7 +109,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// The port of the node that it uses.
+    /// The node's port that this published port occupies.
     pub fn host(&self) -> HostPort {
         HostPort { number: self.published, protocol: self.protocol }
     }
@@ -129,15 +129,15 @@ impl Port {
         !self.is_free() && !self.is_ingress()
     }
 
-    /// Whether its node chooses the number.
+    /// Whether the task's node chooses the port number.
     pub fn is_free(&self) -> bool {
         self.published == ANY
     }
 }
 
-/// Writes the port of a node. Older programs would mistake [`ANY`] for a port number. To make them refuse it
-/// instead, [`ANY`] is stored as an enum variant that older formats lack. The variant is encoded as the same bytes
-/// as the number 0.
+/// Writes the port of a node. Older programs would mistake [`ANY`] for a port number. To make these programs
+/// refuse the value instead, [`ANY`] is stored as an enum variant that older formats lack. The variant is encoded
+/// as the same bytes as the number 0.
 fn published<S: Serializer>(port: &u16, to: S) -> Result<S::Ok, S::Error> {
     if *port == ANY && !to.is_human_readable() {
         return to.serialize_unit_variant("PublishMode", 0, "free");

@@ -76,7 +76,7 @@ pub struct NetworkReference {
     #[serde(default)]
     pub aliases: Vec<Name>,
     /// The chosen address in this network: the virtual address of a service, or the address of a standalone
-    /// container. With `None`, the cluster assigns one.
+    /// container. With `None`, the cluster assigns an address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub address: Option<Ipv4Addr>,

@@ -114,7 +114,7 @@ pub struct RestartRecord {
     /// Whether the task replaces a preempted one. Such a task never preempts others.
     #[serde(default)]
     pub displaced: bool,
-    /// The update under which the slot failed, if any.
+    /// The update during which the slot failed, if any.
     #[serde(default)]
     pub failed_update: Option<Revision>,
 }

@@ -78,7 +78,7 @@ impl RuntimeSpec {
         own.into_iter().chain(hooks).chain(sidecars).chain(companions).collect()
     }
 
-    /// Whether the task has its own network, in which its node cannot reach it.
+    /// Whether the task has an isolated network namespace, so that its node cannot reach it.
     pub fn has_own_network(&self) -> bool {
         match self {
             Self::Process(program) => program.namespaces.contains(&Namespace::Net),
@@ -269,7 +269,7 @@ const SIGNALS: [(&str, u8); 14] = [
     ("SIGPWR", 30),
 ];
 
-/// The first realtime signal that the C library leaves to programs, and the last one.
+/// The first and the last realtime signal that the C library leaves to programs.
 const RTMIN: u8 = 34;
 const RTMAX: u8 = 64;
 
@@ -459,7 +459,7 @@ impl Program {
         configs.chain(secrets)
     }
 
-    /// The versions to which it refers, by object.
+    /// The object versions that the program refers to, by object.
     pub fn versions_mut(&mut self) -> impl Iterator<Item = (ObjectId, &mut Option<Version>)> {
         self.references_mut().map(|it| (*it.id, it.version))
     }

@@ -334,8 +334,8 @@ pub struct Service {
 }
 
 impl Service {
-    /// The restart policy of its tasks. A successful task of a job is never restarted, unless the job is a
-    /// standalone container.
+    /// The restart policy of the service's tasks. A successful task of a job is never restarted, unless the job is
+    /// a standalone container.
     pub fn restart_policy(&self) -> RestartPolicy {
         let given = self.template.restart_policy;
         let ends = self.spec.mode.is_job() && self.template.standalone().is_none();
@@ -346,7 +346,7 @@ impl Service {
         RestartPolicy { condition, ..given }
     }
 
-    /// The rules of its current update; during a rollback, those for rollbacks.
+    /// The rules of the service's current update. During a rollback, these are the rollback rules.
     pub fn update_policy(&self) -> &UpdatePolicy {
         match &self.update {
             Some(update) if update.kind == UpdateKind::Rollback && update.is_open() => {

@@ -1,6 +1,6 @@
 //! A share of a service's tasks: a number or a percentage.
 //!
-//! Only computes the number; its effect is decided elsewhere.
+//! This module only computes the number of tasks. How that number is used is decided elsewhere.
 
 use std::fmt;
 use std::str::FromStr;

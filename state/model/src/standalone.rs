@@ -24,8 +24,9 @@ pub struct StandaloneSpec {
     /// Annotations from the client that created the container. Only `swarm.options` has an effect: it holds
     /// settings for the container's node.
     pub annotations: BTreeMap<String, String>,
-    /// Whether its volumes are the directories on its own node, wherever the data of a service's slots are. The
-    /// node sets this field if all members can read it.
+    /// Whether the container always uses the volume directories on its own node, even if a service's slots keep
+    /// their data of these volumes on other nodes. The node sets this field only if all members can read the
+    /// field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub local_volumes: bool,
 }

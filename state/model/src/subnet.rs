@@ -25,10 +25,10 @@ pub struct Subnet {
 /// Why a text is not a subnet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseSubnetError {
-    /// It has another form.
+    /// The text does not have the form of a subnet.
     #[error("\"{0}\" is not a subnet like 10.0.1.0/24")]
     Form(String),
-    /// The address has bits after the prefix.
+    /// The address has bits set after the prefix.
     #[error("{given} is an address in a subnet, not a subnet: write {meant}")]
     Inside {
         /// The text.
@@ -47,7 +47,7 @@ impl Subnet {
         Self { first, prefix }
     }
 
-    /// The subnets in it with this prefix length, in order.
+    /// The subnets with this prefix length that lie inside this subnet, in order.
     pub fn parts(self, prefix: u8) -> impl Iterator<Item = Self> {
         let (first, size) =
             (u64::from(u32::from(self.first)), 1_u64 << (WHOLE - prefix.min(WHOLE)));
@@ -87,7 +87,7 @@ impl Subnet {
         Self::around(address, self.prefix) == self
     }
 
-    /// Whether both have an address in common.
+    /// Whether the two subnets have an address in common.
     pub fn overlaps(self, other: Self) -> bool {
         let shorter = self.prefix.min(other.prefix);
         Self::around(self.first, shorter) == Self::around(other.first, shorter)

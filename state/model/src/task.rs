@@ -147,7 +147,8 @@ pub enum Eviction {
         /// When the user asked.
         #[serde(rename = "At")]
         at: Timestamp,
-        /// The node for its replacement. If the replacement does not fit there, the task stays.
+        /// The node for the task's replacement. If the replacement does not fit on that node, the task is not
+        /// moved.
         #[serde(rename = "To")]
         to: NodeId,
     },
@@ -169,14 +170,14 @@ pub struct Task {
     /// Its service.
     #[serde(rename = "ServiceID")]
     pub service: ServiceId,
-    /// Its place in the service.
+    /// The task's position in its service.
     pub slot: Slot,
     /// Its node; never changes once set.
     #[serde(rename = "NodeID")]
     pub node: Option<NodeId>,
-    /// The version of the service's template from which it was created.
+    /// The version of the template that the task was created from.
     pub template_version: Version,
-    /// The template from which it was created.
+    /// The template that the task was created from.
     pub template: Arc<TaskTemplate>,
     /// The desired state.
     pub desired: DesiredState,
@@ -198,8 +199,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// The task to which this preempted task is giving up its place; `None` once this task no longer occupies its
-    /// node.
+    /// The task that this preempted task is making room for; `None` once this task no longer occupies its node.
     pub fn makes_room_for(&self) -> Option<TaskId> {
         match self.eviction {
             Some(Eviction::Preempted { by }) if self.holds_node() => Some(by),
@@ -225,7 +225,8 @@ impl Task {
         self.desired == DesiredState::Running && self.status.is_ready()
     }
 
-    /// Whether its program runs and is healthy, but has not been ready yet and so does not count as running.
+    /// Whether the task's program runs and is healthy, but has never been ready. Such a task does not count as
+    /// running yet.
     pub fn awaits_readiness(&self) -> bool {
         let is_well = |it: &Health| matches!(it.status, HealthState::None | HealthState::Healthy);
         self.template.wait_for_ready
@@ -244,7 +245,8 @@ impl Task {
         if self.status.ports.is_empty() { &self.template.ports } else { &self.status.ports }
     }
 
-    /// The resources that it uses on its node: those of its template, and the ports that its node chose.
+    /// The resources that the task uses on its node: the resources in its template, and the ports that the node
+    /// chose.
     pub fn needs(&self) -> Cow<'_, Resources> {
         let mut needs = self.template.needs();
         if !self.status.ports.is_empty() {

@@ -47,9 +47,9 @@ pub enum ObservedState {
     Shutdown,
     /// Ended with an error.
     Failed,
-    /// The node could not start it.
+    /// The node could not start the task.
     Rejected,
-    /// Its node is lost; its real state is unknown.
+    /// The task's node is lost, so the task's real state is unknown.
     Orphaned,
 }
 

@@ -1,8 +1,8 @@
 //! Templates such as `{{.Service.Name}}` in commands, environments and host names.
 //!
-//! Replicas check the templates of each command before they apply it, and members of different versions must get
-//! the same result. Templates are therefore always stored in the syntax of version 0.1.0, and [`stored`]
-//! translates newer syntax into it.
+//! Replicas check the templates of each command before they apply the command, and members of different versions
+//! must get the same result. Templates are therefore always stored in the syntax of version 0.1.0. [`stored`]
+//! translates newer syntax into that form.
 
 use std::collections::BTreeMap;
 
@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(stored("{{.Task.Slot}} {{"), "{{.Task.Slot}} {{");
         let refused = expanded(r#"{{"a"}}"#).expect_err("no field").to_string();
         assert!(refused.ends_with(BRACES), "{refused}");
-        // Version 0.1.0 reads the field as a label whose key no real label can have.
+        // Version 0.1.0 reads the field as a label. No real label can have the same key.
         let key = BRACES_FIELD.strip_prefix(".Service.Labels.").expect("a label");
         let labels = BTreeMap::from([(key.to_owned(), String::new())]);
         assert!(crate::labels::validate_labels("Labels", &labels).is_err());

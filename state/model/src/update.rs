@@ -101,8 +101,8 @@ pub struct UpdatePolicy {
     pub failure_action: Option<FailureAction>,
     /// Maximum share of failed slots, in thousandths.
     pub max_failure_permille: u16,
-    /// The order of replacement. `None` means start-first, except that stop-first is used if there is only room
-    /// for the new task once the old one is gone.
+    /// The order of replacement. `None` means start-first, with a fallback to stop-first if the new task only fits
+    /// once the old task is gone.
     pub order: Option<Order>,
     /// Time limit for a new task to reach Running. A task that exceeds it counts as failed.
     pub start_timeout_ms: u64,
@@ -187,7 +187,7 @@ impl UpdatePolicy {
         Ok(())
     }
 
-    /// The same for the rules of a rollback.
+    /// Like [`Self::validate`], for the rules of a rollback.
     ///
     /// # Errors
     /// The first invalid field.
@@ -271,7 +271,7 @@ pub struct UpdateState {
 }
 
 impl UpdateState {
-    /// Whether it has not completed yet. While it is open, new tasks belong to it.
+    /// Whether the update has not completed yet. New tasks belong to an update while it is open.
     pub fn is_open(&self) -> bool {
         match self.phase {
             UpdatePhase::Rolling | UpdatePhase::Paused => true,

@@ -66,7 +66,8 @@ pub struct View {
     pub addresses: OrdMap<(ObjectId, Holder), Ipv4Addr>,
     /// Ids of removed nodes, which can never join again.
     pub removed_nodes: OrdSet<NodeId>,
-    /// Index: the addresses that are in use, by network, with their holders. Only a chosen address has several.
+    /// Index: the addresses that are in use, by network, with their holders. Only an address that users chose can
+    /// have several holders.
     pub taken: OrdSet<(ObjectId, Ipv4Addr, Holder)>,
     /// Index: services by name, without those that are being removed.
     pub service_names: OrdMap<Name, ServiceId>,
@@ -84,11 +85,12 @@ pub struct View {
     pub waiting: OrdSet<TaskId>,
     /// Index: rejected tasks that have no successor yet.
     pub rejected: OrdSet<TaskId>,
-    /// Index: tasks that are being preempted, by the task that gets their place.
+    /// Index: tasks that are being preempted, keyed by the task that they make room for.
     pub making_room: OrdSet<(TaskId, TaskId)>,
 }
 
-/// Updates an index for a task that changes. `entry` gives the entry of a task, if it has one.
+/// Updates an index for a task that changes. `entry` returns the index entry of a task, or `None` if the task is
+/// not in this index.
 fn index<T: Ord + Clone>(
     set: &mut OrdSet<T>,
     before_and_after: [Option<&Task>; 2],
@@ -124,8 +126,8 @@ impl View {
         shared.map_or_else(|| Arc::new(same.clone()), |task| task.template.clone())
     }
 
-    /// `service` with its former template, which is used for new tasks in slots that the update has not reached
-    /// yet. `None` if such tasks get the current template.
+    /// `service` with its former template. New tasks get the former template in slots that the update has not
+    /// reached yet. `None` if such tasks get the current template.
     pub fn former(&self, service: &Service) -> Option<Service> {
         let record = self.histories.get(&service.id)?.former(service)?;
         let template_version = record.template_version;
@@ -134,9 +136,9 @@ impl View {
         Some(Service { template, template_version, ..service.clone() })
     }
 
-    /// Whether the template of `service` is a rollback target, even if the history does not record that yet. This
-    /// is the case if a task runs the template and no update is open. For a job, it is the case if the job has no
-    /// history yet and has completed a run.
+    /// Whether the template of `service` is a rollback target, even if the history does not record that yet. A
+    /// template is a rollback target if a task runs it and no update is open. A job's template is a rollback
+    /// target if the job has no history yet and has completed a run.
     pub fn is_proven(&self, service: &Service) -> bool {
         if service.spec.mode.is_job() {
             // Once a job has a history, successful runs are recorded there when they complete.

@@ -10,10 +10,10 @@ use crate::object::Object;
 /// The nodes that have data of a volume, each in a directory of its own.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VolumeData {
-    /// For each node, the numbers of the slots whose tasks use the data there. Slots of different services with
-    /// the same number share the data.
+    /// For each node, the numbers of the slots whose tasks use the data on that node. Slots with the same number
+    /// share the data, even if they belong to different services.
     pub nodes: BTreeMap<NodeId, BTreeSet<u32>>,
-    /// The removed volume, if a user removed it: the nodes then delete its data.
+    /// The volume's object, if a user has removed the volume. The nodes then delete its data.
     pub removed: Option<Object>,
 }
 

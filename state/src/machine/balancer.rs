@@ -33,8 +33,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Refuses `ports` if a balancer other than `own` has published one of these ports. The rejection refers to an
-    /// object of type `kind`.
+    /// Refuses `ports` if a balancer other than `own` has published one of these ports. `kind` is the kind of
+    /// object that the rejection names.
     pub(super) fn check_ports_of_balancers(
         &self,
         own: Option<ObjectId>,

@@ -1,4 +1,4 @@
-//! Free resources of nodes: checks that the tasks which a plan places there still fit.
+//! Free resources of nodes: checks that the tasks of a plan still fit on their nodes.
 //!
 //! The leader uses the same rules for its decisions, so a plan that is based on the newest view is never refused.
 //! Without this check, two plans that are unaware of each other could assign the same resources twice.

@@ -150,9 +150,9 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Whether another log entry changed `service` or one of its tasks after the plan's base. This check keeps two
-    /// plans based on the same view from each using the update's full parallelism. It also keeps a plan from
-    /// continuing an update that was just paused.
+    /// Whether another log entry changed `service` or one of its tasks after the plan's base. Without this check,
+    /// two plans based on the same view could each use the update's full parallelism, and a plan could continue an
+    /// update that was just paused.
     fn moved_on(&self, plan: &mut PlanState, service: ServiceId) -> bool {
         let base = plan.base;
         *plan.changed.entry(service).or_insert_with(|| {
@@ -167,7 +167,8 @@ impl Change<'_> {
         meta.version > base.into() && meta.version != self.at.into()
     }
 
-    /// Stops a task to make room for `by`, which must still need a node and have a higher priority than the task.
+    /// Stops a task to make room for the task `by`. `by` must still need a node, and must have a higher priority
+    /// than the stopped task.
     fn preempt(
         &mut self,
         plan: &mut PlanState,

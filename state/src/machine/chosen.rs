@@ -1,8 +1,8 @@
 //! Addresses that users choose: checks them, reserves them, and gives them to the tasks of standalone containers.
 //!
 //! The service holds its chosen address, so nothing else is given that address. Several standalone containers may
-//! choose the same one, as long as only one of them runs: Compose creates a container before it removes
-//! the old one.
+//! choose the same address, as long as only one of them runs. This is needed because Compose creates a new
+//! container before it removes the old one.
 
 use core::net::Ipv4Addr;
 
@@ -21,7 +21,7 @@ use super::Change;
 /// The service that wants an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Chooser {
-    /// It wants a virtual address.
+    /// A service that wants a virtual address.
     Service(ServiceId),
     /// A standalone container that only reserves the address.
     Stopped(ServiceId),
@@ -39,9 +39,9 @@ impl Chooser {
 /// What the holder of an address does when a service chooses it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Response {
-    /// Both hold the address.
+    /// The holder and the service share the address.
     Shares,
-    /// It gets another address.
+    /// The holder gets another address.
     Yields,
     /// The address cannot be chosen.
     Refuses,
@@ -161,7 +161,8 @@ impl Change<'_> {
             let shares = shares && other.template.standalone().is_some();
             return if shares { Response::Shares } else { Response::Refuses };
         }
-        // No client knows an address that this command has assigned, so the order of a stack does not matter.
+        // If this same command has assigned the address, no client knows it yet, so its holder can get another
+        // address. The order of the services in a stack therefore does not matter.
         let before =
             other.previous_spec.as_ref().and_then(|it| reference(&it.task_template, network));
         let is_new = other.meta.version == self.at.into() && before.is_none();
@@ -169,7 +170,8 @@ impl Change<'_> {
         if is_unused { Response::Yields } else { Response::Refuses }
     }
 
-    /// Reserves the addresses that `service` has chosen, and releases shared ones that it no longer chooses.
+    /// Reserves the addresses that `service` has chosen. Releases any shared address that the service no longer
+    /// chooses.
     pub(super) fn reserve_chosen(&mut self, service: &Service) {
         let chooser = match service.template.standalone() {
             _ if service.removing => return,
@@ -196,7 +198,8 @@ impl Change<'_> {
         }
     }
 
-    /// Releases the address of `holder` if another holder has it too. It must not become a virtual address.
+    /// Releases the address of `holder` if another holder has the same address. A shared address must not become a
+    /// virtual address.
     fn release_shared(&mut self, network: ObjectId, holder: Holder) {
         let address = self.view.addresses.get(&(network, holder));
         if address.is_some_and(|it| self.view.holders(network, *it).any(|other| other != holder)) {
@@ -204,8 +207,8 @@ impl Change<'_> {
         }
     }
 
-    /// Gives the task of a standalone container its chosen address. While that address is in use, the task has
-    /// none, and its node reports that.
+    /// Gives the task of a standalone container its chosen address. While that address is in use, the task has no
+    /// address, and its node reports the problem.
     pub(super) fn give_chosen(&mut self, task: &Task, network: ObjectId, address: Ipv4Addr) {
         let holder = Holder::Task(task.id);
         if !self.view.addresses.contains_key(&(network, holder))

@@ -87,7 +87,8 @@ impl Change<'_> {
     pub(super) fn create_token(&mut self, id: TokenId, token: &LimitedToken) -> Outcome {
         let now = self.now;
         self.with_cluster(|cluster| {
-            // Invalid tokens are kept for a while, so that a node that presents one can be told why it is invalid.
+            // Invalid tokens are kept for a while, so that a node with such a token can be told why the token is
+            // invalid.
             if cluster.limited_tokens.len() >= LIMITED_TOKENS_KEPT {
                 cluster.limited_tokens.retain(|_, old| old.is_valid(now));
             }
@@ -109,7 +110,7 @@ impl Change<'_> {
         })
     }
 
-    /// Marks the key for secrets as outdated, because a node that knows it is no longer a manager.
+    /// Marks the key for secrets as outdated, because one of the nodes that know the key is no longer a manager.
     pub(super) fn outdate_sealing_key(&mut self) {
         let Some(cluster) = &mut self.view.cluster else { return };
         if let Some(SealingKey { id, outdated: false }) = cluster.sealing_key {

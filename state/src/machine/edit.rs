@@ -1,7 +1,7 @@
 //! Several changes of declared objects as one command: either all are applied, or none.
 //!
-//! Services that are set to follow new versions of their configs are updated at the end, so that each of them is
-//! updated once.
+//! Services that are set to follow new versions of their configs are updated at the end. Each service is therefore
+//! updated only once, even if several of its configs change.
 
 use std::collections::BTreeSet;
 
@@ -68,8 +68,8 @@ impl Change<'_> {
         }
     }
 
-    /// Refuses the change of an object that has changed since `given`. If the object does not exist, the change
-    /// itself reports that.
+    /// Refuses the change of an object that has changed since version `given`. A missing object passes this check;
+    /// applying the change reports that error.
     fn check_version(&self, kind: Kind, id: ObjectId, given: Version) -> Result<(), Rejection> {
         match self.view.objects.get(&id).filter(|object| object.meta.version != given) {
             None => Ok(()),
@@ -81,8 +81,8 @@ impl Change<'_> {
     }
 }
 
-/// Checks the number of changes, and that no object is changed twice, because one command can give an object only
-/// one new version.
+/// Checks the number of changes. Also checks that no object is changed twice, because one command can give an
+/// object only one new version.
 fn check(edits: &[Edit]) -> Result<(), Rejection> {
     let invalid = |reason: String| {
         let error = SpecError::new("Edits", reason);

@@ -1,8 +1,8 @@
 //! `if_revision`: refuses a change that was decided on an outdated view.
 //!
-//! A view is outdated by any change to a spec (including by autoscaling), a node, a config or other object, or the
-//! cluster's settings. It is also outdated when an update is paused or rolled back, and when a user starts or
-//! stops a job run. Changes of tasks and scheduled runs do not count.
+//! A view becomes outdated with any change to a spec (including by autoscaling), a node, a config or other object,
+//! or the cluster's settings. It also becomes outdated when an update is paused or rolled back, and when a user
+//! starts or stops a job run. Changes of tasks and scheduled runs do not count.
 //!
 //! The revision of the newest such change is not recorded until the first command with `if_revision`, because
 //! snapshots written by older programs do not contain that revision. If recording began earlier, a replica
@@ -42,7 +42,7 @@ impl Change<'_> {
         Err(Rejection::RevisionConflict { have, given })
     }
 
-    /// Whether the applied `op` changed anything on which plans are based.
+    /// Whether the applied `op` changed anything that plans are based on.
     fn shows_intent(&self, op: &Op) -> bool {
         match op {
             Op::InitCluster { .. }
@@ -85,8 +85,8 @@ impl Change<'_> {
         }
     }
 
-    /// Whether `change` was applied and outdates earlier views. It does so if it paused or rolled back an update,
-    /// or changed the number of tasks.
+    /// Whether `change` was applied and makes earlier views outdated. A change has that effect if it paused or
+    /// rolled back an update, or changed the number of tasks.
     fn shows_intent_of_plan(&self, change: &Decision) -> bool {
         match change {
             Decision::Update {

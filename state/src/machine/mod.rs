@@ -2,7 +2,8 @@
 //!
 //! Synchronous and deterministic; time, ids and choices are inside the command. A command either changes the view
 //! and returns what was done, or changes nothing and returns the reason. Texts that are stored in the view, such
-//! as the reason of a skipped run, are part of the state: members of all versions must write the same ones.
+//! as the reason of a skipped run, are part of the state. Members of all versions must therefore write the same
+//! texts.
 
 mod authority;
 mod autoscale;

@@ -18,7 +18,8 @@ use swarm_model::task_template::TaskTemplate;
 
 use super::Change;
 
-/// When the cluster chooses a subnet, it avoids every subnet of this prefix length that contains a node's address.
+/// When the cluster chooses a subnet, it avoids the address range around each node's address. This is the prefix
+/// length of those ranges.
 const SITE_PREFIX: u8 = 16;
 
 fn invalid(reason: String) -> Rejection {
@@ -71,8 +72,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Creates the network for ingress ports if `template` needs it and it does not exist. Call it after all
-    /// checks: a refused command must not create networks.
+    /// Creates the network for ingress ports if `template` needs that network and the network does not exist. Call
+    /// this after all checks: a refused command must not create networks.
     pub(super) fn declare_ingress(&mut self, template: &TaskTemplate) -> Result<(), Rejection> {
         let mut networks = template.runtime.program().networks.iter();
         if self.view.objects.contains_key(&INGRESS_ID)
@@ -129,7 +130,8 @@ impl Change<'_> {
             return self.forget_task_addresses(task);
         }
         for joined in &task.template.runtime.program().networks {
-            // The address that a service chooses is its virtual one, not that of its tasks.
+            // An address that a service chooses is the service's virtual address. Only the task of a standalone
+            // container gets the chosen address itself.
             match joined.address.filter(|_| task.template.standalone().is_some()) {
                 Some(address) => self.give_chosen(task, joined.network, address),
                 None => self.give(joined.network, Holder::Task(task.id)),

@@ -1,4 +1,5 @@
-//! Commands about configs, secrets, volumes and networks, and the versions of them that services keep using.
+//! Commands about configs, secrets, volumes and networks. Also keeps the earlier versions of these objects that
+//! services still use.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

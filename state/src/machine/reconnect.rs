@@ -40,7 +40,7 @@ impl Change<'_> {
             for left in networks(&task.template).into_iter().filter(|it| !joined.contains(it)) {
                 self.view.set_address(left, Holder::Task(task.id), None);
             }
-            // The view's counters assume that a task keeps its template.
+            // Remove the task and add it again, because the view's counters assume that a task keeps its template.
             self.view.remove_task(task.id);
             let task = Task { template: template.clone(), template_version, ..Task::clone(&task) };
             self.put_task(task, Action::Update);

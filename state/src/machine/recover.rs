@@ -1,7 +1,7 @@
 //! The one change that is never proposed: a surviving node founds the next epoch of the cluster.
 //!
-//! It is applied to the state of a stopped node, and the result becomes the snapshot with which the new epoch
-//! starts. It cannot be proposed because there is no majority.
+//! The change is applied to the state of a stopped node, and the result becomes the first snapshot of the new
+//! epoch. The change cannot be proposed because there is no majority.
 
 use swarm_model::actor::Actor;
 use swarm_model::epoch::{Encounter, Recovery};
@@ -17,7 +17,7 @@ impl Machine {
     /// Begins the next epoch at `at`: the lost members are removed permanently, everything else stays.
     ///
     /// # Errors
-    /// When the state does not allow it; nothing was changed.
+    /// When the state does not allow the recovery; nothing was changed.
     ///
     /// # Panics
     /// When `at` is not newer than everything applied before.

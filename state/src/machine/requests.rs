@@ -1,8 +1,8 @@
 //! Answers to earlier requests: a retried request gets its first answer, and is not applied again.
 //!
-//! Answers are evicted mainly by count. Their age is measured with the leaders' wall clocks, so eviction by age
-//! alone would let a leader whose clock is off by days evict all of them. For that reason, age matters only when
-//! there are very many answers.
+//! Answers are evicted mainly by count. Their age is measured with the leaders' wall clocks. If answers were
+//! evicted by age alone, a leader whose clock is off by days could evict all of them. For that reason, age matters
+//! only when there are very many answers.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const DROPPED_MOST: usize = 2;
 /// An earlier answer.
 #[derive(Debug, Clone)]
 struct Given {
-    /// By the clock of the leader at that time.
+    /// When the request was applied, by the clock of the leader at that time.
     at: Timestamp,
     /// The revision of the change. Log entries that repeat the request have later revisions.
     revision: Revision,

@@ -85,7 +85,8 @@ impl Change<'_> {
         } else {
             self.emit_run(&run);
             self.view.runs.insert((run.service, run.number), Arc::new(run));
-            // The previous run may have been kept only so that the next run's number could be derived from it.
+            // Old runs can be dropped now. The previous run may have been kept only because this run's number had
+            // to be derived from it.
             self.forget_runs(service);
         }
     }
@@ -138,8 +139,8 @@ impl Change<'_> {
         }
     }
 
-    /// The nodes on which a run of a global job must succeed: those that are suitable now, even if other tasks use
-    /// all their resources at the moment.
+    /// The nodes on which a run of a global job must succeed. These are the nodes that are suitable now, including
+    /// nodes whose resources are currently taken by other tasks.
     fn nodes_for(&self, service: &Service) -> Vec<NodeId> {
         let template = &service.template;
         let fits = |node: &&Arc<swarm_model::node::Node>| {
@@ -234,8 +235,8 @@ impl Change<'_> {
         (run.ended_at, run.ended) = (Some(self.now), Some(self.at));
         let (id, version) = (run.service, run.template_version);
         let service = self.view.services.get(&id).cloned();
-        // Tasks keep the template with which they were created. If the job's template has changed since then, the
-        // run does not prove that the new one works.
+        // Tasks keep the template that they were created with. If the job's template has changed since then, the
+        // run does not prove that the new template works.
         let proves = service.as_ref().is_some_and(|service| service.template_version == version);
         if run.phase == RunPhase::Complete && proves && self.view.histories.contains_key(&id) {
             self.history(id).note_proven(version);

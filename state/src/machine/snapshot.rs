@@ -217,7 +217,8 @@ impl Machine {
             ..View::default()
         };
         for service in stored.services {
-            // Tasks with the current template share one copy of it with their service again.
+            // Restore the sharing: a service and its tasks with the current template use one copy of that
+            // template.
             templates
                 .entry((service.id, service.template_version))
                 .and_modify(|template| *template = service.template.clone());

@@ -74,8 +74,7 @@ impl Change<'_> {
         attributes
     }
 
-    /// If a container has `auto_remove`, removes it after `task` has ended, unless the container was started
-    /// again.
+    /// Removes a container with `auto_remove` after its `task` has ended, unless the container was started again.
     pub(super) fn remove_at_end(&mut self, task: &Task) {
         let Some(service) = self.view.services.get(&task.service) else { return };
         let is_wanted = service.template.standalone().is_some_and(|it| it.auto_remove);

@@ -1,6 +1,6 @@
 //! Updates and rollbacks of services: start, steps, end, and the history.
 //!
-//! The leader decides which step is due; this module decides whether it is still possible.
+//! The leader decides which step is due; this module decides whether that step is still possible.
 
 use std::sync::Arc;
 
@@ -188,8 +188,8 @@ impl Change<'_> {
         self.renew(service, spec, Cause::RolledBack { to: record.version });
     }
 
-    /// Adjusts the spec of an automatic rollback. If the last change to the number of tasks did not come with a
-    /// new template, that number is kept, because it is unrelated to the failed version.
+    /// Adjusts the spec of an automatic rollback. If the number of tasks was last changed without a change of the
+    /// template, the rollback keeps that number, because the number is unrelated to the failed version.
     fn keep_number(&self, id: ServiceId, back: &mut SpecRecord) {
         let records = self.view.histories.get(&id).map(|history| history.records());
         let since = records.unwrap_or_default().iter().filter(|it| it.version >= back.version);

@@ -102,8 +102,8 @@ impl Change<'_> {
         done
     }
 
-    /// Forgets the data on `node`, or only that `slot` has data there. The record stays if a task has started to
-    /// use the data since the node deleted them.
+    /// Forgets the data on `node`. With `slot`, forgets only that this slot has data on the node. The record stays
+    /// if a task has started to use the volume since the node deleted the data.
     pub(super) fn forget_data(
         &mut self,
         node: NodeId,
@@ -186,8 +186,8 @@ fn number_of(task: &Task) -> Option<u32> {
     }
 }
 
-/// Gives the data that no slot uses yet to the slots that would get them now. The new directory of a standalone
-/// container then cannot take their place.
+/// Binds each directory that no slot uses yet to the slot that would get it now. Otherwise a slot could get the
+/// new directory of a standalone container instead of the existing data.
 fn bind_unused(data: &mut VolumeData) {
     let mut number = 0;
     while data.nodes.values().any(BTreeSet::is_empty) {

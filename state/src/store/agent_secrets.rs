@@ -7,7 +7,7 @@ use super::codec::{self, Kind};
 use super::kv::{Kv, Write};
 use super::{Error, MAX_VALUE, Table};
 
-/// The prefix of its keys.
+/// The prefix of this table's keys.
 const PREFIX: u8 = b's';
 
 /// One version of a secret.

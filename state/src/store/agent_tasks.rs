@@ -6,7 +6,7 @@ use super::codec::{self, Kind};
 use super::kv::{Kv, Write};
 use super::{Error, MAX_VALUE, SecretTable, Table};
 
-/// The prefix of its keys.
+/// The prefix of this table's keys.
 pub(super) const PREFIX: u8 = b'a';
 
 /// One change of the table.

@@ -1,7 +1,7 @@
 //! Sets damaged tables aside, so that a node can start again without them. Keeps one copy.
 //!
-//! The caller decides when to do this. It must first record the decision durably, because a replica that starts
-//! over has forgotten its votes.
+//! The caller decides when tables are set aside. The caller must first record the decision durably, because a
+//! replica that starts over has forgotten its votes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,11 +17,11 @@ const REPLICA: [&str; 3] = ["kv", "log", "snapshots"];
 
 impl Store {
     /// Moves the table `lost`, and every table that is lost with it ([`Table::impact`]), to
-    /// `store/replica.damaged` or `store/agent.damaged`. Any earlier copy there is replaced. The store gets empty
-    /// tables in place of the moved ones. The call can be repeated after a crash. Returns the folder.
+    /// `store/replica.damaged` or `store/agent.damaged`. Any earlier copy in that folder is replaced. The store
+    /// gets empty tables in place of the moved ones. The call can be repeated after a crash. Returns the folder.
     ///
-    /// A node without its replica must neither vote nor campaign before it is readmitted: record that durably
-    /// *before* this call.
+    /// A node without its replica must neither vote nor campaign before it is readmitted. Record this restriction
+    /// durably *before* this call.
     ///
     /// # Errors
     /// [`Error::InUse`], or errors of the disk: call it again.

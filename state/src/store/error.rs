@@ -41,11 +41,11 @@ pub enum Error {
     /// Stored bytes differ from what was written. Nothing was changed.
     #[error("{file} ({table}) is damaged at byte {offset}: {what}; {}", table.advice())]
     Damaged {
-        /// The owner of the file.
+        /// The table that the file belongs to.
         table: Table,
         /// The damaged file.
         file: PathBuf,
-        /// The position in bytes from its start.
+        /// The position of the damage, in bytes from the start of the file.
         offset: u64,
         /// A description of the mismatch.
         what: String,
@@ -71,7 +71,7 @@ pub enum Error {
     InUse {
         /// The data directory.
         dir: PathBuf,
-        /// Its process, if it could be read.
+        /// The id of that process, if it could be read.
         pid: Option<u32>,
     },
     /// The folder was written by a newer program.

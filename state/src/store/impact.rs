@@ -26,8 +26,8 @@ pub enum Impact {
     Replica,
     /// The agent's table is lost. The replica is intact; the leader and the runtime still know the tasks.
     Agent,
-    /// The disk is failing. Writes after the last successful sync are not durable, and this process must end. The
-    /// next start determines what is stored.
+    /// The disk is failing. Writes after the last successful sync are not durable, and this process must exit. The
+    /// next start finds out which data is stored.
     Disk,
     /// The disk is full: the operation may be retried when there is space.
     Full,
@@ -37,7 +37,7 @@ pub enum Impact {
 }
 
 impl Table {
-    /// The consequence of its loss.
+    /// The consequence of losing this table.
     pub fn impact(self) -> Impact {
         match self {
             Self::Log | Self::Votes | Self::Snapshots => Impact::Replica,

@@ -39,7 +39,7 @@ pub struct MetaTable {
 struct Note {
     index: u64,
     bytes: Vec<u8>,
-    /// Whether it was already written without a sync.
+    /// Whether the note was already written without a sync.
     hinted: bool,
 }
 
@@ -104,7 +104,7 @@ impl MetaTable {
     /// Assigns the directory to `identity`, durably. Repeating it is not an error.
     ///
     /// # Errors
-    /// [`Error::OtherCluster`] or [`Error::OtherNode`] if it belongs to another one.
+    /// [`Error::OtherCluster`] or [`Error::OtherNode`] if the directory belongs to another cluster or node.
     pub fn claim(&self, identity: Identity) -> Result<(), Error> {
         if let Some(found) = self.identity()? {
             if found.cluster != identity.cluster {

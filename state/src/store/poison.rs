@@ -1,5 +1,5 @@
-//! Remembers a failed sync. After such a failure, the kernel may have dropped the pages and report success the
-//! next time, so no later result can be trusted ("fsyncgate", `PostgreSQL` 2018).
+//! Remembers a failed sync. After such a failure, the kernel may have dropped the dirty pages and may still report
+//! success for the next sync. No later result can therefore be trusted ("fsyncgate", `PostgreSQL` 2018).
 //!
 //! All tables of a store share this state. After a failure in one table, no table is written any more, and the
 //! node is notified at once.

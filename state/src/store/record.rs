@@ -2,9 +2,10 @@
 //!
 //! Every file of the log and of the key-value journal consists of a [`Header`], followed by records up to the
 //! first zero byte. A record has its length, index, term and the checksum of the previous record. Two CRC32Cs
-//! protect it: one over its head, so that the length can be trusted, and one over everything. Both are seeded with
-//! the file's epoch, so that bytes from another file are never valid. Both the head and the record end with a
-//! non-zero byte, so an incomplete write is recognizable in a zero-filled file.
+//! protect each record: one covers the record's head, so that the length can be trusted, and the other covers the
+//! whole record. Both checksums are seeded with the file's epoch, so that bytes from another file are never valid.
+//! The head and the record each end with a non-zero byte, so an incomplete write is recognizable in a zero-filled
+//! file.
 
 use crc32c::{crc32c, crc32c_append};
 

@@ -1,9 +1,9 @@
 //! A number that only grows, stored both in the replica's map and in the agent's. If either map is an old copy or
 //! missing, the difference is detected when both are opened.
 //!
-//! It grows with each start and each vote. The replica's map is written first, so its number may be one ahead
-//! after a crash. Any other difference means that a file is too old. If both maps are restored from the same old
-//! copy, only the cluster can detect it.
+//! The number grows with each start and each vote. The replica's map is written first, so its number may be one
+//! ahead after a crash. Any other difference means that a file is too old. If both maps are restored from the same
+//! old copy, only the other nodes can detect the rollback.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -168,7 +168,8 @@ impl Found {
         walk
     }
 
-    /// The highest index for which this file proves that all earlier records were durable.
+    /// The highest durable end that this file records. All records below that index are proven to have been
+    /// durable.
     pub(crate) fn evidence(&self, from: usize) -> u64 {
         let header = self.header.map_or(0, |header| header.durable_end);
         header.max(record::evidence(&self.bytes, from, self.epoch))

@@ -1,7 +1,7 @@
 //! Snapshots: one file each, written as a stream, checked as a whole, replaced by the next one.
 //!
-//! This module does not know their content. Only the newest snapshot is kept: a damaged one is an error, never a
-//! reason to return to an older state.
+//! This module does not know the content of snapshots. Only the newest snapshot is kept. A damaged snapshot is an
+//! error, never a reason to return to an older state.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -162,7 +162,7 @@ impl SnapshotWriter {
         self.crc
     }
 
-    /// Makes it the newest snapshot, durably, and removes the previous one. Blocks for several syncs.
+    /// Makes this snapshot the newest one, durably, and removes the previous snapshot. Blocks for several syncs.
     ///
     /// # Errors
     /// Errors of the disk: the previous snapshot stays the newest.
@@ -253,7 +253,7 @@ impl SnapshotReader {
     /// The whole body, checked again.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if it has changed since it was opened.
+    /// [`Error::Damaged`] if the body has changed since the snapshot was opened.
     pub fn read_all(&self) -> Result<Vec<u8>, Error> {
         let bytes = self.read(0, usize::try_from(self.length).unwrap_or(usize::MAX))?;
         if crc32c(&bytes) != self.crc {

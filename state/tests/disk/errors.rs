@@ -1,5 +1,5 @@
-//! A disk that is full, or on which one write, sync or read fails. No acknowledged data is lost, the error names
-//! the failure, and unaffected parts continue.
+//! Tests with a full disk, or with a disk that fails one write, sync or read. No acknowledged data is lost, the
+//! error names the failure, and unaffected parts continue.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ fn check(seed: u64, kind: FaultKind, after: u32) {
 }
 
 /// Seeds 28 and 266 cover this case: a sync of the vote's table fails. The next start must not rely on the bytes
-/// that the kernel still returns. A power cut removes them, and the table would then be refused.
+/// that the kernel still returns. A later power cut would remove those bytes, and the table would then be refused.
 #[test]
 fn failed_sync_is_followed_by_neither_a_promise_nor_a_loss() {
     for seed in seeds(2) {

@@ -145,7 +145,8 @@ impl Ledger {
         Op::Append((0..count).map(record).collect())
     }
 
-    /// Covers records of this log or, sometimes, a position beyond them, as a snapshot from another node does.
+    /// Makes a snapshot that covers records of this log. Sometimes the snapshot covers a position beyond the log's
+    /// end, as a snapshot from another node does.
     fn snapshot(&mut self) -> Op {
         let body = self.random.bytes(5000);
         let beyond = self.random.below(4) == 0;

@@ -13,7 +13,7 @@ use super::Format;
 /// The owner of a name: type and variant. The variant is empty for a struct.
 pub(super) type Owner = (&'static str, &'static str);
 
-/// The placeholder that takes the place of a variant's name in the entry that lists an enum's variants.
+/// The placeholder for the variant in an [`Owner`] whose entry lists the variants of an enum.
 const VARIANTS: &str = "::";
 
 /// The names of one owner, grouped by the format that added them. Names that the newest format added are not
@@ -66,7 +66,8 @@ mod tests {
         assert_eq!(since(("TaskTemplate", ""), "OnChange"), Some(Format::Fourth));
         assert_eq!(since(("TaskTemplate", ""), "ReloadSignal"), Some(Format::Fifth));
         assert_eq!(since(("ServiceSpec", ""), "EndpointSpec"), Some(Format::Sixth));
-        // Types with the same name share a line. These are the `Head` of gossip and the `Hello` of networks.
+        // Types with the same name share a line. The types below are the `Head` of gossip and the `Hello` of
+        // networks.
         assert_eq!(since(("Head", ""), "life"), Some(Format::Sixth));
         assert_eq!(since(("Hello", ""), "ticket"), Some(Format::Sixth));
         assert_eq!(since(("Command", ""), "colour"), Some(Format::NEWEST));

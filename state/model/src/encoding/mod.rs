@@ -7,12 +7,13 @@
 //! | later ones, in a declaration | name and value of each non-default field, then an empty name | its name |
 //!
 //! A declaration is a struct whose name ends with `Spec`, or a [`TaskTemplate`]; these are the types that users
-//! write. Everything else is the same in all formats: numbers below 251 are one byte, and larger ones are preceded
-//! by a byte that gives their width. Texts, lists and maps begin with their length.
+//! write. Values other than structs and enums are encoded the same way in all formats. Numbers below 251 are one
+//! byte, and larger numbers are preceded by a byte that gives their width. Texts, lists and maps begin with their
+//! length.
 //!
 //! `known.txt` lists the names that the older formats know. A new field or variant is not listed, so it
 //! automatically belongs to the newest format. A value is written in the oldest format that can express it, so the
-//! previous version of the program can read all values until somebody uses a new feature.
+//! previous version of the program can read all values until a new feature is used.
 //!
 //! The format is a runtime value, so each type is compiled once for all formats. The caller writes the version
 //! byte.

@@ -13,7 +13,7 @@ use super::type_names::is_declaration;
 use super::{Error, Format, defaults};
 
 /// A struct without written fields is one byte of input, but may take hundreds of bytes in memory. The reader
-/// therefore limits their number, but never to fewer than this.
+/// therefore limits the number of such structs. This constant is the number that is always accepted.
 const EMPTY_MIN: usize = 4096;
 /// Beyond [`EMPTY_MIN`], the reader accepts one more such struct per `EMPTY_COST` bytes of input.
 const EMPTY_COST: usize = 16;
@@ -408,7 +408,7 @@ struct Chosen<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
     at: usize,
-    /// Whether its name was omitted. It then has no content.
+    /// Whether the variant's name was omitted. Such a variant has no content.
     bare: bool,
 }
 

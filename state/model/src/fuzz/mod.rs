@@ -12,7 +12,7 @@ pub use text::TARGETS;
 /// One decoder.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
-    /// The crate and the type of value, such as `model.id`. The driver lists it.
+    /// The crate and the type of value, such as `model.id`. The driver shows this name in its list of decoders.
     pub name: &'static str,
     /// Passes bytes to the decoder; true if they were valid. Panics when an invariant is broken, for example if a
     /// decoded value changes when it is encoded and decoded again.

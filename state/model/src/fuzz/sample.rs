@@ -356,7 +356,7 @@ fn changes() -> Vec<Change> {
     ]
 }
 
-/// Every kind of change, ordered so that the objects that each one needs already exist.
+/// Every kind of change, ordered so that each change finds the objects that it needs.
 pub fn ops() -> Vec<Op> {
     let describe = |id, incarnation| Op::DescribeNode {
         id,

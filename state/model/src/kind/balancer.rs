@@ -34,7 +34,7 @@ pub struct BalancerSpec {
     /// Its ports, like [{"Port": 80, "TargetPort": 8080, "PublishedPort": 30080}].
     #[serde(default)]
     pub ports: Vec<BalancerPort>,
-    /// Whether its name has one virtual address (vip) or the addresses of the tasks (dnsrr).
+    /// Whether the balancer's name resolves to one virtual address (vip) or to the addresses of the tasks (dnsrr).
     #[serde(default)]
     pub mode: EndpointMode,
     /// How a task is chosen for a connection: random, client or near.

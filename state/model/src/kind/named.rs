@@ -12,7 +12,7 @@ pub trait Named {
     const ABOUT: &'static str;
 
     /// The valid sizes of an object's content in bytes. Users provide the content as a file, and the spec stores
-    /// it in `Data`. The default is for kinds without content.
+    /// it in `Data`. Kinds without content keep the default.
     const CONTENT_BYTES: RangeInclusive<usize> = 0..=0;
 
     /// Unique among the objects of its kind. It never changes.

@@ -1,4 +1,4 @@
-//! Secrets: bytes that only the tasks that use them can read.
+//! Secrets: bytes that are readable only by the tasks that use them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,7 +14,7 @@ use crate::spec_error::SpecError;
 /// Maximum size of a secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 500 * 1024;
 /// The label that marks a secret as the login for a registry, or a config as the list of the registry's mirrors.
-/// Its value is the registry's host, with the port if it has one.
+/// The label's value is the registry's host, including the port if there is one.
 pub const REGISTRY_LABEL: &str = "swarm.registry";
 /// Maximum number of bytes that sealing adds to a secret.
 const SEALED_MORE: usize = 1024;

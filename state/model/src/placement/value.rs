@@ -1,4 +1,4 @@
-//! Comparison of a node's value with that of a rule: words, addresses, networks.
+//! Compares a node's value with a rule's value, as words, addresses or networks.
 
 use core::net::IpAddr;
 

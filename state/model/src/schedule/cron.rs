@@ -110,9 +110,9 @@ impl<'de> Deserialize<'de> for Cron {
 }
 
 impl Cron {
-    /// Whether it matches a day: `month` and `day` from 1, `weekday` from 0, which is Sunday. If both the day of
-    /// the month and the day of the week are restricted, one match is enough. A field that begins with a star,
-    /// such as `*/2`, does not count as restricted (as in Vixie's cron).
+    /// Whether the expression matches a day. `month` and `day` count from 1; `weekday` counts from 0, which is
+    /// Sunday. If both the day of the month and the day of the week are restricted, one match is enough. A field
+    /// that begins with a star, such as `*/2`, does not count as restricted (as in Vixie's cron).
     pub fn has_day(&self, month: u8, day: u8, weekday: u8) -> bool {
         let (in_month, in_week) = (self.days.has(day), self.weekdays.has(weekday));
         let day = if self.both { in_month && in_week } else { in_month || in_week };
@@ -124,7 +124,7 @@ impl Cron {
         self.hours.has(hour) && self.minutes.has(minute) && self.seconds.has(second)
     }
 
-    /// The first matching time of day from this one on.
+    /// The first matching time of day at or after the given time.
     pub fn next_time(&self, hour: u8, minute: u8, second: u8) -> Option<(u8, u8, u8)> {
         if self.hours.has(hour) {
             if self.minutes.has(minute)
@@ -148,7 +148,7 @@ impl Cron {
 
     /// Whether it matches any day at all.
     pub fn is_ever_due(&self) -> bool {
-        // Each day of a month falls on each weekday in some year.
+        // Weekdays need not be checked, because each day of a month falls on each weekday in some year.
         const LENGTHS: [u8; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
         (1..=12).zip(LENGTHS).any(|(month, length)| {
             (1..=length).any(|day| (0..7).any(|weekday| self.has_day(month, day, weekday)))

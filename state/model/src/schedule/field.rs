@@ -93,7 +93,7 @@ impl Kind {
     /// Reads a field.
     ///
     /// # Errors
-    /// The problem with it.
+    /// A description of what is wrong with the field.
     pub(super) fn field(&self, text: &str) -> Result<Field, String> {
         let mut bits = 0;
         for part in text.split(',') {

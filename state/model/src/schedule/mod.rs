@@ -99,7 +99,7 @@ fn utc() -> String {
 }
 
 impl ScheduleSpec {
-    /// Whether both have the same due times.
+    /// Whether the two schedules have the same due times.
     pub fn is_at(&self, other: &Self) -> bool {
         self.cron == other.cron && self.time_zone == other.time_zone
     }

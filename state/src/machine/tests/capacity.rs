@@ -11,7 +11,7 @@ fn offer() -> Resources {
     Resources { generic, ..Resources::new(MilliCpu(1000), Bytes(100)) }
 }
 
-/// A cluster of node 1 with the service `web`, whose tasks use a part of it.
+/// A cluster of node 1 with the service `web`, whose tasks use a part of the node's resources.
 fn world(change: impl FnOnce(&mut TaskTemplate)) -> Log {
     let mut log = Log::with_cluster();
     let description = NodeDescription { resources: offer(), ..Default::default() };

@@ -32,7 +32,7 @@ fn member(id: u128, address: Option<&str>) -> (ServiceId, Box<ServiceSpec>) {
     (ServiceId::from_raw(id), spec)
 }
 
-/// The same as a standalone container.
+/// Like [`member`], but a standalone container.
 fn container(id: u128, address: Option<&str>) -> (ServiceId, Box<ServiceSpec>) {
     let ((id, member), mut spec) = (member(id, address), job(1, 0));
     let standalone = Some(StandaloneSpec::default());
@@ -112,7 +112,8 @@ fn a_chosen_address_is_never_assigned_even_after_its_task_has_ended() {
 #[test]
 fn containers_share_a_chosen_address_but_only_one_of_them_runs() {
     let mut log = with_network();
-    // The virtual address of a container is not used, so it gives that address up.
+    // A standalone container does not use its virtual address, so it gives the address up when another container
+    // chooses it.
     add(&mut log, container(19, None)).expect("is valid");
     add(&mut log, container(20, Some("172.30.0.1"))).expect("is free");
     assert_eq!(start(&mut log, 20, 50), Ok(Some(1)));

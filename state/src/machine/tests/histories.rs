@@ -17,7 +17,7 @@ fn any_state() -> impl Strategy<Value = ObservedState> {
     ])
 }
 
-/// A config, a secret or a volume, with the id that its kind has for this name.
+/// A config, a secret or a volume. Its id is derived from its kind and its name.
 fn object(kind: usize, name: usize, content: u8) -> (ObjectId, ObjectSpec) {
     let id = ObjectId::from_raw((kind * 3 + name + 1) as u128);
     let name = ["a", "b", "c"][name].parse().expect("is a name");
@@ -64,7 +64,8 @@ fn user(kind: usize) -> Box<ServiceSpec> {
 }
 
 fn any_object_op() -> impl Strategy<Value = Op> {
-    // One name for each kind, so that services keep earlier versions of what they use.
+    // Use one name for each kind, so that updates hit the objects that services use, and the services keep earlier
+    // versions.
     (0usize..3, any::<u8>(), 0u8..5).prop_map(|(kind, content, what)| {
         let (id, spec) = object(kind, 0, content);
         match what {

@@ -32,7 +32,8 @@ fn web(version: Option<Version>, force: u64, on_change: OnChange) -> Box<Service
     spec
 }
 
-/// A cluster with config `app` (version 2), used by service `web` (version 3), of which task 50 runs.
+/// A cluster with config `app` (version 2) and service `web` (version 3), which uses the config. Task 50 of `web`
+/// runs.
 fn running(on_change: OnChange) -> Log {
     let mut log = Log::with_cluster();
     log.apply(Op::CreateConfig { id: APP, spec: config(b"good") }).expect("new");

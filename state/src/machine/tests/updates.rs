@@ -10,7 +10,7 @@ use super::*;
 
 const WEB: ServiceId = ServiceId::from_raw(7);
 
-/// A cluster with service `web` (version 2), of which task 50 runs (revision 4).
+/// A cluster with service `web` (version 2) and its running task 50 (revision 4).
 fn running() -> Log {
     let mut log = Log::with_cluster();
     log.apply(create(7, "web")).expect("new");

@@ -102,7 +102,8 @@ fn deleted_data_are_forgotten_unless_a_task_runs_with_them() {
     assert!(log.machine.view().objects.contains_key(&volume));
 }
 
-/// The slots with data on the nodes 1 and 2, after an import on node 2 and a standalone container on node 1.
+/// The slots that have data on nodes 1 and 2, after data was imported on node 2 and a standalone container ran on
+/// node 1.
 fn slots_after_a_container(local_volumes: bool) -> Vec<Vec<u32>> {
     let mut log = Log::default();
     let [node, other] = [1, 2].map(|id| new_node(id, Role::Manager));

@@ -18,7 +18,7 @@ use platter::{Inode, NameOp, Platter, eio, put};
 pub enum FaultKind {
     /// A write fails with EIO after a part of it was done.
     Write,
-    /// A sync of a file or folder fails with EIO, and the data that it should have synced is lost.
+    /// A sync of a file or folder fails with EIO, and the data that was to be synced is lost.
     Sync,
     /// A read fails with EIO.
     Read,
@@ -70,8 +70,9 @@ impl MemDisk {
         self.platter().begin_life();
     }
 
-    /// After `changes` more writes, syncs, creations, renames and removals, the next one is interrupted. From then
-    /// on every call fails until [`MemDisk::crash`] (a power cut) or [`MemDisk::kill`] (only the process ends).
+    /// Lets `changes` more writes, syncs, creations, renames and removals succeed, and interrupts the next such
+    /// operation. From then on every call fails until [`MemDisk::crash`] (a power cut) or [`MemDisk::kill`] (only
+    /// the process exits).
     pub fn cut_power_at(&self, changes: u64) {
         self.platter().cut_after = Some(changes);
     }

@@ -1,6 +1,7 @@
 //! An overlay over a disk that is not writable: tables are read from the disk, and changed only in memory.
 //!
-//! It is meant for a node that only has to answer reads. All changes are lost when its process ends.
+//! The overlay is meant for a node that only has to answer reads. All changes are lost when the node's process
+//! exits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -33,7 +33,7 @@ impl RealDisk {
     /// A disk that holds the lock `dir/lock`; creates the folder if necessary.
     ///
     /// # Errors
-    /// [`Error::InUse`] if a running process, perhaps this one, holds it.
+    /// [`Error::InUse`] if a running process holds the lock. That may be this process.
     pub fn locked(dir: &Path) -> Result<Self, Error> {
         Self::new().create_dir(dir).map_err(Error::io("make", dir))?;
         let path = dir.join(LOCK);
@@ -96,7 +96,7 @@ impl Disk for RealDisk {
             return Ok(());
         }
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        // The new names are stored in the parent folders. A store is at most two levels deep.
+        // Sync the parent folders, because they store the new names. A store is at most two levels deep.
         for parent in dir.ancestors().skip(1).take(2).filter(|parent| parent.is_dir()) {
             self.sync_dir(parent)?;
         }

@@ -2,8 +2,8 @@
 //! This module does no I/O.
 //!
 //! After each durable batch, the count is written to the other map without a sync. The recorded count is never too
-//! high. It survives a killed process, but a power cut may revert it. It lets the next start detect that a durable
-//! batch is missing, even if all remaining bytes are valid.
+//! high. It survives a killed process, but a power cut may revert it. The next start uses the count to detect a
+//! missing durable batch, even if all remaining bytes are valid.
 
 use super::batch::{Map, Write};
 

@@ -53,7 +53,8 @@ pub(super) fn read(
     let mut epochs = segment::epochs(disk, dir, table)?;
     let Some(newest) = epochs.pop() else { return Ok(None) };
     let found = Found::read(disk, dir, table, newest)?;
-    // A file gets its final name only after it is synced, so if the header is missing, it was lost after the sync.
+    // A file gets its final name only after it is synced. A missing header is therefore damage, not an incomplete
+    // write.
     let header = found
         .header
         .ok_or_else(|| Error::damaged(table, &found.path, 0, "the header is missing"))?;
@@ -175,7 +176,8 @@ impl Journal {
     /// Records that everything below `end` is durable, and writes a mark to the file if no other write follows.
     /// Without the mark, damage to the last batch could look like an incomplete write.
     ///
-    /// The mark itself needs no sync. Only a power cut can lose it, and it is never written too early.
+    /// The mark itself needs no sync. Only a power cut can lose the mark, and the mark is never written before the
+    /// batches are durable.
     pub(super) fn synced(&mut self, end: u64) {
         self.durable_end = end;
         let room = self.offset + u64::try_from(record::OVERHEAD).expect("a small constant");

@@ -44,7 +44,7 @@ struct Shared {
     inner: Mutex<Inner>,
     fault: DiskFault,
     fresh: bool,
-    /// The other map of the store, which records the number of durable batches of this one.
+    /// The store's other map. It records how many batches of this map are durable.
     partner: OnceLock<Weak<Shared>>,
 }
 
@@ -129,7 +129,7 @@ impl Kv {
         self.inner().map.is_empty()
     }
 
-    /// The monitor for failed syncs of its store.
+    /// The monitor for failed syncs in this map's store.
     pub(super) fn fault(&self) -> &DiskFault {
         &self.0.fault
     }
@@ -235,7 +235,7 @@ impl Kv {
     /// [`Kv::apply`], then [`Kv::sync`].
     ///
     /// # Errors
-    /// The same as for both.
+    /// The errors of [`Kv::apply`] and [`Kv::sync`].
     pub fn apply_durably(&self, writes: &[Write]) -> Result<(), Error> {
         let Some(partner) = self.0.partner.get().filter(|_map| !writes.is_empty()) else {
             self.apply(writes)?;

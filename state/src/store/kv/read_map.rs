@@ -32,7 +32,7 @@ impl ReadMap {
         Ok(Self { disk, dir: dir.to_owned(), table, map, found })
     }
 
-    /// Makes it durable and opens it for writing.
+    /// Makes the map durable and opens it for writing.
     pub(in crate::store) fn open(self, fault: DiskFault) -> Result<Kv, Error> {
         let Self { disk, dir, table, map, found } = self;
         let fresh = found.is_none();

@@ -1,8 +1,9 @@
 //! Digests of the log's content, so that two replicas can compare their records and not only the indexes.
 //!
 //! The digests are kept only in memory, and take eight bytes per record. A record's digest is the sum of the
-//! hashes of all records up to that one. Replicas purge at different positions, so they cannot compare the sums
-//! directly, only the difference between two sums.
+//! hashes of all records up to and including that record. Replicas purge at different positions, so their sums
+//! start at different records. They therefore cannot compare the sums directly, only the difference between two
+//! sums.
 
 use std::collections::VecDeque;
 
@@ -30,7 +31,7 @@ pub(super) struct Digests {
     before: u64,
     /// The sum after each record.
     sums: VecDeque<u64>,
-    /// The first position of each term, including that of the newest purged record.
+    /// The first position of each term, including the term of the newest purged record.
     terms: VecDeque<Position>,
 }
 

@@ -1,8 +1,8 @@
 //! The Raft log: append-only segment files with a cache of the newest records.
 //!
-//! It has one writer ([`LogTable`]), any number of readers ([`LogReader`]) and syncing threads ([`SyncHandle`]).
-//! Records can therefore be written and read during a sync. Raft defines the payloads. docs/design/storage.md has
-//! the format and the crash rules.
+//! The log has one writer ([`LogTable`]), any number of readers ([`LogReader`]) and syncing threads
+//! ([`SyncHandle`]). Records can therefore be written and read during a sync. Raft defines the payloads.
+//! docs/design/storage.md has the format and the crash rules.
 
 mod cache;
 mod digest;
@@ -32,8 +32,8 @@ use shared::Shared;
 #[derive(Debug)]
 pub struct LogTable {
     shared: Arc<Shared>,
-    /// Whether a write failed half-way. The next record then goes to a new segment, so that the incomplete one is
-    /// ignored.
+    /// Whether a write failed half-way. The next record then goes to a new segment, so that the incomplete record
+    /// is ignored.
     dirty_tail: bool,
 }
 
@@ -206,7 +206,7 @@ impl LogTable {
         if last.index < self.first_index() {
             return Ok(());
         }
-        // The remaining records must not depend on files that are removed.
+        // Sync first: the remaining records must not depend on files that are removed.
         handle.sync_paused(&mut mark)?;
         // The purged position is written first, so that a restart can always explain why old files are missing.
         self.shared.meta.set_last_purged(last)?;

@@ -1,10 +1,10 @@
 //! Reads the log after a restart and classifies its end.
 //!
-//! A segment invalidates all records of older segments from its own first index on. Creating one new file is
-//! therefore enough to truncate the log. If the records end too early, there are three possible causes: an
-//! incomplete write, damage, or an old copy. An incomplete write whose sync never finished is cut off with a
-//! warning; damage and old copies are refused. The three causes are distinguished by the high-water mark, by the
-//! durable position in later records, and by the zeros that an incomplete write leaves.
+//! A segment invalidates the records of older segments, starting at the newer segment's first index. Creating one
+//! new file is therefore enough to truncate the log. If the records end too early, there are three possible
+//! causes: an incomplete write, damage, or an old copy. An incomplete write whose sync never finished is cut off
+//! with a warning; damage and old copies are refused. The three causes are distinguished by the high-water mark,
+//! by the durable position in later records, and by the zeros that an incomplete write leaves.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -25,7 +25,8 @@ use crate::store::{DiskFault, Error, Position, Table};
 
 /// The files of a log, classified.
 struct Files {
-    /// In order, each with the index from which its records are invalid.
+    /// The segments that have valid records, in order. Each comes with the first index that a newer segment
+    /// invalidates.
     live: Vec<(Header, u64)>,
     /// Files in which every record is outdated or purged.
     dead: Vec<u64>,

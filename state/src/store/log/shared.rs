@@ -68,7 +68,7 @@ pub(super) struct Segment {
     pub(super) offsets: Vec<u32>,
     /// The end of the records.
     pub(super) end: u64,
-    /// The length of the file: it has zeros from `end` up to here.
+    /// The length of the file. The bytes from `end` up to this length are zeros.
     pub(super) zeroed: u64,
     pub(super) dirty: bool,
 }
@@ -218,8 +218,8 @@ impl Shared {
     }
 
     /// Begins a new segment. Without `cut`, the segment starts at the log's end and becomes durable with the next
-    /// sync. With `cut`, it starts at that index and is durable immediately. Such a segment truncates the records
-    /// of older segments from that index on, or skips a gap.
+    /// sync. With `cut`, the segment starts at that index and is durable immediately. A segment with `cut` either
+    /// truncates the records of older segments from that index on, or skips a gap.
     pub(super) fn begin_segment(&self, cut: Option<u64>) -> Result<(), Error> {
         let (end, start, epoch, last, prev) = {
             let state = self.state();

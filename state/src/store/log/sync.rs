@@ -107,9 +107,9 @@ impl SyncHandle {
         Ok(())
     }
 
-    /// Writes the mark without a sync, if no record was appended after `last`. A later record would itself show
-    /// that `last` was durable. If the process is killed, the mark lets the next start recognize a broken end of
-    /// the log as damage.
+    /// Writes the mark without a sync. If the process is killed, the mark lets the next start recognize a broken
+    /// end of the log as damage. The mark is not written if a record was appended after `last`, because that
+    /// record would itself show that `last` was durable.
     fn hint(&self, saved: &mut Mark, last: Option<Position>) -> Result<(), Error> {
         let Some(last) = last.filter(|last| Some(*last) != saved.at) else { return Ok(()) };
         if planted(Mistake::LoseHighWater) {

@@ -74,7 +74,7 @@ impl NameOp {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
     Done,
-    /// The power is cut before it.
+    /// The power is cut before the change.
     Lost,
     /// The power is cut after the change, but before its result is returned.
     Unanswered,
@@ -138,8 +138,8 @@ impl Platter {
         }
     }
 
-    /// Call this after the file `path` was created. It starts the count of [`Platter::trap`] if the file is in
-    /// that folder.
+    /// Starts the countdown of [`Platter::trap`] if the file `path` is in the trap's folder. Call this after the
+    /// file was created.
     pub(super) fn spring(&mut self, path: &Path) {
         let sprung = self.trap.take_if(|(dir, _changes)| path.parent() == Some(dir));
         if let Some((_dir, changes)) = sprung {
