@@ -1,4 +1,5 @@
-//! Handles Ctrl-C while a command waits for work that the cluster completes even without the command.
+//! Handles Ctrl-C while a command waits for work in the cluster. The cluster completes that work even if the
+//! command exits.
 
 use crate::exit::{Exit, Failure};
 

@@ -7,7 +7,8 @@ use clap::{Command, CommandFactory as _, Error};
 
 use crate::args::Cli;
 
-/// Docker commands that swarm lacks. Each entry has the parent command, the names, and what to use instead.
+/// Docker commands that swarm lacks. Each entry has the parent command, the names of the missing commands, and
+/// what to use instead.
 const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm", &["swarm"], "leave out the second word, as in `swarm init`"),
     (

@@ -1,5 +1,5 @@
-//! The addresses at which other nodes are dialed: the address that each announces, and the source address of its
-//! packets.
+//! The addresses at which other nodes are dialed. Each node has up to two: the address that it announces, and the
+//! source address of its packets.
 //!
 //! The certificate proves which node answers, so a wrong address costs only a dial.
 

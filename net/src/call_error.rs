@@ -22,8 +22,8 @@ pub enum CallError {
         /// The error of the last attempt.
         reason: String,
     },
-    /// This node knows that the peer was removed from the cluster. Nothing was sent; never try again. (A peer that
-    /// counts *this* node as removed answers with a refusal.)
+    /// This node knows that the peer was removed from the cluster. Nothing was sent; never try again. (In the
+    /// opposite case, where the peer considers *this* node removed, the call fails with a refusal.)
     #[error("node {node} was removed from the cluster")]
     PeerRemoved {
         /// The node.

@@ -23,7 +23,7 @@ use crate::transport::{
     CallError, Caller, Foreign, Handler, Members, Membership, MessageStream, Peer, Transport,
 };
 
-/// Longer than any step here takes, even on a busy machine.
+/// A time limit that is longer than any step of these tests takes, even on a busy machine.
 pub(crate) const LONG: Duration = Duration::from_secs(20);
 const SHORT: Duration = Duration::from_millis(200);
 

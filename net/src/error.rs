@@ -85,8 +85,8 @@ pub enum Error {
         /// The address.
         addr: SocketAddr,
     },
-    /// The machine at the address presents a certificate for a node that is not a member, or whose recorded key
-    /// differs from the key in the certificate.
+    /// The machine at the address presents a certificate that the member list contradicts: the certificate's node
+    /// is not a member, or has a different recorded key.
     #[error(
         "the machine at {addr} is not a manager of this cluster, although the CA has signed its certificate"
     )]

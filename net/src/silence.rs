@@ -1,18 +1,18 @@
 //! Notices that a peer has stopped sending packets.
 //!
-//! The streams of a connection share its bandwidth, so one of them can be silent for a long time while the peer is
-//! busy with the others. Only the silence of the whole connection indicates that the peer is gone.
+//! The streams of a connection share its bandwidth, so one stream can be silent for a long time while the peer is
+//! busy with other streams. Only the silence of the whole connection indicates that the peer is gone.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-/// The number of checks within the time limit. Counting checks instead of time keeps a pause of this process from
-/// being taken for the silence of the peer.
+/// The number of checks within the time limit. Checks are counted instead of elapsed time, so that a pause of this
+/// process is not mistaken for silence of the peer.
 const CHECKS: u32 = 8;
 
-/// Waits until the number of received `packets` has not changed for `limit`. It is first read after an eighth of
-/// that time, so that a short wait costs nothing.
+/// Waits until the number of received `packets` has not changed for `limit`. The counter is first read after an
+/// eighth of `limit`, so that a short wait costs nothing.
 pub(crate) async fn lasting(limit: Duration, packets: impl Fn() -> u64) {
     sleep(limit / CHECKS).await;
     let (mut known, mut quiet) = (packets(), 1);

@@ -41,7 +41,7 @@ enum Sending {
 }
 
 enum Receiving {
-    /// With its connection, if the peer has opened the stream.
+    /// A QUIC stream. The connection is included if the peer has opened the stream.
     Quic(FrameReader, Option<quinn::Connection>),
     Channel(mpsc::Receiver<Carried>),
 }

@@ -1,6 +1,6 @@
 //! The owner of every spawned task: it starts, cancels, awaits and finally aborts tasks.
 //!
-//! It does not restart tasks that have ended; the code that spawns a task decides that.
+//! A task group does not restart tasks that have ended; restarting is up to the code that spawns a task.
 
 use std::collections::BTreeMap;
 use std::future::Future;

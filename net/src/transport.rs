@@ -74,7 +74,7 @@ pub(crate) fn other_epoch(ours: Epoch, theirs: Epoch) -> String {
 
 /// The member list. It is consulted on each call and must answer at once.
 pub trait Members: Send + Sync + 'static {
-    /// The known data about `node`.
+    /// The status of `node` in the member list.
     fn membership(&self, node: NodeId) -> Membership;
 
     /// The recorded public key of `node`. A node that presents a different key is refused.
@@ -83,7 +83,7 @@ pub trait Members: Send + Sync + 'static {
         None
     }
 
-    /// Reports that somebody presented a certificate for `node` whose key differs from the recorded key.
+    /// Reports that a peer presented a certificate for `node`, but with a key that differs from the recorded key.
     fn impostor(&self, node: NodeId) {
         tracing::warn!(peer = %node, "a certificate issued for this node has a different key");
     }
@@ -95,7 +95,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// Reports a node of a newer or rival epoch. Also reports a node of the same or an older epoch, if that node
-    /// counts this one as removed. The implementation decides whether to believe the report.
+    /// considers the local node removed. The implementation decides whether to believe the report.
     fn met(&self, other: Foreign) {
         tracing::debug!(peer = %other.node, epoch = %other.epoch, "met another epoch");
     }
@@ -106,8 +106,8 @@ pub trait Members: Send + Sync + 'static {
         tracing::debug!(peer = %node, %expired_at, "an expired certificate was refused");
     }
 
-    /// Reports that node `by` refused this node because, according to its clock, this node's certificate has
-    /// expired.
+    /// Reports that node `by` refused this node, because this node's certificate has expired according to the
+    /// clock of `by`.
     fn outdated(&self, by: NodeId) {
         tracing::debug!(peer = %by, "this node's certificate was refused as expired");
     }
@@ -138,7 +138,7 @@ pub struct Foreign {
     pub left_out: bool,
 }
 
-/// Answers calls. It gets a call only after the method's [`crate::rpc::Rule`] has admitted the caller.
+/// Answers calls. The handler gets a call only after the method's [`crate::rpc::Rule`] has admitted the caller.
 pub trait Handler: Send + Sync + 'static {
     /// Answers one call. The future is dropped when the caller's deadline has passed, but not earlier, even if the
     /// caller disconnects.

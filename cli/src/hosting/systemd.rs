@@ -11,9 +11,9 @@ use swarm_node::setup::directory_lock::DAEMON_LOG;
 
 use crate::exit::{Exit, Failure};
 
-/// Directory for units of the administrator.
+/// Directory for units that the administrator creates.
 const UNITS: &str = "/etc/systemd/system";
-/// Directory for units of packages.
+/// Directory for units that packages install.
 const PACKAGED_UNITS: &str = "/usr/lib/systemd/system";
 /// Environment variable that disables systemd units if it is 0.
 const SWITCH: &str = "SWARM_SYSTEMD";

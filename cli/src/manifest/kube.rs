@@ -81,7 +81,7 @@ pub(crate) fn objects(
 /// What a translation needs to know about the cluster.
 ///
 /// # Errors
-/// When no node answers.
+/// When no node responds.
 pub(crate) async fn state(client: &Client) -> Result<State, Failure> {
     let own = filters_json(&[("label".to_owned(), OWNER_LABEL.to_owned())]);
     let (mut objects, all) = (Vec::new(), None);

@@ -153,7 +153,7 @@ fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequ
 /// Converts objects whose keys are names, as in Compose files (`secrets: {db: {file: db.txt}}`), to lists.
 ///
 /// # Errors
-/// The line of an object without fields.
+/// The line of an entry whose value is not an object with fields.
 fn listed(mut tree: Node) -> Result<Node, Fault> {
     if let Value::Fields(lists) = &mut tree.value {
         for list in lists {

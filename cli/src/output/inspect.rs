@@ -96,8 +96,8 @@ fn text_of(field: &str, value: &Value) -> Option<String> {
     text.chars().all(is_text).then(|| text.to_owned())
 }
 
-/// Writes the fields of `value`. `parent` is the name of the field that contains `value`. It determines whether
-/// the keys are free text.
+/// Writes the fields of `value`. `parent` is the name of the field that contains `value`; that name determines
+/// whether the keys are free text or field names.
 fn write_fields(value: &Value, depth: usize, parent: &str, text: &mut String) {
     let Value::Object(fields) = value else { return };
     let indent = "  ".repeat(depth);

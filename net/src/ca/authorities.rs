@@ -17,14 +17,14 @@ const REPLACED: &str = "REPLACED CERTIFICATE";
 /// The CAs of a cluster whose first CA was replaced, as certificates (DER).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorities {
-    /// The current CA, then the earlier ones that are still trusted, because some members have certificates that
-    /// they signed.
+    /// The current CA, followed by the earlier CAs that are still trusted. An earlier CA stays trusted while some
+    /// members have certificates that it signed.
     pub trusted: Vec<Vec<u8>>,
-    /// The certificate of each CA after the first, signed by its predecessor, newest first. They let a node that
-    /// only knows an earlier CA verify certificates from the current one.
+    /// A cross-certificate for each CA after the first, signed by that CA's predecessor; newest first. They let a
+    /// node that only knows an earlier CA verify certificates from the current CA.
     pub bridges: Vec<Vec<u8>>,
-    /// The previous CA. With it, a new node whose join token is for that CA can tell that it has reached the right
-    /// cluster, and that the token is outdated.
+    /// The previous CA. A new node may have a join token for that CA. The certificate lets such a node tell that
+    /// it has reached the right cluster, and that its token is outdated.
     pub replaced: Option<Vec<u8>>,
 }
 

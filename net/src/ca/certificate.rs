@@ -98,8 +98,8 @@ pub(super) fn ed25519(bytes: &[u8]) -> Result<PublicKey, Error> {
     Ok(PublicKey::from_bytes(bytes))
 }
 
-/// When a certificate of a node or of the CA was signed. Its validity period is backdated, so it begins before
-/// this time.
+/// The time at which a certificate of a node or of the CA was signed. The validity period is backdated, so it
+/// begins before this time.
 pub(crate) fn issued_at(certificate: &X509Certificate<'_>) -> Timestamp {
     stamp(certificate.validity().not_before.timestamp()).after(CLOCK_SKEW)
 }

@@ -31,7 +31,8 @@ impl Identity {
     /// Combines a key, its certificate (DER) and the CA's certificate (DER).
     ///
     /// # Errors
-    /// When they do not match: another key, another CA or another cluster.
+    /// When the arguments do not belong together: the certificate is for another key, or from another CA or
+    /// cluster.
     pub fn new(key: NodeKey, certificate: Vec<u8>, ca: Vec<u8>) -> Result<Self, Error> {
         let contents = NodeCertificate::read(&certificate)?;
         if contents.public_key != key.public()? {
@@ -47,8 +48,8 @@ impl Identity {
         Ok(Self { key, certificate, ca, contents, authorities: Authorities::default() })
     }
 
-    /// The same node with a renewed certificate (DER) for the same key. If the CA was replaced, the new CA's
-    /// certificate follows in the same bytes.
+    /// The same node with a renewed certificate (DER) for the same key. If the CA was replaced, `certificate`
+    /// holds the node's certificate followed by the new CA's certificate.
     ///
     /// # Errors
     /// When the certificate is for another key, node or cluster, when the CA did not sign it, or when the CA is
@@ -81,8 +82,8 @@ impl Identity {
     }
 
     /// The CAs (DER) whose certificates this node accepts. These are normally the cluster's CAs, as far as this
-    /// node knows them. If the node's own certificate is from a newer CA than those, the node was offline when the
-    /// CA was replaced. In that case, it accepts only the newer CA.
+    /// node knows them. If the node's own certificate is from a CA that is newer than all known CAs, the node was
+    /// offline when the CA was replaced. In that case, the node accepts only the newer CA.
     pub(crate) fn roots(&self) -> Vec<Vec<u8>> {
         let Some(present) = self.authorities.trusted.first() else { return vec![self.ca.clone()] };
         if is_older(present, &self.ca) {

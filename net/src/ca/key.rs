@@ -1,4 +1,4 @@
-//! A node's key pair, which defines its identity. It never leaves the machine.
+//! A node's key pair, which defines the node's identity. The private key never leaves the machine.
 
 use std::fmt;
 

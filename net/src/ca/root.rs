@@ -1,6 +1,6 @@
 //! The cluster's certificate authority: created at `swarm init`, held by managers only.
 //!
-//! It signs every request; the caller decides which node may get which certificate.
+//! The CA signs every request; the caller decides which node may get which certificate.
 
 use std::fmt;
 use std::path::Path;
@@ -25,7 +25,7 @@ use super::certificate::{CLOCK_SKEW, NodeCertificate};
 use super::{ClusterSecret, NodeKey, certificate, file};
 use crate::Error;
 
-/// Validity of the CA certificate. It is long because nobody may be on site to renew it.
+/// Validity of the CA certificate. It is long because a site may have no operator who could renew the certificate.
 const CA_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 const WHAT: &str = "cluster CA";
 const REQUEST: &str = "certificate request";
@@ -198,9 +198,9 @@ impl Root {
         Ok(signed.der().to_vec())
     }
 
-    /// Authenticates a node without a valid certificate. Returns the node that `certificate` (DER) names, provided
-    /// that this CA signed the certificate and `request` (DER) is signed with the certificate's key. The
-    /// certificate may have expired.
+    /// Authenticates a node that has no valid certificate, and returns the node that `certificate` (DER) names.
+    /// This CA must have signed the certificate, and `request` (DER) must be signed with the certificate's key.
+    /// The certificate may have expired.
     ///
     /// # Errors
     /// When the certificate or the request is malformed, another CA signed the certificate, or the keys differ.

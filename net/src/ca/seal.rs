@@ -21,7 +21,7 @@ const FORMAT: u8 = 1;
 const SALT: usize = 16;
 const WHAT: &str = "sealed value";
 
-/// A key that encrypts and decrypts values. The debug form does not show it, and its memory is wiped.
+/// A key that encrypts and decrypts values. The debug form does not show the key, and its memory is wiped on drop.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SealKey(Zeroizing<[u8; 32]>);
 

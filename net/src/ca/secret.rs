@@ -38,8 +38,8 @@ impl ClusterSecret {
         &self.0
     }
 
-    /// The secret part of the token for `role`; it differs for each `rotation`. Unlike with
-    /// [`ClusterSecret::drawn_secret`], anyone who has the cluster secret can derive it for any rotation.
+    /// The secret part of the token for `role`; it differs for each `rotation`. Anyone who has the cluster secret
+    /// can derive it for any rotation. [`ClusterSecret::drawn_secret`] does not have this weakness.
     pub fn token_secret(&self, role: Role, rotation: u64) -> [u8; 16] {
         self.derive(&[b"join token 1\0", role_word(role).as_bytes(), &rotation.to_be_bytes()])
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 pub struct GossipConfig {
     /// Interval between probes; each goes to one random peer.
     pub probe_interval: Duration,
-    /// If an answer takes longer than this, other nodes are asked to probe, too. The timeout is at least three
-    /// round trips.
+    /// If the answer to a probe takes longer than this, other nodes are asked to probe the same peer. The timeout
+    /// is at least three round trips.
     pub probe_timeout: Duration,
     /// The time that a suspected node has to refute the suspicion before it is declared down.
     pub suspicion: Duration,

@@ -22,8 +22,8 @@ use crate::frame::{self, FrameError};
 
 /// With at most this many peers, a status is sent to each of them directly.
 const DIRECT: usize = 8;
-/// In larger clusters, a status is sent to this many peers, and each of them forwards it to the same number of
-/// peers.
+/// In larger clusters, a status is sent to this many peers. Each receiver forwards the status to the same number
+/// of peers.
 const FANOUT: usize = 5;
 /// Maximum number of status bytes in one direction of a push/pull; the rest follows in the next round.
 const SYNC_BYTES: usize = 512 * 1024;

@@ -22,8 +22,8 @@ use crate::rpc::{Method, Refusal, RefusalCode};
 use crate::task::TaskGroup;
 use crate::transport::{Peer, Transport};
 
-/// Maximum number of peers queued for a push/pull. Further requests are dropped, and the next packet triggers them
-/// again.
+/// Maximum number of peers queued for a push/pull. Further requests are dropped; the peer's next packet triggers a
+/// new request.
 const SYNC_QUEUE: usize = 16;
 /// Time limit for the answer to a push/pull message.
 const SYNC_DEADLINE: Duration = Duration::from_secs(3);
@@ -94,8 +94,8 @@ impl Gossip {
         Self { shared }
     }
 
-    /// Sets the other nodes of the cluster from the member list; call it again when the list changes. If one of
-    /// them is down, this node keeps announcing itself to it until it is alive again.
+    /// Sets the other nodes of the cluster from the member list; call this again when the list changes. If a peer
+    /// is down, this node keeps sending announcements until that peer is alive again.
     pub fn seed_peers(&self, peers: Vec<(NodeId, SocketAddr)>) {
         for (node, addr) in &peers {
             if self.shared.transport.address(*node).is_none() {

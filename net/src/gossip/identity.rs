@@ -6,11 +6,13 @@ use std::net::SocketAddr;
 
 use swarm_model::id::{Incarnation, NodeId};
 
-/// One process of one node. Of two identities of one node, the one with the higher bump is the later process.
+/// One process of one node. If two identities belong to the same node, the identity with the higher bump is the
+/// later process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) node: NodeId,
-    /// A random number that the process chooses. It distinguishes two processes that do not know each other yet.
+    /// A random number that the process chooses. It distinguishes two processes of the same node that have not
+    /// heard of each other yet.
     pub(crate) incarnation: Incarnation,
     /// A counter that increases when the node returns after being declared down, or when it learns of an earlier
     /// process of its own.

@@ -3,7 +3,8 @@
 //!
 //! This module adds the following to foca. Timeouts grow when this node is unhealthy ([`super::health`]) and pause
 //! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. A restarted node
-//! learns at once which earlier identity it must supersede. A node that lost all peers forgets their states.
+//! learns at once which earlier identity it must supersede. A node that has lost all its peers forgets the states
+//! of those peers.
 
 mod announce;
 mod exchange;

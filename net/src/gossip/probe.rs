@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::health::{LocalHealth, Sign};
 use super::identity::Identity;
 
-/// If other nodes still hear from a suspect, the time that it has to refute the suspicion is multiplied by this
-/// factor.
+/// The factor by which a suspect's time to refute the suspicion is extended if other nodes still hear from the
+/// suspect.
 const DOUBT: u32 = 3;
 
 /// One round: a ping, and requests to helpers if there is no answer.

@@ -75,7 +75,7 @@ pub(crate) struct Head {
     pub(crate) version: u64,
 }
 
-/// This node's own map and its copies of the others'.
+/// This node's own map, and its copies of the other nodes' maps.
 #[derive(Debug)]
 pub(crate) struct StatusMap {
     me: NodeId,
@@ -137,8 +137,8 @@ impl StatusMap {
 
     /// Compares with a peer's head; true if the peer has a newer copy of that node's map.
     ///
-    /// If the head is for this node's own map but this process did not write it, it comes from an earlier process.
-    /// In that case, this node raises its own epoch above the head's epoch.
+    /// A head for this node's own map that this process did not write comes from an earlier process. In that case,
+    /// this node raises its own epoch above the head's epoch.
     pub(crate) fn observe(&mut self, head: Head) -> bool {
         if head.life.epoch > MAX_EPOCH || self.forgotten.contains(&head.node) {
             return false;

@@ -89,7 +89,7 @@ pub(crate) fn admit(shared: &Shared, connection: &Connection) -> Result<(Lane, G
     Ok((lane, Guest::Node { id, role, expires_at, key }))
 }
 
-/// The rejection of a connection whose other end was refused with `refusal`.
+/// The rejection that closes a connection after its peer was refused with `refusal`.
 pub(crate) fn dismissal(shared: &Shared, refusal: &Refusal) -> Rejection {
     if refusal.code == RefusalCode::Removed {
         Rejection {

@@ -1,5 +1,5 @@
-//! Beacons: a node that does not hear from a leader broadcasts its address on its network segment, because the
-//! addresses of all nodes may have changed at once. Beacons are sent to the mesh's own port.
+//! Beacons: a node that does not hear from a leader broadcasts its address on its network segment. This lets nodes
+//! find each other even if all their addresses have changed at once. Beacons are sent to the mesh's own port.
 //!
 //! The content of a beacon is not trusted: `beacon_reply` dials the sender, whose certificate proves its identity.
 
@@ -21,7 +21,7 @@ use super::limits;
 /// QUIC packet (RFC 9443).
 const MAGIC: [u8; 8] = *b"\x0fswarm\0\x01";
 
-/// The searching node and its listening port.
+/// The node that is searching for its cluster, and its listening port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Beacon {
     pub(crate) cluster: ClusterId,

@@ -15,7 +15,8 @@ use super::limits;
 #[derive(Debug, Clone)]
 pub(crate) struct Budget {
     kib: Arc<Semaphore>,
-    /// The number of streams for which the windows of all its connections may still grow.
+    /// The number of additional streams that the receive windows may still grow for. All connections that share
+    /// this budget draw on this number.
     room: Arc<Semaphore>,
 }
 
@@ -29,7 +30,7 @@ impl Budget {
         Self { kib: Arc::new(Semaphore::new(kib(bytes))), room }
     }
 
-    /// Room for one more stream in the window of a connection; `None` if the budget has no more.
+    /// Reserves room for one more stream in the window of a connection; `None` if the budget is used up.
     pub(crate) fn room(&self) -> Option<Share> {
         self.room.clone().try_acquire_owned().ok()
     }

@@ -110,7 +110,7 @@ impl Call {
 pub(crate) enum Fault {
     /// The connection was lost before the request was sent.
     NotSent,
-    /// The failure came later.
+    /// The call failed after the request was sent.
     Call(CallError),
 }
 

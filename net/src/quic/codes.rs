@@ -1,6 +1,6 @@
 //! The codes with which connections and streams are closed, and their meaning for a caller.
 //!
-//! A code is only a hint: refusals with reasons are answers (`rpc::Refusal`).
+//! A code is only a hint. A refusal with a reason is sent as the answer to a call instead (`rpc::Refusal`).
 
 use quinn::{ConnectionError, TransportErrorCode, VarInt};
 
@@ -10,7 +10,8 @@ use crate::transport::CallError;
 
 /// No error: the connection is no longer needed.
 pub(crate) const DONE: VarInt = VarInt::from_u32(0);
-/// The close reason, for the peers' logs, after this process was suspended.
+/// The reason that is sent when connections are closed after this process was suspended. It appears in the peers'
+/// logs.
 pub(crate) const SUSPENDED: &[u8] = b"the node was suspended";
 /// The node is shutting down.
 pub(crate) const SHUTDOWN: VarInt = VarInt::from_u32(1);

@@ -1,7 +1,7 @@
 //! Dials the connection of a link when a caller needs it, and watches it until it is lost.
 //!
-//! At most one dial runs at a time, in its own task. Callers wait for it with their own deadlines, and a caller
-//! that gives up does not stop it. The time between failed dials grows.
+//! At most one dial runs at a time, in its own task. Callers wait for the dial with their own deadlines, and the
+//! dial continues if a caller gives up. The back-off between failed dials grows.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -57,9 +57,9 @@ pub(crate) fn bind(
     Ok((endpoint.map_err(failed)?, port, beacons))
 }
 
-/// Frees the port of a closed endpoint at once. The endpoint's connections may still exist. They usually last a
-/// few round trips, but they last for the maximum idle time if only one packet was exchanged (quinn-proto
-/// 0.11.19). They are moved to a dummy socket, where they end.
+/// Frees the port of a closed endpoint at once, even if the endpoint's connections still exist. Those connections
+/// usually linger for a few round trips, but for the maximum idle time if only one packet was exchanged
+/// (quinn-proto 0.11.19). They are therefore moved to a dummy socket, and end there.
 ///
 /// # Errors
 /// When the system cannot provide the dummy socket.

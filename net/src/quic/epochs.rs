@@ -18,8 +18,8 @@ use crate::frame;
 use crate::rpc::Lane;
 use crate::transport::{Foreign, Membership, other_epoch};
 
-/// The closing message to a removed node. It contains the epoch, so that the node knows from which epoch it was
-/// removed.
+/// The closing message to a removed node. It contains the epoch, so that the node knows which epoch it was removed
+/// from.
 pub(super) fn removal(shared: &Shared) -> Vec<u8> {
     let ours = shared.members.epoch();
     ours.map_or_else(|| b"removed from the cluster".to_vec(), |ours| closing_message(ours, true))
@@ -64,7 +64,8 @@ pub(super) fn heed(
     let Some((epoch, left_out)) = read_closing_message(&close.reason) else { return };
     let matters = match shared.members.epoch().map(|ours| ours.meet(epoch)) {
         Some(Encounter::Newer | Encounter::Rival) => true,
-        // A node that has lost its replica, or has founded a cluster of its own, may not know that it was removed.
+        // The peer's epoch is not newer, but the peer may report that this node was removed. This node may not
+        // know that yet if it has lost its replica, or has founded a cluster of its own.
         Some(Encounter::Same | Encounter::Older) | None => left_out,
     };
     if matters {

@@ -34,9 +34,9 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 /// Checks every connection once, dialed or accepted.
 ///
 /// When a CA is retired, a connection with a certificate from that CA stays open only if the certificate names a
-/// member and has that member's recorded key. This is safe because nobody else has the key, and closing the
-/// connection would disturb consensus. A handshake that began before the CA was retired may complete afterwards,
-/// so the check is repeated periodically.
+/// member and has that member's recorded key. Keeping such a connection is safe, because only the member has the
+/// key. Closing it would disturb consensus. A handshake that began before the CA was retired may complete
+/// afterwards, so the check is repeated periodically.
 pub(crate) fn sweep(shared: &Shared) {
     let (now, roots) = (shared.clock.0.now(), shared.roots());
     for connection in shared.inbound.all().into_iter().chain(shared.pool.all()) {

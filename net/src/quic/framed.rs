@@ -42,7 +42,8 @@ pub(crate) struct FrameReader {
     share: Option<Share>,
     /// The deadline for the message that is being read; its budget share is already reserved.
     due: Option<Instant>,
-    /// The connection's window, if it has to grow for this stream. A handler accepts a stream by reading from it.
+    /// The connection's window, if it has to grow for this stream. The window grows when the handler accepts the
+    /// stream, which happens at the handler's first read.
     window: Option<Arc<Window>>,
     accepted: Option<Accepted>,
 }
@@ -202,7 +203,7 @@ impl FrameReader {
 
     /// Waits for the end of the stream.
     ///
-    /// Without this, dropping the stream would send an extra frame to ask the peer to stop.
+    /// Without this call, dropping the stream would send an extra frame to ask the peer to stop.
     pub(crate) async fn end(&mut self) -> Result<(), CallError> {
         if self.buffer(1).await? {
             return Err(CallError::Protocol(FrameError::Trailing { surplus: self.buffered }));

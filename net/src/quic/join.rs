@@ -49,8 +49,8 @@ pub async fn join_call(
 }
 
 /// Like [`join_call`], but sends `body` to managers of any cluster that once had one of the CAs in `known` (DER),
-/// regardless of its current CA. Somebody else may have the key of a replaced CA, so `body` must not contain a
-/// secret.
+/// regardless of the cluster's current CA. An attacker may have the key of a replaced CA, so `body` must not
+/// contain a secret.
 ///
 /// # Errors
 /// The same as for [`join_call`].
@@ -116,8 +116,8 @@ async fn ask_each(
             Ok(answer) => return Ok(answer),
             Err(Attempt::Final(error)) => return Err(error),
             Err(Attempt::Next(reason)) => tried.push(format!("{addr}: {reason}")),
-            // If a manager's answer names the leader, the leader is asked next, so this manager need not be asked
-            // again.
+            // The refusal names the leader. Return it at once, so that the caller asks the leader next instead of
+            // asking this manager again.
             Err(Attempt::Refused(refusal)) if !refusal.detail.is_empty() => {
                 return Err(Error::Refused(refusal));
             }

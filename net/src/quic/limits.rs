@@ -85,8 +85,8 @@ pub(crate) const STRANGER_LIFETIME: Duration = Duration::from_secs(30);
 pub(crate) const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
 
 /// The initial round-trip estimate. It determines the time between the first retransmissions of a handshake, and
-/// therefore how long it takes to dial a node that is just starting. On a link with a longer round trip, the low
-/// estimate only causes a few duplicate packets.
+/// therefore how long it takes to dial a node that is just starting. On a link with a longer round trip, the only
+/// cost of the low estimate is a few duplicate packets.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 
 /// The idle time after which a connection is dead, and the keep-alive interval of the dialing side.
@@ -96,7 +96,8 @@ const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
         Lane::Raft | Lane::Rpc | Lane::Proxy => {
             (Duration::from_secs(10), Some(Duration::from_secs(4)))
         }
-        // Each probe goes to a random peer: the connection is kept for the next probe.
+        // Each probe goes to a random peer, so probes of the same peer can be far apart. The long timeout keeps
+        // the connection open until the next probe.
         Lane::Gossip => (Duration::from_secs(90), None),
         // This lane is rarely used, and a node that waits for a slow registry has nothing to send meanwhile.
         Lane::Bulk => (Duration::from_secs(60), None),
@@ -119,8 +120,8 @@ pub(crate) const fn streams(lane: Lane) -> u32 {
     }
 }
 
-/// The window of a connection on which `streams` streams can stall without blocking the others. quinn announces
-/// free room only in steps of an eighth of the window, so each stream needs more than [`STREAM_WINDOW`].
+/// The size of a connection window that lets `streams` streams stall without blocking the other streams. quinn
+/// announces free room only in steps of an eighth of the window, so each stream needs more than [`STREAM_WINDOW`].
 pub(crate) const fn window_for(streams: u32) -> u32 {
     CONNECTION_WINDOW + streams * (STREAM_WINDOW / 4 * 5)
 }

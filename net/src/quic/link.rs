@@ -34,7 +34,7 @@ pub(super) struct State {
 }
 
 pub(super) enum Phase {
-    /// No connection. The next dial may start at the given time. The fault is from the last dial.
+    /// No connection. The next dial may start at `retry_at`. `fault` is the error of the last dial.
     Down {
         retry_at: Instant,
         fault: Option<CallError>,

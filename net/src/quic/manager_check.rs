@@ -30,7 +30,7 @@ pub(super) enum Trusted {
     /// The managers of a cluster that had one of these CAs, whatever CA it has now.
     Successors(Arc<RootCertStore>),
     /// Only the manager `node`. It must also be in the member list `members`: a certificate signed by a CA is not
-    /// enough, since somebody else may have the CA's key.
+    /// enough, since an attacker may have the CA's key.
     Member { node: NodeId, roots: Arc<RootCertStore>, members: Arc<dyn Members> },
 }
 
@@ -99,7 +99,7 @@ impl ManagerCheck {
                 if self.verify(leaf, &[], &roots, now).is_err() {
                     self.verify(leaf, chain, &roots, now)?;
                     // The token's CA was replaced, perhaps because its key was stolen. Anybody who has that key
-                    // could present such a chain, so the peer must not get the token.
+                    // could present this certificate chain, so the peer must not get the token.
                     return Err(Error::CaReplaced { addr });
                 }
             }

@@ -17,7 +17,7 @@ use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::stream::{MessageReceiver, MessageSender, MessageStream};
 use crate::transport::{CallError, Caller, Peer};
 
-/// The other end of a connection and its rights, according to the current member list. The peer is absent for an
+/// The peer of a connection and its rights, according to the current member list. The peer is `None` for an
 /// unauthenticated caller.
 ///
 /// A removed node is cut off at once, and so is a node whose certificate has expired or does not contain the

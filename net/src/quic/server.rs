@@ -45,8 +45,8 @@ fn screen(incoming: Incoming, handshakes: usize) -> Option<Incoming> {
         return None;
     }
     if handshakes >= limits::HANDSHAKES_UNPROVEN && !incoming.remote_address_validated() {
-        // A retry is possible, since the address is not validated yet. If the retry fails, the packet would be
-        // dropped anyway.
+        // `retry` cannot fail here, since the address is not validated yet. Even if it did, the packet would only
+        // be dropped.
         drop(incoming.retry());
         return None;
     }

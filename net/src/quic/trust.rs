@@ -39,7 +39,7 @@ pub(super) fn unix(at: Timestamp) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(at.as_millis()))
 }
 
-/// Whether one of `roots` has signed the first certificate of `chain`, directly or through the others.
+/// Whether one of `roots` has signed the first certificate of `chain`, directly or through the rest of the chain.
 pub(super) fn is_signed(
     chain: &[CertificateDer<'_>],
     roots: &RootCertStore,

@@ -11,7 +11,8 @@ use quinn::{Connection, VarInt};
 use super::budget::{Budget, Share};
 use super::limits;
 
-/// The window of one connection. Its room returns to the budget when the connection and its streams have ended.
+/// The window of one connection. Its shares are returned to the budget when the connection and its streams have
+/// ended.
 pub(crate) struct Window {
     connection: Connection,
     budget: Budget,

@@ -141,7 +141,7 @@ methods! {
     Propose = 20, Rpc Unary Member;
     /// The revision that a linearizable read needs.
     ReadIndex = 21, Rpc Unary Member;
-    /// An agent's session with the leader: assignments down, statuses up.
+    /// An agent's session with the leader: the leader sends assignments, and the agent sends statuses.
     Session = 22, Rpc Stream Member;
     /// Log lines of tasks on the callee.
     TaskLogs = 23, Rpc Stream Member;
@@ -155,8 +155,8 @@ methods! {
     NodeStatus = 27, Rpc Unary Member;
     /// Removes a caller that lost its replica from the consensus group, so that it can start again as a learner.
     Readmit = 28, Rpc Unary Member;
-    /// The caller sends its incarnation. The callee answers with the newest of the caller's other incarnations
-    /// that it knows.
+    /// The caller sends its incarnation. The callee answers with the newest other incarnation of the caller's node
+    /// that the callee knows.
     Incarnation = 29, Rpc Unary Certified;
     /// The time on the callee.
     Clock = 30, Rpc Unary Member;

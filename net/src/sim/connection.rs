@@ -61,7 +61,7 @@ impl Path {
             if self.fabric.state().is_open((self.from, self.to, self.lane)) {
                 return;
             }
-            // The network itself holds the sender, so this waits for a change and never fails.
+            // The network itself holds the channel's sender, so `changed` waits for a change and never fails.
             if topology.changed().await.is_err() {
                 return;
             }

@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 
 /// Wait before a lost packet is sent again; doubles each time, like QUIC's probe time-out.
 const RETRANSMIT: Duration = Duration::from_millis(30);
-/// A packet that is lost this many times in a row is delivered late instead.
+/// After this many losses in a row, a packet is no longer lost: it is delivered late.
 const MAX_RETRANSMITS: u32 = 8;
 
 /// Delay and loss of one direction.

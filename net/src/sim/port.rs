@@ -78,8 +78,8 @@ impl Inner {
         self.addresses.of(node).map(|known| known.first)
     }
 
-    /// Returns the peer, provided that it is running at a known address, and the peer's view of this node. Does
-    /// not wait.
+    /// Returns the peer, and this node's identity and rights as the peer sees them. The peer must be running at a
+    /// known address. Does not wait.
     fn find(&self, to: NodeId) -> Result<(Slot, Peer, Standing), CallError> {
         let NodeAddresses { first, other } =
             self.addresses.of(to).ok_or(CallError::UnknownAddress { node: to })?;
@@ -113,9 +113,9 @@ impl Inner {
         Ok((slot.clone(), peer, standing))
     }
 
-    /// Returns the node whose certificate has expired according to its peer's clock, and the expiry time. The
-    /// refusing node reports the expiry to its member list. If the caller was refused, it reports that to its own
-    /// member list.
+    /// Returns the node whose certificate has expired according to its peer's clock, and the expiry time. The node
+    /// that refuses the certificate reports the expiry to its member list. If the refused node is the caller, the
+    /// caller also reports the refusal to its own member list.
     fn expired(
         &self,
         state: &State,

@@ -22,7 +22,7 @@ use crate::ca::certificate::is_signed_by;
 use crate::rpc::{Lane, Method};
 use crate::transport::{Handler, Members};
 
-/// A connection is closed by its ends after this much silence.
+/// The two ends of a connection close it after this much silence.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const PORT: u16 = 2377;
 

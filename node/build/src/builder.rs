@@ -87,7 +87,7 @@ impl Builder {
     }
 
     /// Reads a request: the line of [`Options::to_line`], then the context as a tar archive, which may be
-    /// compressed. The context goes to the disk as it arrives. Blocks.
+    /// compressed. The context is written to disk as it arrives. Blocks.
     ///
     /// # Errors
     /// When the request or the Dockerfile is invalid, or the disk is full. No files are left behind in that case.
@@ -140,8 +140,8 @@ impl Builder {
         self.shared.caches.prune(has_space.then(|| now - CACHE_AGE));
     }
 
-    /// Removes the cache mounts that were last used before `before`. If it is `None`, removes all that are not in
-    /// use. Blocks.
+    /// Removes the cache mounts that were last used before `before`. If `before` is `None`, removes all cache
+    /// mounts that are not in use. Blocks.
     pub fn prune(&self, before: Option<SystemTime>) {
         self.shared.caches.prune(before);
     }
@@ -156,8 +156,9 @@ fn name(tag: &str) -> Result<Reference, Error> {
     }
 }
 
-/// Unpacks the context of the Dockerfile `name`. Docker's clients add a Dockerfile from outside of the context
-/// to the archive, and then leave out the last padding and the closing blocks. Other archives have to be complete.
+/// Unpacks the context of the Dockerfile `name`. If the Dockerfile is outside of the context, Docker's clients
+/// append it to the archive and leave out the last padding and the closing blocks. This function supplies the
+/// missing bytes in that case. All other archives must be complete.
 fn unpack_context(archive: impl Read + Send, into: &Path, name: &str) -> Result<(), Error> {
     if !name.starts_with(ADDED_DOCKERFILE) {
         return Ok(unpack(archive, into, RESERVE_BYTES)?);
@@ -167,7 +168,7 @@ fn unpack_context(archive: impl Read + Send, into: &Path, name: &str) -> Result<
 }
 
 /// Reads the Dockerfile from a context. Docker's clients always send the Dockerfile and `.dockerignore`, even if
-/// `.dockerignore` excludes them. In that case, this function removes them from the context.
+/// `.dockerignore` excludes them. If they are excluded, this function removes them from the context.
 fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let root = TreeNode::of_directory(context)?;
     let text = root.read(name, TEXT_MAX + 1)?;

@@ -1,6 +1,7 @@
 //! Reads the files of an existing container: lists its changes, exports it, and creates an image from it.
 //!
-//! The container may be running. Its layers are read like those of a build, so no link in them is followed.
+//! The container may be running. Its layers are read in the same way as the layers of a build, so symlinks in them
+//! are never followed.
 
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -23,12 +24,12 @@ const PATHS_MAX: usize = 64 << 20;
 /// The files that the runtime mounts in every container.
 const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
-/// The files of a container, without those of its mounts. All functions block on the disk.
+/// The files of a container, without the files in its mounts. All functions block on the disk.
 #[derive(Debug)]
 pub struct ContainerFiles {
     /// Its image.
     pub image: Unpacked,
-    /// The directory of its writable layer; `None` if it has never started.
+    /// The directory of the container's writable layer; `None` if the container has never started.
     pub layer: Option<PathBuf>,
     /// The targets of its mounts.
     pub mounts: Vec<String>,
@@ -39,13 +40,13 @@ pub struct ContainerFiles {
 pub struct Commit {
     /// Its name.
     pub name: Option<Reference>,
-    /// Its defaults; those of the container's image when `None`.
+    /// The image's default settings. If `None`, the settings of the container's image are used.
     pub config: Option<ImageConfig>,
     /// Instructions of a Dockerfile that change these defaults, like `ENV A=1`.
     pub changes: Vec<String>,
     /// Its author.
     pub author: Option<String>,
-    /// The comment of its entry in the history.
+    /// The comment for the new entry in the image's history.
     pub comment: String,
     /// The current time.
     pub now: Timestamp,
@@ -153,7 +154,7 @@ impl Bases for Base {
     }
 }
 
-/// Returns `config` with `changes` applied. These must be Dockerfile instructions that change no files.
+/// Returns `config` with `changes` applied. `changes` must be Dockerfile instructions that change no files.
 fn changed(
     config: ImageConfig,
     changes: &[String],

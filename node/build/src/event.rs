@@ -29,7 +29,7 @@ pub enum Event {
         /// Whether it was written to stderr.
         is_stderr: bool,
     },
-    /// The program of a step has failed. The error with its line follows.
+    /// The program of a step has failed. An error with the step's line in the Dockerfile follows.
     #[serde(rename_all = "PascalCase")]
     Exited {
         /// The program and its arguments.
@@ -37,7 +37,7 @@ pub enum Event {
         /// Its exit code.
         code: i32,
     },
-    /// Something has no effect.
+    /// A warning that something has no effect.
     Warning(String),
     /// The image with this id is complete. This is the last line.
     Done(String),

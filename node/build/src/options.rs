@@ -17,7 +17,8 @@ pub const SECRET_MAX: usize = 500 << 10;
 pub struct Options {
     /// The names of the image.
     pub tags: Vec<String>,
-    /// The path of the Dockerfile in the context; `Dockerfile` if empty. With `text`, only a name for messages.
+    /// The path of the Dockerfile in the context; `Dockerfile` if empty. If `text` is set, this is only a name for
+    /// messages.
     pub file: String,
     /// The content of a Dockerfile that is not read from the context.
     pub text: Option<String>,
@@ -27,7 +28,7 @@ pub struct Options {
     pub args: BTreeMap<String, String>,
     /// Additional labels of the image.
     pub labels: BTreeMap<String, String>,
-    /// The platform of the image; that of the node when `None`.
+    /// The platform of the image; the node's platform when `None`.
     pub platform: Option<String>,
     /// Whether all steps are performed, even if the cache has their results.
     pub no_cache: bool,

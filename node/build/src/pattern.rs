@@ -85,9 +85,9 @@ pub(crate) fn absolute(base: &str, path: &str) -> String {
 pub(crate) enum PathMatch {
     /// The path or one of its directories matches.
     Matches,
-    /// Only paths below it can match.
+    /// Only paths below this path can match.
     Below,
-    /// Neither it nor a path below it matches.
+    /// Neither this path nor any path below it matches.
     Never,
 }
 

@@ -76,8 +76,8 @@ pub fn placements(
     Ok(World::filled(size, stopwatch)?.1)
 }
 
-/// The view of `tasks` running tasks on `nodes` nodes, in services of 100 replicas, for measuring its memory. It
-/// is built without rounds, so nothing else is left in memory.
+/// The view of `tasks` running tasks on `nodes` nodes, in services of 100 replicas, for measuring a view's memory
+/// use. The view is built without running `reconcile`, so nothing else is left in memory.
 ///
 /// # Errors
 /// Never in practice: names are made from numbers.
@@ -142,7 +142,7 @@ pub fn single(nodes: u32, runs: u32, stopwatch: Stopwatch<'_>) -> Result<Single,
         let (plan, elapsed) = world.time(&scope, stopwatch);
         assert_eq!(placed(&plan), 1, "the replacement only fits on the same node");
         single.fails.push(elapsed);
-        // Keeps the failed task from being replaced, so that only the new service can take its place.
+        // Keeps the failed task from being replaced, so that only the new service can use the freed capacity.
         failed.desired = DesiredState::Shutdown;
         world.view.put_task(failed);
         for (kind, times) in [(Kind::Plain, &mut single.fits), (Kind::Choosy, &mut single.choosy)] {

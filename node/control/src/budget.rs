@@ -1,6 +1,6 @@
 //! `--min-available`: the minimum number of running tasks of a service during planned changes.
 //!
-//! This module decides whether one more task may be stopped. Other modules choose which one. The minimum does not
+//! This module decides whether one more task may be stopped. Other modules choose which task. The minimum does not
 //! apply to crashes, lost nodes, scaling down, removal, or constraints that a node no longer meets.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,12 +21,12 @@ use crate::facts::{Facts, Host};
 pub(crate) struct Budget {
     /// Minimum number of slots with a running task.
     pub(crate) least: usize,
-    /// Number of slots that have one.
+    /// Number of slots that have a running task.
     pub(crate) available: usize,
 }
 
-/// The budget of `service`, assuming that the tasks for which `ends` is true are stopped. `None` if the service
-/// has no `MinAvailable`.
+/// The budget of `service`, assuming that every task that matches `ends` is stopped. `None` if the service has no
+/// `MinAvailable`.
 pub(crate) fn of(
     facts: Facts<'_>,
     service: &Service,
@@ -53,10 +53,10 @@ pub(crate) fn served(
     serving.map(|task| task.slot).collect()
 }
 
-/// The number of nodes that counts as 100 % if a global service's minimum is a percentage. It includes the nodes
-/// that accept tasks. A node that is excluded by an ongoing update counts while it still has a task of the
-/// service. Drained nodes count until the last of them has stopped its task, so that the minimum does not shrink
-/// with each stopped task. After that, they no longer count, so that updates can continue.
+/// The number of nodes that counts as 100 % if a global service's minimum is a percentage. The number includes the
+/// nodes that accept tasks. A node that is excluded by an ongoing update counts while it still has a task of the
+/// service. All drained nodes count until every drained node has stopped its task, so that the minimum does not
+/// shrink with each stopped task. After that, drained nodes no longer count, so that updates can continue.
 fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
     let (mut open, mut drained, mut drains) = (0, 0, false);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
@@ -94,7 +94,8 @@ pub(crate) fn allows(
         || of(facts, service, ends).is_none_or(|budget| budget.available > budget.least)
 }
 
-/// Whether enough slots have a running task without `task`, or there is no minimum.
+/// Whether stopping `task` uses none of the budget: the service has no minimum, `task` does not count as
+/// available, or another available task in the same slot keeps running.
 pub(crate) fn costs_nothing(
     facts: Facts<'_>,
     service: &Service,
@@ -117,8 +118,8 @@ pub(crate) struct Budgets(BTreeMap<ServiceId, Option<Budget>>);
 pub(crate) struct Spent(BTreeMap<ServiceId, usize>);
 
 impl Budgets {
-    /// Whether `task` may be stopped in addition to the `chosen` tasks and those for which `ends` is true. If it
-    /// may, `spent` is updated. `ends` must not change between calls.
+    /// Whether `task` may be stopped in addition to the `chosen` tasks and the tasks that match `ends`. If so,
+    /// `spent` is updated. `ends` must not change between calls.
     pub(crate) fn allow(
         &mut self,
         facts: Facts<'_>,

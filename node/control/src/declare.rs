@@ -1,5 +1,5 @@
-//! Compares declared objects with the existing ones, and returns the changes. Missing objects are created, and
-//! those that differ are updated. Objects that were created as part of a set are removed when the set no longer
+//! Compares declared objects with the existing objects, and returns the changes. Missing objects are created, and
+//! objects that differ are updated. Objects that were created as part of a set are removed when the set no longer
 //! declares them. Services are given in their stored form: valid, with complete node ids and image digests.
 //! Changes that the cluster made to a spec do not count as differences: forced updates, an autoscaled number of
 //! tasks, versions of configs and secrets. Secrets are compared in encrypted form, since equal contents yield
@@ -54,7 +54,8 @@ impl Set {
 pub struct Declared {
     /// Configs, secrets and volumes. Names are unique within a kind.
     pub objects: Vec<ObjectSpec>,
-    /// The ids of new secrets. The content of a secret is encrypted for its id.
+    /// The ids of new secrets. They are chosen in advance, because the encrypted content of a secret is bound to
+    /// its id.
     pub sealed: BTreeMap<Name, ObjectId>,
     /// Services with unique names.
     pub services: Vec<ServiceSpec>,
@@ -84,7 +85,7 @@ pub struct Step {
 /// All steps, in an order in which they can be applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Steps {
-    /// One for each declared object, and one for each that is removed.
+    /// One step for each declared object, and one for each object that is removed.
     pub steps: Vec<Step>,
     /// Changes that are not made, with the reason.
     pub notes: Vec<String>,
@@ -93,7 +94,7 @@ pub struct Steps {
 /// Compares `declared` with the existing objects.
 ///
 /// # Errors
-/// For an object of another set, and for a config or secret that neither exists nor is declared.
+/// When a declared object belongs to another set, or a referenced config or secret neither exists nor is declared.
 pub fn declare(
     view: &View,
     declared: &Declared,
@@ -207,7 +208,7 @@ impl Planner<'_> {
             }
         }
         if spec.task_template.on_change == OnChange::Signal {
-            // The service always uses the newest versions.
+            // With `OnChange::Signal`, the service always uses the newest versions of its configs and secrets.
             let program = spec.task_template.runtime.program_mut();
             program.versions_mut().for_each(|(_, version)| *version = None);
         }
@@ -229,9 +230,9 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Finds the config or secret that a service names, and chooses its version. The service keeps the version
-    /// that it already uses if that version has the current content. If not, it gets the newest version. `old`
-    /// holds the versions that the service used before.
+    /// Finds the config or secret that a service names, and chooses its version. The service keeps its current
+    /// version if that version's content is up to date. Otherwise the service gets the newest version. `old` holds
+    /// the versions that the service used before.
     fn resolve(
         &self,
         reference: Reference<'_>,
@@ -366,7 +367,7 @@ fn has(labels: &BTreeMap<String, String>, set: &Set) -> bool {
 /// of the declaration.
 ///
 /// # Errors
-/// When it belongs to another set.
+/// When the object belongs to another set.
 fn keep_set(
     labels: &mut BTreeMap<String, String>,
     before: Option<&BTreeMap<String, String>>,

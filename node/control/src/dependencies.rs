@@ -1,6 +1,7 @@
-//! `--depends-on`: whether the services on which a service depends are up.
+//! `--depends-on`: whether the dependencies of a service are up.
 //!
-//! This is checked when a task is placed. A placed task starts and keeps running, even if the other services stop.
+//! Dependencies are checked when a task is placed. A placed task starts and keeps running, even if its
+//! dependencies stop.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -45,7 +46,7 @@ pub(crate) fn gates<'s>(view: &View, services: impl Iterator<Item = &'s Service>
     gates
 }
 
-/// The services for which new tasks of `service` wait, and why; `None` if they do not wait.
+/// The services that new tasks of `service` wait for, and why; `None` if new tasks do not wait.
 pub(crate) fn why_shut(view: &View, service: &Service) -> Option<Rc<str>> {
     match gates(view, [service].into_iter()).remove(&service.id)? {
         Gate::Shut { why } => Some(why),

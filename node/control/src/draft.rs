@@ -216,7 +216,8 @@ impl Draft {
         allowed
     }
 
-    /// Like `give_way_within`, for `tasks` that are each the only one in their slot. The budget is computed once.
+    /// Like `give_way_within`, for several `tasks`. Each task must be the only task in its slot. The budget is
+    /// computed once.
     pub(crate) fn give_way_within_budget(
         &mut self,
         facts: Facts<'_>,
@@ -233,7 +234,8 @@ impl Draft {
 
     /// Stops `task`; the caller has checked the budget of `service`.
     fn end_in_turn(&mut self, service: &Service, task: &Task) {
-        // Two plans based on the same view must not each use the whole budget.
+        // Two plans based on the same view must not each use the whole budget. `give_way` prevents that: its
+        // change is refused if the service or one of its tasks has changed in the meantime.
         if service.spec.min_available.is_some() || service.is_rolling() {
             self.give_way(task);
         } else {

@@ -1,6 +1,6 @@
 //! Decides whether a task may stay on its node: drains, constraints that no longer hold, taints, lost nodes.
 //!
-//! It only classifies one task; the orchestrator decides what follows.
+//! This module only classifies one task; the orchestrator decides what to do with it.
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Node};
@@ -29,9 +29,9 @@ pub(crate) enum Stance {
         /// The latest time at which the task is stopped.
         deadline: Option<Timestamp>,
     },
-    /// The node no longer meets the constraints under which the task was placed. The task runs until its
-    /// replacement is running. If no node can take the replacement, the task is stopped immediately, because
-    /// constraints are mandatory. A `NoExecute` taint counts as a constraint.
+    /// The node no longer meets the constraints that the task was placed with. The task runs until its replacement
+    /// is running. If no node can take the replacement, the task is stopped immediately, because constraints are
+    /// mandatory. A `NoExecute` taint counts as a constraint.
     Forbidden,
     /// A user asked to move the task to another node. The task runs until its replacement is running. If the
     /// replacement does not fit on that node, the task stays where it is.
@@ -72,7 +72,7 @@ pub(crate) fn stance(facts: Facts<'_>, service: &Service, task: &Task) -> Stance
     }
 }
 
-/// The node to which a user asked to move `task`, if the task is running and the request is still valid. Requests
+/// The node that a user asked to move `task` to, if the task is running and the request is still valid. Requests
 /// are ignored during an update, because the update places the tasks. A request that cannot be met expires after a
 /// while.
 fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
@@ -82,19 +82,19 @@ fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
     };
     let runs = task.status.runs();
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
-    // The time may have been recorded with a different clock.
+    // The request's time may have been recorded with a different clock, so it may even be in the future.
     let away = facts.now.since(at).max(at.since(facts.now));
     let open = facts.view.nodes.get(&to).is_some_and(|node| takes(service, node));
     let may_leave = || !is_at_home(facts.view, service, task);
     (runs && !updated && open && away < REBALANCED_WITHIN && may_leave()).then_some(to)
 }
 
-/// Whether `node` accepts new tasks, and its taints allow those of `service`.
+/// Whether `node` accepts new tasks, and its taints allow the tasks of `service`.
 pub(crate) fn takes(service: &Service, node: &Node) -> bool {
     node.takes_tasks() && taints::admits(service, node)
 }
 
-/// Whether `node` meets all constraints of `service`, and has no `NoExecute` taint that applies to it.
+/// Whether `node` meets all constraints of `service`, and has no `NoExecute` taint that applies to the service.
 pub(crate) fn meets_constraints(service: &Service, node: &Node) -> bool {
     allows(service, &service.template, node)
 }
@@ -105,7 +105,7 @@ pub(crate) fn is_left_behind(service: &Service, task: &Task, node: &Node) -> boo
 }
 
 /// Whether `node` is suitable for the service's new template. The template is read from the view, because
-/// `service` still carries the one from before the update.
+/// `service` still carries the template from before the update.
 fn awaits_its_turn(facts: Facts<'_>, service: &Service, node: &Node) -> bool {
     let newest = facts.view.services.get(&service.id);
     newest.is_some_and(|newest| meets_constraints(newest, node))
@@ -116,8 +116,9 @@ fn allows(service: &Service, template: &TaskTemplate, node: &Node) -> bool {
         && taints::effect(service, template, node) != Some(Effect::NoExecute)
 }
 
-/// Whether `task` waits for its unreachable node. It waits in three cases: its data is on that node, its slot
-/// belongs to that node, or `reschedule: never` is set in both the task's template and its replacement's.
+/// Whether `task` waits for its unreachable node. The task waits in three cases: its data is on that node, its
+/// slot belongs to that node, or `reschedule: never` is set both in the task's template and in the template of its
+/// replacement.
 fn waits_for_its_node(facts: Facts<'_>, service: &Service, task: &Task) -> bool {
     if is_at_home(facts.view, service, task) {
         return true;

@@ -1,4 +1,4 @@
-//! `explain`: why the tasks of a service are on their nodes, or on none.
+//! `explain`: why each task of a service is on its node, or has no node.
 //!
 //! Combines the scheduler's results for nodes with the state of tasks; decides nothing.
 

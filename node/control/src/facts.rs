@@ -1,4 +1,4 @@
-//! The facts of a round: the view, the time, and what follows from them for a task's node.
+//! The facts of a round: the view, the time, and the state of a task's node that is derived from them.
 //!
 //! Only reads; decides nothing.
 
@@ -20,10 +20,10 @@ use crate::platforms::Platforms;
 /// Whether new tasks of a service may start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Gate {
-    /// All services on which it depends are up.
+    /// All dependencies of the service are up.
     Open {
-        /// The time since which they have been up. It is exact only for services in an update, because only
-        /// updates depend on the exact time.
+        /// The time since which the dependencies have been up. It is exact only for services in an update, because
+        /// only updates depend on the exact time.
         since: Timestamp,
     },
     /// The tasks must wait.
@@ -54,7 +54,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) untried: &'a Untried,
     /// The gates of services that depend on others.
     pub(crate) gates: &'a Gates,
-    /// The machines on which images cannot run, as far as that is known.
+    /// The platforms that each image lacks, as far as they are known.
     pub(crate) platforms: &'a Platforms,
 }
 
@@ -106,7 +106,7 @@ impl<'a> Facts<'a> {
         Self { view, now, led_since, still, former, untried, gates, platforms }
     }
 
-    /// The services for which new tasks of `service` wait, regardless of free resources.
+    /// The services that new tasks of `service` wait for, regardless of free resources.
     pub(crate) fn shut(&self, service: &Service) -> Option<&'a Rc<str>> {
         match self.gates.get(&service.id)? {
             Gate::Shut { why } => Some(why),

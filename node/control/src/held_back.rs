@@ -24,8 +24,9 @@ use crate::restart::{Verdict, after_end};
 use crate::scheduler::{Fate, Scheduler};
 use crate::volume_affinity;
 
-/// Explains why tasks of one view that should be replaced still run. Results that are the same for all tasks of a
-/// service are computed once, because each result requires a pass over all of the service's tasks.
+/// For the tasks of one view, explains why a task that should be replaced is still running. Results that are the
+/// same for all tasks of a service are computed once, because each result requires a pass over all of the
+/// service's tasks.
 #[derive(Debug)]
 pub(crate) struct HeldBack<'v> {
     view: &'v View,
@@ -36,7 +37,7 @@ pub(crate) struct HeldBack<'v> {
 /// Cached results for a service.
 #[derive(Debug, Default)]
 struct Known {
-    /// The services for which its new tasks wait.
+    /// The services that this service's new tasks wait for.
     shut: OnceCell<Option<Rc<str>>>,
     lacks_ports: OnceCell<bool>,
     /// Whether a task of its newest version is running.
@@ -52,10 +53,11 @@ impl<'v> HeldBack<'v> {
         Self { view, now, services: BTreeMap::new() }
     }
 
-    /// Why `task` is still running although it should be replaced. Either its replacement waits for other services
-    /// or has just failed, or the service's minimum does not allow stopping `task`. If the update order is
-    /// automatic, the minimum is not reported, because it is unknown whether `task` must stop first. The waiting
-    /// new task then names the missing resources instead.
+    /// Why `task` is still running although it should be replaced. There are three possible reasons: its
+    /// replacement waits for other services, its replacement has just failed, or the service's minimum does not
+    /// allow stopping `task`. If the update order is automatic, the minimum is not reported, because it is unknown
+    /// whether `task` must stop first. In that case, the waiting replacement reports the missing resources
+    /// instead.
     pub(crate) fn why(&mut self, task: &Task) -> Option<String> {
         let known = self.services.entry(task.service).or_default();
         why_held_back(self.view, task, self.now, known)
@@ -127,7 +129,7 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     ))
 }
 
-/// Whether a new task ended in the slot in which `task` still runs, and another attempt will follow.
+/// Whether a new task has ended in the slot of `task` while `task` still runs, and another attempt will follow.
 fn has_failed_beside(view: &View, service: &Service, task: &Task, now: Timestamp) -> bool {
     let mut ended = view.tasks_in(task.service, task.slot).map(AsRef::as_ref);
     ended.any(|new: &Task| {

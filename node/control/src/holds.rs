@@ -1,6 +1,6 @@
 //! Settings of a service that make its update or its runs wait.
 //!
-//! They are part of the spec, so one atomic change can set one of them together with a new template.
+//! These settings are part of the spec, so one atomic change can set a hold together with a new template.
 
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ pub(crate) fn waits_for_retries(service: &Service) -> bool {
         && service.update_policy().failure_action == Some(FailureAction::Pause)
 }
 
-/// When `task` has waited for a node as long as the start time-out; `None` unless an update waits for the task.
+/// The time at which the start time-out expires for a `task` that is waiting for a node; `None` unless an update
+/// waits for the task.
 pub(crate) fn overdue_at(service: &Service, task: &Task) -> Option<Timestamp> {
     let is_awaited = waits_for_nodes(service)
         && service.is_rolling()
@@ -51,8 +52,9 @@ pub(crate) fn overdue_at(service: &Service, task: &Task) -> Option<Timestamp> {
     is_awaited.then(|| task.meta.created_at.after(timeout))
 }
 
-/// Whether the update of `service` has waited longer than its start time-out for a node for `task`. The leader
-/// writes the status of the task at that time, so the answer needs no clock.
+/// Whether the update of `service` has exceeded its start time-out while `task` waits for a node. The leader
+/// updates the task's status when the time-out expires, so this check can use the task's timestamp and needs no
+/// clock.
 pub fn is_overdue(service: &Service, task: &Task) -> bool {
     task.is_active() && overdue_at(service, task).is_some_and(|at| task.meta.updated_at >= at)
 }

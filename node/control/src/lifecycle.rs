@@ -1,6 +1,6 @@
 //! Cleanup of services that are being removed, tasks without a service, and tasks on lost nodes.
 //!
-//! It creates no replacements.
+//! This module creates no replacements.
 
 use std::time::Duration;
 

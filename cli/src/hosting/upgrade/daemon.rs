@@ -43,10 +43,10 @@ fn spelling_in(words: &[Vec<u8>], data_dir: &Path) -> Option<PathBuf> {
     (last.is_absolute() && is_same(last, data_dir)).then(|| last.to_owned())
 }
 
-/// Stops the daemon of a data directory, and starts `program` in its place.
+/// Stops the daemon of a data directory, and starts `program` as the new daemon.
 ///
 /// # Errors
-/// When it cannot be started.
+/// When the new daemon cannot be started.
 pub(super) async fn restart(program: &Path, data_dir: &Path) -> Result<Daemon, Failure> {
     if systemd::has_unit(data_dir) {
         renew_unit(program, data_dir).await;
@@ -79,7 +79,7 @@ async fn stop(data_dir: &Path) {
         // Send SIGTERM once. After the deadline, send SIGKILL until the processes are gone.
         if signal == Signal::TERM || Instant::now() >= end {
             for pid in running {
-                // Fails if the process has ended meanwhile, which is fine.
+                // Fails if the process has exited meanwhile, which is fine.
                 kill_process(pid, signal).ok();
             }
             signal = Signal::KILL;
@@ -88,7 +88,7 @@ async fn stop(data_dir: &Path) {
     }
 }
 
-/// The daemons of a data directory. At most one of them serves.
+/// The daemons of a data directory. At most one of them serves requests.
 fn running(data_dir: &Path) -> Vec<Pid> {
     let mut all = in_background(data_dir);
     let noted = fs::read_to_string(data_dir.join(PID_FILE)).ok();
@@ -99,7 +99,7 @@ fn running(data_dir: &Path) -> Vec<Pid> {
     all
 }
 
-/// The daemons that `init`, `join` or an upgrade started, whether they serve or not.
+/// The daemons that `init`, `join` or an upgrade started, whether or not they serve requests.
 fn in_background(data_dir: &Path) -> Vec<Pid> {
     let processes = fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
     let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -114,7 +114,7 @@ fn is_launched(words: &[Vec<u8>], data_dir: &Path) -> bool {
     has_options && spelling_in(words, data_dir).is_some()
 }
 
-/// The command line of a process; empty if it has ended.
+/// The command line of a process; empty if the process has exited.
 fn words(pid: Pid) -> Vec<Vec<u8>> {
     let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).unwrap_or_default();
     let line = line.strip_suffix(&[0]).unwrap_or(&line);

@@ -1,4 +1,4 @@
-//! Checks before an upgrade which program the node runs, and whether the new one works on this machine.
+//! Checks made before an upgrade: which program the node runs, and whether the new program works on this machine.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -37,15 +37,15 @@ pub(super) fn program(daemon: u32, data_dir: &Path) -> Result<(PathBuf, PathBuf)
         return Err(Failure::new(Exit::Conflict, message));
     }
     let path = found.as_os_str().as_bytes();
-    // The kernel adds this to the name of a file that was removed or replaced.
+    // The kernel appends this suffix to the name of a file that was removed or replaced.
     let path = path.strip_suffix(b" (deleted)").unwrap_or(path);
     Ok((PathBuf::from(OsStr::from_bytes(path)), running))
 }
 
-/// The version that a program prints. This shows that it runs on this machine.
+/// The version that a program prints. Getting the version also proves that the program runs on this machine.
 ///
 /// # Errors
-/// The reason why it does not run.
+/// The reason why the program does not run.
 pub(super) async fn version(binary: &Path) -> Result<String, Failure> {
     let refused = |why: String| {
         let machine = std::env::consts::ARCH;

@@ -1,7 +1,7 @@
 //! The files of an upgrade, all in one directory: the current program, the old program, and the new program until
 //! it replaces the current one.
 //!
-//! The program's path always leads to a complete program, even after a power cut.
+//! The program's path always refers to a complete program, even after a power cut.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// Only the owner may write to a program. Everyone may execute it.
 const MODE: u32 = 0o755;
 
-/// The paths of these files.
+/// The paths of an upgrade's files.
 #[derive(Debug, Clone)]
 pub(crate) struct Programs {
     /// The program that the node runs.
@@ -117,7 +117,7 @@ impl Programs {
     }
 }
 
-/// Whether both paths lead to the same file.
+/// Whether the two paths refer to the same file.
 pub(super) fn is_same(one: &Path, other: &Path) -> bool {
     match (fs::metadata(one), fs::metadata(other)) {
         (Ok(one), Ok(other)) => (one.dev(), one.ino()) == (other.dev(), other.ino()),

@@ -88,8 +88,8 @@ impl Record {
     }
 }
 
-/// A lock that lets one process at a time upgrade the node of a data directory. The kernel releases it when the
-/// process ends.
+/// A lock that lets one process at a time upgrade the node of a data directory. The kernel releases the lock when
+/// the process exits.
 #[derive(Debug)]
 pub(crate) struct Lock(File);
 

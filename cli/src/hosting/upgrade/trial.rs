@@ -149,8 +149,8 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
     let cleaned = match (&record.step, saved) {
         (Step::Done, _) => files.commit(),
         (_, Ok(())) => files.abandon(),
-        // The record could not be saved, so the rollback may be repeated. `old` therefore has to keep the program
-        // that is running now.
+        // The record could not be saved, so the rollback may be repeated. A rollback restores `old`, so `old` must
+        // remain the program that is running now.
         (_, Err(_)) => programs::remove(&files.helper),
     };
     if let Err(error) = cleaned {
@@ -235,8 +235,8 @@ async fn rejoin(
     }
 }
 
-/// Whether the daemon runs the new program and the cluster has recorded its version. Only the needed fields of the
-/// answers are read, since the daemon may be a different version.
+/// Whether the daemon runs the new program and the cluster has recorded the new version. Only the needed fields of
+/// the responses are read, since the daemon may be a different version.
 async fn is_back(client: &Client, record: &Record) -> bool {
     let Ok(info) = client.get::<Value>("/v1/info", &[("stale", "true")]).await else {
         return false;

@@ -1,6 +1,6 @@
 //! Contacts expected peers that are not alive: at startup, after a partition, after a restart.
 //!
-//! Each round announces this node to a few of them; the pause between rounds doubles up to a limit.
+//! Each round announces this node to a few of these peers; the pause between rounds doubles up to a limit.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -14,7 +14,7 @@ use super::{Due, Mail, Swim};
 use crate::gossip::codec::take_header;
 use crate::gossip::identity::Identity;
 
-/// Minimum time between two changes of this node's identity. It also applies between two announcements to a peer.
+/// Minimum time between two changes of this node's identity, and between two announcements to a peer.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Swim {

@@ -55,8 +55,8 @@ enum Step {
         at: usize,
         incarnation: u8,
     },
-    /// Node `from` sends node `to` the last `back` versions of its copy of the map of node `about`. The bits of
-    /// `lost` select the pieces that are lost.
+    /// Node `from` has a copy of the map of node `about`, and sends the last `back` versions of that copy to node
+    /// `to`. The bits of `lost` select the pieces that are lost.
     Push {
         from: usize,
         to: usize,

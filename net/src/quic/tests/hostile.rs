@@ -191,7 +191,7 @@ async fn large_requests_of_a_member_fill_its_budget_and_delay_no_small_call() {
     let body = Bytes::from_static(b"small");
     let answer = left.mesh.call(right.id, Method::Propose, body.clone(), LONG).await;
     assert_eq!(answer, Ok(body.clone()));
-    // Other lanes have their own budgets, and the budget is released afterwards.
+    // Other lanes have their own budgets. This lane's budget is released when the held streams are dropped.
     let vote = left.mesh.call(right.id, Method::RaftVote, body.clone(), LONG).await;
     assert_eq!(vote, Ok(body));
     drop(held);

@@ -126,7 +126,8 @@ async fn stalled_streams_of_the_proxy_do_not_block_the_others() {
     };
     let all = async {
         let mut stalled = Vec::new();
-        // The echo stops after 256 KiB, so the rest stays unread. Together, that is more than the first window.
+        // The echo stalls after 256 KiB, so the rest of each stream stays unread. The unread bytes of all streams
+        // together exceed the connection's initial window.
         for _stream in 0..28 {
             let mut stream = open().await;
             for _message in 0..56 {

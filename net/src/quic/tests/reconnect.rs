@@ -148,7 +148,7 @@ async fn a_call_to_a_peers_old_address_fails_when_the_address_changes() {
     let peer = identity(&root, 2, Role::Manager);
     let (old, addr) = doomed(&peer, any_port());
     caller.mesh.set_address(peer.node_id(), addr);
-    // Shorter than the idle time-out of the connection.
+    // This deadline is shorter than the idle timeout of the connection.
     let deadline = Duration::from_secs(5);
     let call = || caller.mesh.call(peer.node_id(), Method::Propose, BODY, deadline);
     call().await.expect("answered");
@@ -218,8 +218,8 @@ async fn a_closed_mesh_frees_its_port_even_during_a_dial() {
     let silent = std::net::UdpSocket::bind(any_port()).expect("a port");
     left.mesh.set_address(right.id, silent.local_addr().expect("bound"));
     let called = left.mesh.call(right.id, Method::Propose, BODY, Duration::from_millis(50)).await;
-    // The dial continues. Its round-trip estimate is long, and it would outlive the endpoint by three times that
-    // estimate.
+    // The dial continues after the call has failed. The dial's round-trip estimate is long, and the dial would
+    // outlive the endpoint by three times that estimate.
     called.expect_err("nobody answers there");
     left.mesh.close().await;
     std::net::UdpSocket::bind(left.addr).expect("the port is free");

@@ -67,8 +67,8 @@ async fn drip_all(all: &mut [Loris], left: &Node, right: &Node) -> Duration {
     }
 }
 
-/// Checks that the budget was released: a new request succeeds, although it is as large as the ones that exhausted
-/// the budget.
+/// Checks that the budget was released: a new request succeeds, although it is as large as the requests that
+/// exhausted the budget.
 async fn budget_is_free(left: &Node, right: &Node) {
     let large = Bytes::from(vec![7; ANNOUNCED]);
     let answer = left.mesh.call(right.id, Method::Propose, large.clone(), LONG).await;

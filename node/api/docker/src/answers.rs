@@ -1,7 +1,7 @@
-//! Recent answers to the reads that clients poll, so that many clients cause one translation.
+//! Caches recent responses to the reads that clients poll, so that many clients cause only one translation.
 //!
-//! Each read still gets the current view, and an answer is reused only for the view that it was made from. Answers
-//! are dropped after [`LINGER`], so a node without clients keeps none.
+//! Each read still gets the current view, and a response is reused only for the view that it was made from.
+//! Responses are dropped after [`LINGER`], so the cache of a node without clients is empty.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -19,13 +19,13 @@ use super::error::Error;
 use super::query::Query;
 use super::reply::{self, Reply};
 
-/// The longest time for which an answer is kept.
+/// The longest time for which a response is cached.
 const LINGER: Duration = Duration::from_secs(5);
-/// Limits of the number of answers and of their total size. Further answers are not kept.
+/// Limits for the number of cached responses and for their total size. Further responses are not cached.
 const ANSWERS_MAX: usize = 128;
 const BYTES_MAX: usize = 4 << 20;
 
-/// The part of an answer that can change while the view stays the same.
+/// The part of a response that can change while the view stays the same.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Volatile {
     Nothing,
@@ -35,7 +35,7 @@ pub(crate) enum Volatile {
     Managers(Vec<Option<ManagerStatus>>),
 }
 
-/// Everything besides the view that an answer depends on.
+/// Everything besides the view that a response depends on.
 #[derive(Debug, PartialEq, Eq)]
 struct Key {
     path: Vec<String>,
@@ -43,13 +43,14 @@ struct Key {
     volatile: Volatile,
 }
 
-/// The answers for one view.
+/// The cached responses for one view.
 #[derive(Debug, Default)]
 struct Answers {
-    /// The revision would not do: without a quorum, a view also has what gossip says about nodes.
+    /// The view that the responses were made from. Its revision would not identify it: without a quorum, a view
+    /// also contains gossip about nodes, which can change at the same revision.
     view: Weak<View>,
     bodies: Vec<(Key, Bytes)>,
-    /// Whether a task will drop the answers.
+    /// Whether a background task is already scheduled to drop the responses.
     expires: bool,
 }
 
@@ -79,8 +80,8 @@ fn lock(answers: &Mutex<Answers>) -> MutexGuard<'_, Answers> {
     answers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Answers `call` with the document of `translate`, which may depend only on the path and the query of `call`, on
-/// `view` and on `volatile`.
+/// Responds to `call` with the cached document, or with a new one from `translate`. The document may depend only
+/// on the path and the query of `call`, on `view` and on `volatile`.
 ///
 /// # Errors
 /// Those of `translate`.

@@ -1,4 +1,5 @@
-//! The addresses of services and tasks in their networks. Proxies like Traefik find their backends by them.
+//! The addresses of services and tasks in their networks. Proxies like Traefik use these addresses to find their
+//! backends.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

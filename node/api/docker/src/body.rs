@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::error::Error;
 
-/// Size limit of a body. The native API has the same.
+/// Size limit of a body. The native API has the same limit.
 const BODY_MAX: usize = 2 << 20;
 /// Time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -85,9 +85,9 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, Error
     }
 }
 
-/// Capitalises the names of some fields. Each is given as the JSON pointer of its object, and the field's name.
-/// Docker ignores the case of fields, so some clients write `name` for `Name`. Returns whether anything has
-/// changed.
+/// Capitalises the names of `fields`. Each entry of `fields` is the JSON pointer of an object and the name of a
+/// field in that object. This is needed because Docker ignores the case of field names, so some clients write
+/// `name` for `Name`. Returns whether anything has changed.
 fn capitalise(whole: &mut Value, fields: Vec<(String, String)>) -> bool {
     let mut is_changed = false;
     for (object, mut name) in fields {

@@ -92,13 +92,15 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     reply::ok(&json!({ "CachesDeleted": [], "SpaceReclaimed": removed.space_reclaimed }))
 }
 
-/// The error for clients that ask for BuildKit. buildx also gets it when it inspects its builder container.
+/// The error for clients that ask for BuildKit. buildx also gets this error when it inspects its builder
+/// container.
 pub(crate) fn no_buildkit() -> Error {
     Error::unsupported("BuildKit", ": set DOCKER_BUILDKIT=0, or use `swarm image build`")
 }
 
-/// Accepts the connection over which BuildKit would ask the client for files, and leaves it unused. Clients print
-/// no reason if this request fails, but they do print the error of the build request that follows.
+/// Accepts the session connection that BuildKit would use to ask the client for files, and leaves it unused. The
+/// request is not refused, because clients would print no reason. They do print the error of the build request
+/// that follows.
 ///
 /// # Errors
 /// When the client does not upgrade its connection.
@@ -135,7 +137,7 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
     };
     let host = |text: &str| {
         let (name, address) = text.split_once([':', '=']).unwrap_or_default();
-        // Builds have the network of their node.
+        // Builds use the network of their node.
         let address =
             if address == "host-gateway" { "127.0.0.1" } else { address.trim_matches(['[', ']']) };
         let address = address

@@ -1,6 +1,6 @@
 //! `/system/df`, and pruning networks and volumes.
 //!
-//! Networks belong to the cluster. The data that other nodes have of a volume are never pruned.
+//! Networks belong to the whole cluster. Pruning a volume never deletes its data on other nodes.
 
 use serde_json::json;
 use swarm_model::clock::Clock as _;

@@ -1,4 +1,4 @@
-//! Detach keys: the key sequence that leaves a terminal without ending its program. Pure.
+//! Detach keys: the key sequence that detaches a client from a terminal without ending the program. Pure.
 
 use super::error::Error;
 
@@ -15,7 +15,7 @@ impl DetachKeys {
     /// Parses a list like `ctrl-p,ctrl-q`, which is the default.
     ///
     /// # Errors
-    /// When a key is neither a single character nor `ctrl-` followed by one.
+    /// When a key is neither a single character nor `ctrl-` followed by a character.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let key = |key: &str| match (key.as_bytes(), key.strip_prefix("ctrl-").map(str::as_bytes)) {
             ([plain], _) => Ok(*plain),

@@ -9,7 +9,7 @@ use swarm_node::api::types::ErrorBody;
 pub(crate) struct Error {
     pub(crate) status: StatusCode,
     pub(crate) message: String,
-    /// The code of the native API; empty if the request did not reach it.
+    /// The error code of the native API; empty if the request did not reach the native API.
     pub(crate) code: String,
 }
 
@@ -56,7 +56,7 @@ impl Error {
 
     /// An error response of the native API.
     pub(crate) fn native(status: StatusCode, ErrorBody { message, code }: ErrorBody) -> Self {
-        // Clients match on this phrase to read the object again and retry.
+        // Clients match on this phrase. When they see it, they read the object again and retry.
         let message = match code.as_str() {
             "version_conflict" => format!("{message}: update out of sequence"),
             _ => message,

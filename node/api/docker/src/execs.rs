@@ -1,7 +1,7 @@
 //! The table of exec instances.
 //!
-//! This is the only state of the translator. Docker's API spreads one session over several requests that share an
-//! id. The ids are lost when the daemon exits, which also ends the programs.
+//! This is the only state of the translator besides cached responses. Docker's API spreads one session over
+//! several requests that share an id. The ids are lost when the daemon exits, but so are the programs.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,7 +29,7 @@ pub(crate) struct Config {
     pub(crate) cmd: Vec<String>,
     pub(crate) env: Vec<String>,
     pub(crate) user: String,
-    /// docker-py spells it with a small letter.
+    /// docker-py spells this field with a lower-case first letter.
     #[serde(alias = "detachKeys")]
     pub(crate) detach_keys: String,
     pub(crate) working_dir: String,

@@ -114,7 +114,7 @@ impl Filters {
         time.map(Some).ok_or_else(|| Error::invalid(invalid()))
     }
 
-    /// Whether `labels` have all values of the key `label`, and none of `label!`.
+    /// Whether `labels` match all values of the filter `label`, and no value of the filter `label!`.
     pub(crate) fn admits_labels(&self, labels: &BTreeMap<String, String>) -> bool {
         let values = |key: &str| self.0.get(key).into_iter().flatten();
         values("label").all(|it| Self::has_label(labels, it))

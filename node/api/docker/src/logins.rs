@@ -31,7 +31,8 @@ struct AuthConfig {
 }
 
 impl AuthConfig {
-    /// `None` if it is empty, which is what clients without a login send. `registry` is the default address.
+    /// The login in native form. `None` if the login is empty, as it is for clients that are not logged in.
+    /// `registry` is the default address.
     fn into_native(self, registry: &str) -> Option<RegistryLogin> {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         let (username, identity_token) = (given(self.username), given(self.identitytoken));
@@ -82,7 +83,8 @@ pub(crate) async fn check(call: &mut Call) -> Result<Reply, Error> {
     reply::ok(&json!({ "Status": "Login Succeeded", "IdentityToken": "" }))
 }
 
-/// A warning if a client expects that the nodes get its login for `image`, and the cluster has none of its own.
+/// A warning if the client has sent a login for `image`, but the cluster has no stored login for that registry.
+/// The client expects its login to reach the other nodes, which does not happen.
 pub(crate) async fn unshared(call: &Call, image: &str) -> Option<String> {
     let registry = sent(&call.headers, image)?.registry;
     let filters = Filters::one("label", &format!("{REGISTRY_LABEL}={registry}")).to_text();

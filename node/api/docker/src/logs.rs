@@ -18,7 +18,7 @@ use super::version::Version;
 /// The first API version with a separate media type for framed streams.
 const WITH_FRAMES: Version = Version(1, 42);
 const FRAMES: &str = "application/vnd.docker.multiplexed-stream";
-/// The media type of raw streams, and of framed ones in older versions.
+/// The media type of raw streams. Older API versions also use it for framed streams.
 const RAW: &str = "application/vnd.docker.raw-stream";
 
 /// The number of a stream in its frames.

@@ -100,7 +100,8 @@ struct Manager<'a> {
     addr: &'a str,
 }
 
-/// Translates a node. `ca` is the cluster's CA: `docker swarm ca --rotate` waits until all nodes show it.
+/// Translates a node. `ca` is the cluster's CA. It is included because `docker swarm ca --rotate` waits until all
+/// nodes show that CA.
 fn to_docker<'a>(entry: &'a NodeEntry, ca: &'a CaStatus) -> Shown<'a> {
     let is_outdated = ca.outdated.iter().any(|it| it.node_id == entry.node.id);
     let (node, status, description) = (&entry.node, &entry.node.status, &entry.node.description);

@@ -51,13 +51,13 @@ impl Object {
         self.addresses.as_ref().map(|addresses| addresses.subnet)
     }
 
-    /// The IPv6 address that belongs to an address in a network, and the prefix length of its subnet.
+    /// The IPv6 address that corresponds to `ipv4` in this network, and the prefix length of the IPv6 subnet.
     pub(crate) fn ipv6_address(&self, ipv4: Ipv4Addr) -> Option<(Ipv6Addr, u8)> {
         ipv6_in(self.ipv6_subnet.as_deref()?, ipv4)
     }
 }
 
-/// The address in an IPv6 `subnet` whose last 32 bits are `ipv4`, and the prefix length.
+/// The IPv6 address in `subnet` that has `ipv4` as its last 32 bits, and the prefix length.
 fn ipv6_in(subnet: &str, ipv4: Ipv4Addr) -> Option<(Ipv6Addr, u8)> {
     let (first, length) = subnet.split_once('/')?;
     let mut bytes = first.parse::<Ipv6Addr>().ok()?.octets();
@@ -158,8 +158,8 @@ async fn is_other(node: &Node, kind: &str, before: &Object, data: &Value) -> Res
     Ok(plan.objects.iter().any(|it| it.change != ObjectChange::Unchanged))
 }
 
-/// Changes the labels. As in Docker, other content is refused: Docker's clients cannot move a service to a new
-/// version, so its tasks would silently keep the old one.
+/// Changes the labels. As in Docker, a change of the content is refused. Docker's clients cannot move a service to
+/// a new version of the content, so the service's tasks would silently keep the old version.
 pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Reply, Error> {
     let version = call.query.version()?.to_owned();
     let mut spec = call.body::<Spec>().await?.value.into_native(kind)?;

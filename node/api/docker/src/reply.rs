@@ -43,7 +43,7 @@ pub(crate) fn ok<T: Serialize>(value: &T) -> Result<Reply, Error> {
     json(StatusCode::OK, value)
 }
 
-/// The JSON of a value that a document has many times.
+/// Serializes a value once, for a document that contains the value many times.
 pub(crate) fn fragment<T: Serialize>(value: &T) -> Rc<RawValue> {
     to_raw_value(value).expect("Docker's types have only strings as keys").into()
 }

@@ -38,7 +38,7 @@ struct Shown {
     service_status: Option<Counts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     update_status: Option<Value>,
-    /// Only jobs have it, because clients recognise them by it.
+    /// Set only for jobs, because clients recognise a job by this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     job_status: Option<Value>,
 }
@@ -128,7 +128,8 @@ pub(crate) async fn inspect(call: &Call, service: &str) -> Result<Reply, Error> 
     })
 }
 
-/// Applies the spec in the request to the service `before`, or to a new one. Returns the spec with the warnings.
+/// Applies the spec in the request to the service `before`, or to a new service. Returns the spec with the
+/// warnings.
 async fn requested(
     call: &mut Call,
     before: Option<&service::ServiceSpec>,
@@ -162,7 +163,7 @@ async fn requested(
 const EXPOSED: &str = "the service has no network, so it shares that of its node, and other machines reach every \
     port that it listens on: isolate it with --network NAME, or confirm this with --network host";
 
-/// Whether a service shares the network of its node without having asked for that.
+/// Whether a service shares the network of its node without having requested the host network.
 fn is_exposed(spec: &service::ServiceSpec) -> bool {
     let template = &spec.task_template;
     template.runtime.container().is_some_and(|container| container.network.is_none())
@@ -170,8 +171,8 @@ fn is_exposed(spec: &service::ServiceSpec) -> bool {
         && !template.ports.iter().any(|port| port.is_ingress())
 }
 
-/// If a service sets network parameters, attaches it to a network, because it would otherwise share its node's
-/// network. Returns a warning about this.
+/// Attaches a service that sets network parameters to a network, because the service would otherwise share its
+/// node's network. Returns a warning if the service was attached.
 async fn isolate(node: &Node, spec: &mut ServiceSpec) -> Result<Option<String>, Error> {
     let template = &mut spec.task_template;
     let has_network = !spec.networks.is_empty()
@@ -201,7 +202,7 @@ async fn networks(node: &Node, spec: &ServiceSpec) -> Result<Networks, Error> {
     Ok(networks)
 }
 
-/// Sends a spec to the node. Returns the service's id, and `warnings` extended by those of the node.
+/// Sends a spec to the node. Returns the service's id, and `warnings` with the node's warnings appended.
 async fn store(
     call: &Call,
     target: &str,

@@ -76,7 +76,7 @@ fn no_swarm() -> Value {
     })
 }
 
-/// The state of the cluster as this node sees it. `settings` are missing while the node does not know them.
+/// The state of the cluster as this node sees it. `settings` is `None` until the node knows the swarm's settings.
 fn swarm(info: &Info, nodes: &[NodeEntry], settings: Option<Value>) -> Value {
     let managers = nodes.iter().filter(|entry| entry.node.spec.role == Role::Manager);
     let managers: Vec<Value> = managers
@@ -153,8 +153,8 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     }))
 }
 
-/// Responds without a digest. Clients ask for an image's digest before they create a service. Without one, they
-/// send the plain name, and the cluster resolves it.
+/// Responds without a digest. Clients ask for an image's digest before they create a service. If they get no
+/// digest, they send the plain image name, and the cluster resolves that name.
 pub(crate) fn distribution() -> Result<Reply, Error> {
     reply::ok(
         &json!({ "Descriptor": { "mediaType": "", "digest": "", "size": 0 }, "Platforms": [] }),

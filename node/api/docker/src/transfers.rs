@@ -1,6 +1,6 @@
 //! Pulls, pushes, loads, imports and saves images.
 //!
-//! A pull or a push uses the login that the client sends. Without one, it uses the logins of the cluster.
+//! A pull or a push uses the login that the client sends. If the client sends none, the cluster's logins are used.
 
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
@@ -52,7 +52,7 @@ pub(crate) async fn push(call: &Call, repository: &str) -> Result<Reply, Error> 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Transfer {
     Pull,
-    /// `size` is that of the image's manifest, in bytes.
+    /// `size` is the size of the image's manifest, in bytes.
     Push {
         size: u64,
     },

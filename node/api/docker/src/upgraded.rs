@@ -1,7 +1,8 @@
-//! The connection of a client after its upgrade.
+//! A client's connection after an HTTP upgrade.
 //!
-//! docker-py reads the head of the response through a buffer, and the output from the socket itself. It loses all
-//! output that arrives before it has read the head, so the first output waits for that.
+//! docker-py reads the head of the response through a buffer, but reads the output directly from the socket.
+//! Output that arrives before docker-py has read the head ends up in that buffer and is lost. The first output
+//! therefore waits until the client has read the head.
 
 use std::io::{self, Cursor};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Versions of Docker's API. A client asks for the newest one that both sides know.
+//! Versions of Docker's API. A client asks for the newest version that both sides know.
 
 use std::fmt;
 

@@ -35,8 +35,8 @@ pub(crate) async fn data_dir(node: &Node) -> Result<String, Error> {
     Ok(node.get::<Info>("/v1/info", &[]).await?.data_dir)
 }
 
-/// A volume in Docker's form. `Mountpoint` is set even before the directory exists, because scripts would take an
-/// empty path for `/`.
+/// A volume in Docker's form. `Mountpoint` is set even before the directory exists, because scripts would treat an
+/// empty path as `/`.
 pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
     json!({
         "Name": object.spec["Name"],
@@ -106,7 +106,8 @@ pub(crate) fn is_local(volume: &Object, info: &Info) -> bool {
         && (nodes.is_empty() || nodes.iter().any(|node| node["ID"] == here))
 }
 
-/// The native path that removes a volume from this node, and never deletes the data of other nodes.
+/// The native API path for removing a volume from this node. A request to this path never deletes the data on
+/// other nodes.
 pub(crate) fn local_path(volume: &str) -> String {
     path("volumes", volume) + "/local"
 }

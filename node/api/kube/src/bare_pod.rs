@@ -1,7 +1,7 @@
 //! Keeps a Pod without a workload running when only its labels or annotations change.
 //!
-//! A task cannot change, so it keeps the labels that it has started with. It is only replaced if a Service needs
-//! the new ones.
+//! A task cannot change, so it keeps the labels that it was started with. The task is only replaced if a Service
+//! selects by a changed label.
 
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
@@ -12,8 +12,8 @@ use crate::pod::ANNOTATIONS_LABEL;
 use crate::pod_metadata::tells_apart;
 use crate::world::{World, pod_labels};
 
-/// Gives `task`, the translation of the Pod at `root`, the labels of the Pod's existing service where that is
-/// possible.
+/// Copies the labels of the Pod's existing service to `task` where possible, so that the pod is not replaced.
+/// `task` is the translation of the Pod at `root`.
 pub(crate) fn keep_labels(world: &World<'_>, root: &Cursor<'_>, task: &mut TaskTemplate) {
     let Some(live) = world.live(root.key()).map(|it| &it.task_template) else { return };
     let hash = |task| Fingerprint::of(task).map(|it| it.hash);

@@ -16,7 +16,7 @@ use crate::world::World;
 
 const CLAIM: &str = "PersistentVolumeClaim";
 
-/// The volume of a claim, unless it has a PersistentVolume.
+/// The volume of a claim, unless the claim is bound to a PersistentVolume.
 pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
     let modes = root.get("spec.accessModes");
     if modes.texts().iter().any(|mode| mode.ends_with("Many")) {
@@ -42,8 +42,9 @@ pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
     vec![Native::Object(spec.into())]
 }
 
-/// Handles a claim or a StatefulSet whose volume is being deleted. A new one must not get the old data. A claim
-/// that is applied again keeps them, because its volume is then declared without the mark.
+/// Handles a claim or a StatefulSet whose volume is being deleted. A new claim or StatefulSet is refused, because
+/// it must not get the old data. An existing claim that is applied again keeps its data, because its volume is
+/// then declared without the label that marks it as released.
 pub(crate) fn check_released(world: &World<'_>, root: &Cursor<'_>, volume: &Name) {
     let find = |kind, name: &Name| {
         world.state.objects.iter().find(|it| it.kind() == kind && it.name() == name)
@@ -63,7 +64,8 @@ pub(crate) fn check_released(world: &World<'_>, root: &Cursor<'_>, volume: &Name
     }
 }
 
-/// Refuses a workload that begins to use a claim which is being deleted. Its data would be deleted later.
+/// Refuses a workload that starts to use a claim while the claim is being deleted. The workload's data would be
+/// deleted later.
 pub(crate) fn check_new_user(world: &World<'_>, root: &Cursor<'_>, at: &Cursor<'_>, volume: &Name) {
     let mut volumes = world.state.objects.iter().filter(|it| it.kind() == Kind::Volume);
     let is_released =
@@ -76,14 +78,15 @@ pub(crate) fn check_new_user(world: &World<'_>, root: &Cursor<'_>, at: &Cursor<'
     }
 }
 
-/// Whether a claim has lost its volume to `swarm volume rm`. The volume is then declared again. Otherwise a
-/// service would create one that does not belong to the claim.
+/// Whether `swarm volume rm` has removed the volume of a claim. The volume must then be declared again. Otherwise
+/// a service would create a volume that does not belong to the claim.
 pub(crate) fn has_lost_volume(world: &World<'_>, natives: &[Native]) -> bool {
     let [Native::Object(volume @ ObjectSpec::Volume(_))] = natives else { return false };
     !world.state.objects.iter().any(|it| it.kind() == Kind::Volume && it.name() == volume.name())
 }
 
-/// The PersistentVolume of a claim: the one that is named, or else the only one of its class that fits.
+/// The PersistentVolume of a claim: the volume that the claim names, or else the only volume of the claim's class
+/// that fits.
 pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
     let (spec, key) = (claim.get("spec"), claim.key());
     let mut volumes = world.all(&["PersistentVolume"], "");
@@ -103,7 +106,8 @@ pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Curs
     if let Some(found) = volumes.iter().find(is_reserved) {
         return Some(found.clone());
     }
-    // A claim without a class gets a volume of the cluster, and so does a claim that already has one.
+    // A claim without a class gets a native volume instead of a PersistentVolume. A claim that already has a
+    // native volume keeps it.
     let class = spec.get("storageClassName").text()?;
     let has_volume = |it: &ObjectSpec| it.kind() == Kind::Volume && *it.name() == key.native();
     if world.state.objects.iter().any(has_volume) {
@@ -117,7 +121,8 @@ pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Curs
             && size(it) >= quantity::units(wanted.str())
             && (selector.node.is_none() || selects(&selector, &it.get("metadata.labels").map()))
     });
-    // An arbitrary choice could give the pods different data later.
+    // Refuse instead of picking a volume: a later translation could pick another, and the pods would get different
+    // data.
     if let [one, other, ..] = &volumes[..] {
         let (one, other) = (one.key().title(), other.key().title());
         spec.get("volumeName").refuse(format!("is required: both {one} and {other} fit"));

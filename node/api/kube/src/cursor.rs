@@ -1,6 +1,6 @@
 //! A cursor into an object. It reads values, and reports errors with file, line and path.
 //!
-//! Types are checked against the table first, so a value of another type counts as missing here.
+//! Types are checked against the table of fields first, so a cursor treats a value of the wrong type as missing.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,12 +33,12 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The key of its object.
+    /// The key of the object that the cursor points into.
     pub(crate) fn key(&self) -> &'a Key {
         &self.object.key
     }
 
-    /// Whether its object comes from a record.
+    /// Whether the cursor's object comes from a record.
     pub(crate) fn is_recorded(&self) -> bool {
         self.object.file.is_empty()
     }
@@ -62,7 +62,7 @@ impl<'a> Cursor<'a> {
         self.node.is_some().then_some(self)
     }
 
-    /// Whether it is missing, empty, false or 0.
+    /// Whether the field is missing, empty, false or 0.
     pub(crate) fn is_empty(&self) -> bool {
         match self.node.map(|node| &node.value) {
             Some(Value::List(items)) => items.is_empty(),
@@ -97,12 +97,12 @@ impl<'a> Cursor<'a> {
         self.node?.text()
     }
 
-    /// Its text; empty if it is missing.
+    /// The field's text; empty if the field is missing.
     pub(crate) fn str(&self) -> &'a str {
         self.text().unwrap_or_default()
     }
 
-    /// Its text; `None` if it is missing or empty.
+    /// The field's text; `None` if the field is missing or empty.
     pub(crate) fn non_empty(&self) -> Option<&'a str> {
         self.text().filter(|text| !text.is_empty())
     }
@@ -117,7 +117,7 @@ impl<'a> Cursor<'a> {
         self.fields().into_iter().map(|(name, at)| (name.to_owned(), at.str().to_owned())).collect()
     }
 
-    /// A whole number. As in YAML 1.1, which Kubernetes reads, 0644 is octal.
+    /// A whole number. 0644 is octal, because Kubernetes reads YAML 1.1.
     pub(crate) fn int(&self) -> Option<i64> {
         let text = self.text()?;
         match text.strip_prefix("0o").or_else(|| text.strip_prefix('0').filter(|it| !it.is_empty()))

@@ -42,7 +42,8 @@ pub(crate) fn bytes<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Vec<u8>> {
     values
 }
 
-/// The contents of a ConfigMap or Secret, by key. A secret cannot be empty, so an empty value is plain.
+/// The contents of a ConfigMap or Secret, by key. A native secret cannot be empty, so an empty value is returned
+/// as plain content.
 pub(crate) fn contents<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
     let content =
         |(key, bytes): (&'a str, Vec<u8>)| match root.key().kind == "Secret" && !bytes.is_empty() {

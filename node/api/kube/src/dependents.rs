@@ -1,4 +1,4 @@
-//! Jobs that name a CronJob as their owner, as those of `kubectl create job --from` do.
+//! Jobs that name a CronJob as their owner, like the Jobs that `kubectl create job --from` creates.
 
 use crate::cursor::Cursor;
 use crate::names::Key;

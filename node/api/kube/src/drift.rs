@@ -107,7 +107,7 @@ fn variables(container: &mut Json, declared: &Settings, live: &Settings) {
     set(container, "env", all.into());
 }
 
-/// Sets the first container's limit and request to the pod's totals minus those of the other containers.
+/// Sets the first container's limit and request to the pod's totals minus the amounts of the other containers.
 fn resource(first: &mut Json, others: &[Json], name: &str, totals: [u64; 2]) {
     let unit = if name == "cpu" { 1 } else { 1000 };
     // A request defaults to the limit.

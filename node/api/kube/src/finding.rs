@@ -34,7 +34,7 @@ impl Finding {
         self.reason.ends_with(MISSING)
     }
 
-    /// An error in a file that belongs to no object.
+    /// An error that concerns a file, but no particular object in it.
     pub(crate) fn in_file(file: &str, line: usize, reason: impl Into<String>) -> Self {
         let (object, path, reason) = (String::new(), String::new(), reason.into());
         Self { file: file.to_owned(), line, object, path, reason, is_refusal: true }

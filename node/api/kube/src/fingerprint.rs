@@ -1,5 +1,5 @@
-//! Fingerprints: a label on each task template tells which pod template it was translated from, and whether
-//! `swarm service update` has changed it since.
+//! Fingerprints: a label on each task template. The label tells which pod template the task template was
+//! translated from, and whether `swarm service update` has changed the task template since.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use swarm_model::template::plain;
 use crate::names::hash;
 use crate::quantity::thousandths;
 
-/// A container label. Its value is the hash of the pod template, a dot, and the digest of its [`Settings`].
+/// A container label. Its value is the hash of the pod template, a dot, and the digest of the task's [`Settings`].
 pub(crate) const LABEL: &str = "io.kubernetes.pod.template";
 
 /// The task settings that are shown in the pod template if a native command changes them.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
-    /// Without the digest that the cluster has added to its tag.
+    /// The image, without the digest that the cluster has added to its tag.
     pub(crate) image: String,
     pub(crate) command: Vec<String>,
     pub(crate) args: Vec<String>,
@@ -25,7 +25,7 @@ pub(crate) struct Settings {
     pub(crate) workdir: Option<String>,
     /// The limit and the request in thousandths of a core; 0 if there is none.
     pub(crate) cpu: [u64; 2],
-    /// The same in bytes.
+    /// The memory limit and request in bytes; 0 if there is none.
     pub(crate) memory: [u64; 2],
 }
 
@@ -151,7 +151,7 @@ impl Fingerprint {
         Some(Self { hash: hash.to_owned(), digest: digest.to_owned() })
     }
 
-    /// Whether the settings of `task` are still those of its translation.
+    /// Whether the settings of `task` are unchanged since it was translated.
     pub(crate) fn matches(&self, task: &TaskTemplate) -> bool {
         self.digest == Settings::of(task).digest()
     }

@@ -1,7 +1,7 @@
 //! The revisions of a workload: its pod templates, numbered as `kubectl rollout history` shows them.
 //!
 //! The record has the newest template from a manifest. Once the template has changed, a second config holds the
-//! earlier ones. If `swarm service` has changed the template since, the result counts as one more revision.
+//! earlier templates. If `swarm service` has changed the newest template, the result counts as one more revision.
 
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;
@@ -16,7 +16,7 @@ use crate::native::Native;
 use crate::world::{WORKLOADS, World};
 use crate::{drift, record};
 
-/// Size limit of the earlier templates of a workload. The newest one is always kept.
+/// Size limit for the earlier templates of a workload. The newest of these templates is always kept.
 const BYTES_MAX: usize = 256 * 1024;
 const CAUSE: &str = "kubernetes.io/change-cause";
 
@@ -61,7 +61,7 @@ pub struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    /// The history of a recorded workload. `objects` are those of [`State`](crate::State).
+    /// The history of a recorded workload. `objects` are the objects in [`State`](crate::State).
     pub fn of(workload: &'a Json, objects: &'a [ObjectSpec]) -> Self {
         let metadata = &workload["metadata"];
         let name = Key::of(workload).history();
@@ -79,7 +79,7 @@ impl<'a> History<'a> {
         Self { workload, objects, earlier, recorded }
     }
 
-    /// The pod template that describes the tasks of `task`.
+    /// The pod template that describes the task template `task`.
     pub fn describe(&self, task: &TaskTemplate) -> Revision {
         let fingerprint = Fingerprint::of(task);
         let is_origin =
@@ -95,8 +95,8 @@ impl<'a> History<'a> {
         Revision { annotations, ..Revision::new(0, template) }
     }
 
-    /// All revisions, the current one last. `live` is the template of the workload's service, unless the service
-    /// is older than the record.
+    /// All revisions, the current one last. `live` is the template of the workload's service. Pass `None` if the
+    /// service is older than the record.
     pub fn revisions(&self, live: Option<&TaskTemplate>) -> Vec<Revision> {
         let mut all: Vec<Revision> = self.earlier.iter().chain([&self.recorded]).cloned().collect();
         if let Some(live) =

@@ -45,7 +45,7 @@ pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
     }
 }
 
-/// A field of the spec with its default, in a form that ignores order and empty parts.
+/// The value of a field of the spec, or its default. The returned form ignores order and empty parts.
 fn value(root: &Cursor<'_>, field: &str) -> String {
     let (key, at) = (root.key(), root.get("spec").get(field));
     let json: Json = match (key.kind.as_str(), field) {
@@ -56,7 +56,7 @@ fn value(root: &Cursor<'_>, field: &str) -> String {
     canonical(&json, false)
 }
 
-/// The names of a StatefulSet's claim templates. They decide which data its pods have.
+/// The names of a StatefulSet's claim templates. These names decide which data the StatefulSet's pods get.
 fn claims<'a>(root: &Cursor<'a>) -> Vec<&'a str> {
     let templates = root.get("spec.volumeClaimTemplates").items();
     templates.iter().map(|it| it.get("metadata.name").str()).collect()

@@ -1,4 +1,4 @@
-//! The kinds of objects: their API versions, and what they become.
+//! The kinds of objects: their API versions, and the native objects that they are translated into.
 
 use swarm_model::similar::meant;
 

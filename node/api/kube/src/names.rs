@@ -18,9 +18,9 @@ pub const CLAIM_TEMPLATE_LABEL: &str = "kubernetes.io/claim-template";
 pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 /// The container label that holds the pod's namespace.
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
-/// The start of the name of each config with the metadata of single pods.
+/// The name prefix of the configs that hold the metadata of individual pods.
 pub(crate) const POD_METADATA_PREFIX: &str = "kube.pods.";
-/// The network of all pods. Its name is the domain of the names in it.
+/// The network of all pods. The network's name is also the DNS domain of the names in that network.
 pub(crate) const NETWORK: &str = "cluster.local";
 /// The namespace that is left out of names.
 pub(crate) const DEFAULT: &str = "default";
@@ -60,17 +60,17 @@ impl Key {
         }
     }
 
-    /// The name of the service, balancer or volume that is made from it.
+    /// The name of the service, balancer or volume that is made from this object.
     pub(crate) fn native(&self) -> Name {
         valid_name(&self.full_name())
     }
 
-    /// The name of a config or secret for one of its parts.
+    /// The name of the config or secret for one part of this object.
     pub(crate) fn part(&self, part: &str) -> Name {
         valid_name(&format!("{}.{part}", self.full_name()))
     }
 
-    /// The name of its record.
+    /// The name of this object's record.
     pub(crate) fn record(&self) -> Name {
         valid_name(&format!("kube.{}.{}", self.kind.to_lowercase(), self.full_name()))
     }

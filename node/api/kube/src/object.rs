@@ -11,7 +11,7 @@ use crate::names::Key;
 #[derive(Clone)]
 pub struct Object {
     pub(crate) key: Key,
-    /// Its file; empty if it comes from a record.
+    /// The object's file; empty if the object comes from a record.
     pub(crate) file: String,
     pub(crate) tree: Node,
     /// Fields that the API server adds to the metadata of its record, like `managedFields`.
@@ -67,7 +67,7 @@ pub fn is_manifest(text: &str) -> bool {
     }
 }
 
-/// The objects in the text of a file. Those without a namespace get `namespace`.
+/// The objects in the text of a file. Objects without a namespace get `namespace`.
 ///
 /// # Errors
 /// The first line that is neither YAML nor JSON, or a document that is not an object of Kubernetes.

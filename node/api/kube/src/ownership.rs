@@ -74,7 +74,7 @@ impl<'a> Ownership<'a> {
     }
 
     /// The existing objects to remove. Volumes are never removed. `staying` are the Kubernetes objects that exist
-    /// after the request. `changed` are those that were deleted or fully declared again.
+    /// after the request. `changed` are the Kubernetes objects that were deleted or fully declared again.
     pub(crate) fn unneeded(&self, state: &State, staying: &[&Key], changed: &[&Key]) -> Vec<Id> {
         let records: BTreeSet<Name> = staying
             .iter()
@@ -82,7 +82,8 @@ impl<'a> Ownership<'a> {
             .collect();
         let owners = |keys: &[&Key]| keys.iter().map(|key| key.owner()).collect::<BTreeSet<_>>();
         let (staying, changed) = (owners(staying), owners(changed));
-        // If a Secret was deleted while in use, its secrets are removed when their services change.
+        // If a Secret was deleted while in use, its native secrets are removed when the services that use them
+        // change.
         let users = state
             .services
             .iter()
@@ -103,7 +104,8 @@ impl<'a> Ownership<'a> {
         made.filter(|(id, owner)| goes(id, owner)).map(|(id, _)| id.clone()).collect()
     }
 
-    /// Declares the pod network if it is needed. All sets share it, so it stays in the set that created it.
+    /// Declares the pod network if it is needed. All sets share this network, so it stays in the set that created
+    /// it.
     pub(crate) fn add_network(&self, changes: &mut Changes) {
         let mut programs = changes.services.iter().map(|it| it.task_template.runtime.program());
         let is_needed = changes.objects.iter().any(|it| it.kind() == Kind::Balancer)

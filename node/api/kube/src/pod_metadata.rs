@@ -1,7 +1,7 @@
 //! The labels and annotations that clients add to single pods of a workload.
 //!
-//! A task cannot change, so a config of the workload holds them by task id. Only clients of the API see them.
-//! Services and budgets select by the labels of the template.
+//! A task cannot change, so a config of the workload holds the added labels and annotations, by task id. Only
+//! clients of the API see them. Services and budgets select by the labels of the template.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,8 @@ impl PodMetadata {
         }
     }
 
-    /// A Service or budget that selects a pod with only one of the two sets of labels, like `Service/web`.
+    /// A Service or budget that would be affected if a pod's labels changed from `old` to `new`, like
+    /// `Service/web`. It is affected if it selects only one of the two sets of labels.
     pub fn affected(&self, objects: &[ObjectSpec], old: &Labels, new: &Labels) -> Option<String> {
         let has_selector = |config: &&ConfigSpec| {
             let title = config.labels.get(RECORD_LABEL).and_then(|it| it.split_once('/'));
@@ -72,7 +73,7 @@ pub(crate) fn tells_apart(root: &Cursor<'_>, one: &Labels, other: &Labels) -> bo
     matches(&selector, one) != matches(&selector, other)
 }
 
-/// Warns about each label in the selector of a Service that was added to a single pod.
+/// Warns if the selector of a Service uses a label that was added to an individual pod.
 pub(crate) fn check_selector(world: &World<'_>, selector: &Cursor<'_>) {
     let is_here = |config: &&ConfigSpec| {
         let owner = || config.labels.get(OWNER_LABEL)?.split('/').nth(1);

@@ -15,7 +15,7 @@ use crate::names::{DEFAULT, OWNER_LABEL, RECORD_LABEL, WAITING_LABEL};
 use crate::object::{self, Object};
 use crate::table::TYPES;
 
-/// Stands for each value of a Secret that is not empty: `(hidden)` in base64.
+/// The placeholder for each non-empty value of a Secret: `(hidden)` in base64.
 pub const HIDDEN: &str = "KGhpZGRlbik=";
 /// An annotation in which kubectl keeps a copy of the whole object.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -25,9 +25,9 @@ pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration
 pub struct Recorded {
     /// The object.
     pub json: Json,
-    /// The name of the service, balancer or volume that is made from it.
+    /// The name of the service, balancer or volume that is made from the object.
     pub native: Name,
-    /// Whether objects that it needs were missing when it was applied.
+    /// Whether the object waits for other objects, which were missing when it was applied.
     pub waits: bool,
 }
 
@@ -40,8 +40,8 @@ impl Recorded {
     }
 }
 
-/// An object as JSON, with the types that Kubernetes gives its fields. A Secret keeps its values, but copies of
-/// them in its annotations are removed.
+/// An object as JSON, with the types that Kubernetes gives its fields. A Secret keeps its values, but annotations
+/// that hold copies of the values are removed.
 pub fn typed(object: &Object) -> Json {
     let findings = Default::default();
     let root = Cursor::root(object, &findings);
@@ -79,7 +79,8 @@ pub(crate) fn of(object: &Object) -> ConfigSpec {
     ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
 }
 
-/// The records that wait for missing objects, by name. Each is in the form that is stored once the wait is over.
+/// The records that wait for missing objects, by name. Each record is returned without its waiting label, as it
+/// will be stored once the wait is over.
 pub(crate) fn after_wait(objects: &[ObjectSpec]) -> BTreeMap<Name, ConfigSpec> {
     let configs = objects.iter().filter_map(ConfigSpec::of);
     let mut records = BTreeMap::new();
@@ -150,7 +151,8 @@ pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
     object::read("", text, DEFAULT).ok()?.pop().filter(|it| it.key.record() == config.name)
 }
 
-/// Converts a value to JSON by its type in the table. For the type `any`, the YAML scalar decides.
+/// Converts a value to JSON according to its type in the table. For the type `any`, the YAML scalar's own type is
+/// used.
 pub(crate) fn json(at: &Cursor<'_>, form: &str) -> Json {
     let Some(node) = at.node else { return if form == "text" { "".into() } else { Json::Null } };
     let inner = form.get(2..).filter(|_| form.starts_with(['[', '{']));

@@ -20,10 +20,10 @@ use crate::world::{WORKLOADS, World, pod_labels, template};
 /// The range from which node ports are allocated.
 const NODE_PORTS: Range<u16> = 30000..32768;
 
-/// The label that a Service without a selector selects. It is invalid in Kubernetes, so no pod has it.
+/// The label that a Service without a selector selects. This label is invalid in Kubernetes, so no pod has it.
 const NO_PODS: &str = "io.kubernetes.service:no-selector";
 
-/// The labels with the hash of a pod's template. Tasks have it in their fingerprint instead.
+/// The labels with the hash of a pod's template. Tasks have this hash in their fingerprint instead.
 const HASH_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
@@ -85,7 +85,7 @@ pub(crate) fn balancer(
     vec![Native::Object(balancer.into())]
 }
 
-/// The selector of a Service's balancer, and the specs of the pods that it routes to.
+/// The selector of a Service's balancer, and the specs of the pods that the balancer routes to.
 fn members<'a>(
     world: &'a World<'_>,
     spec: &Cursor<'_>,
@@ -195,7 +195,7 @@ fn balance(spec: &Cursor<'_>) -> Balance {
     }
 }
 
-/// Keeps the node port of an existing Service, or allocates a free one from a hash of the Service's name.
+/// Keeps the node port of an existing Service, or allocates a free port based on a hash of the Service's name.
 fn node_port(
     world: &World<'_>,
     root: &Cursor<'_>,

@@ -12,7 +12,7 @@ use crate::object::Object;
 pub struct Request {
     /// The objects of the files.
     pub objects: Vec<Object>,
-    /// Whether they are removed instead of applied.
+    /// Whether the objects are removed instead of applied.
     pub delete: bool,
     /// The set that new objects belong to.
     pub set: Option<Name>,

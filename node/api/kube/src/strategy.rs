@@ -6,7 +6,7 @@ use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 
 use crate::cursor::Cursor;
 
-/// A pod that ends within this time has failed, even without `minReadySeconds`.
+/// A pod that exits within this time has failed, even without `minReadySeconds`.
 const MONITOR_MIN_MS: u64 = 1000;
 
 /// The rules for updates. As in Kubernetes, a failed update stops and is not rolled back.
@@ -21,7 +21,7 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
         let share = strategy.get("rollingUpdate").get(field).str().parse().unwrap_or(default);
         let total = replicas.max(1) as usize;
         let count = match (kind, field, share) {
-            // Kubernetes rounds only this share down.
+            // Kubernetes rounds this percentage down, and all others up.
             ("Deployment", "maxUnavailable", Share::Percent(percent)) => {
                 total * usize::from(percent) / 100
             }
@@ -33,7 +33,7 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     let (parallelism, order) = match (strategy.get("type").str(), number("maxSurge", default)) {
         ("Recreate", _) => (0, Some(Order::StopFirst)),
         (_, 0) => (number("maxUnavailable", default).max(1), Some(Order::StopFirst)),
-        // The new pod starts first, unless it needs the ports or the volumes of the old one.
+        // The new pod starts first, unless it needs the ports or the volumes of the old pod.
         (_, surge) => (surge, None),
     };
     if strategy.get("type").str() == "OnDelete" {

@@ -128,14 +128,15 @@ fn staying<'a>(
     objects
 }
 
-/// Whether a job outside the request stays as it is. A new value of a ConfigMap or Secret would run it again.
-/// Only a Service may need new labels on a Pod.
+/// Whether a job that is not in the request is left unchanged. Declaring the job again with a new value of a
+/// ConfigMap or Secret would run it again. The exception is a Pod when the request contains a Service, since the
+/// Service may need new labels on the Pod.
 fn keeps_its_run(key: &Key, live: &ServiceSpec, given: &BTreeMap<&Key, &Object>) -> bool {
     let may_be_selected = key.kind == "Pod" && given.keys().any(|it| it.kind == "Service");
     live.mode.is_job() && live.schedule.is_none() && !may_be_selected
 }
 
-/// Whether a Deployment is paused before it has a service. As in Kubernetes, it gets no pods.
+/// Whether a Deployment is paused before it has a service. As in Kubernetes, such a Deployment gets no pods.
 fn is_created_paused(root: &Cursor<'_>, live: Option<&ServiceSpec>) -> bool {
     let waits = holds::is_paused(root) && live.is_none();
     if waits && !root.is_recorded() {
@@ -188,7 +189,8 @@ fn natives<'a>(world: &World<'a>) -> Made<'a> {
     made
 }
 
-/// Whether a service uses a Secret of the request. Declaring the service gives it the new values.
+/// Whether a service uses a Secret that is in the request. Such a service must be declared again to get the new
+/// values.
 fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool {
     let Some(Native::Service(service)) = natives.last() else { return false };
     let used = &service.task_template.runtime.program().secrets;
@@ -198,7 +200,7 @@ fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool 
     secrets.any(|secret| used.iter().any(|it| it.name == secret.id().1.as_str()))
 }
 
-/// The refusals and warnings about the files, and any new ones that the request causes for recorded objects.
+/// The refusals and warnings about the files, and any new findings that the request causes for recorded objects.
 fn new_findings(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
     let (known, mut found): (BTreeSet<_>, BTreeSet<_>) =
         before.into_iter().partition(|it| it.file.is_empty());

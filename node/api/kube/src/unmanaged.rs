@@ -1,4 +1,4 @@
-//! Services that do not come from manifests, as Deployments, DaemonSets, Jobs and CronJobs.
+//! Shows services that do not come from manifests as Deployments, DaemonSets, Jobs and CronJobs.
 //!
 //! The objects only describe the services. They lack mounts, probes and placement, so they cannot be applied.
 

@@ -70,7 +70,7 @@ pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
     natives
 }
 
-/// The number of replicas. If the object has none, an existing service keeps its current number.
+/// The number of replicas. If the object does not set it, an existing service keeps its current number.
 fn replicas(world: &World<'_>, root: &Cursor<'_>) -> u32 {
     let live = match world.live(root.key()).map(|service| service.mode) {
         Some(ServiceMode::Replicated { replicas }) => replicas,

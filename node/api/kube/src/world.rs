@@ -50,8 +50,8 @@ impl<'a> World<'a> {
         objects.map(|object| Cursor::root(object, &self.findings)).collect()
     }
 
-    /// The object of this kind that the field `name` refers to. If it is missing and not optional, the field is
-    /// refused.
+    /// The object of this kind that the field `name` refers to. If the object is missing and not optional, the
+    /// field is refused.
     pub(crate) fn find(
         &self,
         kind: &str,

@@ -17,7 +17,7 @@ impl<'a> Sent<'a> {
     /// The object in the body of a request. An empty body has no fields.
     ///
     /// # Errors
-    /// When it is damaged.
+    /// When the body is damaged.
     pub(crate) fn of(call: &'a Call) -> Result<Self, Error> {
         match call.body.strip_prefix(b"k8s\0") {
             Some(envelope) => Self::Protobuf(envelope).part("raw", 2),

@@ -1,7 +1,7 @@
 //! PodDisruptionBudgets as they are declared. Pure.
 //!
-//! The `MinAvailable` of a service can be lower than its budget, because an update must be able
-//! to stop a pod. Evictions have no such need.
+//! The `MinAvailable` of a service can be lower than its budget, because an update must be able to stop a pod.
+//! Evictions need no such exception, so they are checked against the declared budget.
 
 use serde_json::Value;
 use swarm_model::share::Share;
@@ -19,7 +19,7 @@ pub(crate) struct Count {
 }
 
 impl Count {
-    /// The pods of a workload; `None` if the budget does not apply to it.
+    /// Counts the pods of a workload; `None` if the budget does not apply to the workload.
     pub(crate) fn of(snapshot: &Snapshot, budget: &Record, workload: &Record) -> Option<Self> {
         let (spec, object) = (&budget.object.json["spec"], &workload.object.json);
         let pod = object.pointer("/spec/template").unwrap_or(object);
@@ -40,7 +40,7 @@ impl Count {
     }
 }
 
-/// How many of `wanted` pods the spec of a budget keeps.
+/// How many of the `wanted` pods must stay available according to the spec of a budget.
 fn declared(spec: &Value, wanted: usize) -> usize {
     let pods = |field: &str| {
         let text = spec[field].as_str().map_or_else(|| spec[field].to_string(), str::to_owned);

@@ -23,7 +23,8 @@ pub(crate) struct Shared<T> {
 type Values<T> = Mutex<BTreeMap<&'static str, Arc<Shared<T>>>>;
 
 impl<T: Default + Send + 'static> Shared<T> {
-    /// The value with this key. It begins as the default, and stays while somebody holds it.
+    /// The value with this key. A new value starts as the default. The value stays cached while any request holds
+    /// it.
     pub(crate) fn of(node: &Node, key: &'static str) -> Arc<Self> {
         let values: Arc<Values<T>> = node.0.replica().cache();
         let mut all = lock(&values);
@@ -44,7 +45,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Removes a value when nobody has used or held it for a while.
+/// Removes a value when no request has used or held it for a while.
 async fn expire<T>(values: Arc<Values<T>>, key: &'static str) {
     loop {
         tokio::time::sleep(LINGER).await;

@@ -1,7 +1,7 @@
-//! Frees the data of deleted claims and namespaces, but never while a pod uses them.
+//! Frees the data of deleted claims and namespaces, but never while a pod uses the data.
 //!
-//! A whole volume is marked as released, and the leader removes it after its last user. If the volume has to stay,
-//! its nodes delete the data during the request.
+//! To delete a whole volume, the volume is marked as released, and the leader removes it when its last user is
+//! gone. If the volume itself has to stay, its nodes delete the data during the request.
 
 use std::time::Duration;
 
@@ -33,15 +33,16 @@ const STOP_PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Release {
     /// The volumes to declare, with the mark that makes the leader remove them.
     pub(crate) volumes: Vec<ObjectSpec>,
-    /// Whether the object has no record to delete now. The leader deletes that of a claim with its volume.
+    /// Whether the request must not delete a record. The leader deletes a claim's record later, together with the
+    /// claim's volume.
     pub(crate) keeps_record: bool,
     /// Whether the namespace is shown as terminating, and then disappears.
     pub(crate) is_terminating: bool,
     pub(crate) warnings: Vec<String>,
 }
 
-/// Waits for stopping pods that use the claim of a DELETE request, as they do just after a scale-down. Call it
-/// without the write lock.
+/// Waits for stopping pods that still use the claim that a DELETE request names. Such pods exist just after a
+/// scale-down. Call this without holding the write lock.
 pub(crate) async fn await_stops(node: &Node, target: &Target) {
     if target.resource.kind != CLAIM {
         return;
@@ -74,7 +75,7 @@ fn is_stopping(snapshot: &Snapshot, target: &Target) -> bool {
     snapshot.view.tasks.values().any(|task| uses_data(task, volume.id, slot) && ends(task))
 }
 
-/// Whether services mount a volume, and all of them are scaled to 0.
+/// Whether a volume is mounted by at least one service, and all those services are scaled to 0.
 fn is_idle(snapshot: &Snapshot, volume: &Object) -> bool {
     let mut users = services(&snapshot.view, volume.id).peekable();
     users.peek().is_some()
@@ -84,7 +85,7 @@ fn is_idle(snapshot: &Snapshot, volume: &Object) -> bool {
 /// Frees the data of the object that a DELETE request names, or returns the changes that do so.
 ///
 /// # Errors
-/// When a pod uses data that would have to be deleted now, or their node is down.
+/// When a pod uses data that would have to be deleted now, or the node that holds the data is down.
 pub(crate) async fn release(
     call: &Call,
     target: &Target,
@@ -151,7 +152,8 @@ async fn of_claim(
         });
     };
     if is_idle(snapshot, volume) {
-        // The services refer to the volume, so it stays, without data and without a mark.
+        // The services still refer to the volume, so the volume stays. Its data is deleted, and it is not marked
+        // as released.
         check_unused(target, snapshot, volume, None)?;
         let data = snapshot.view.volume_data.get(&volume.id);
         for home in data.into_iter().flat_map(|it| it.nodes.keys()) {
@@ -176,7 +178,7 @@ async fn of_claim(
     })
 }
 
-/// Deletes the directory of one pod, and then the volume if nothing is left of it. Returns the warnings.
+/// Deletes the directory of one pod, and then the volume if it is now empty and unused. Returns the warnings.
 async fn of_member(
     node: Option<&Node>,
     target: &Target,

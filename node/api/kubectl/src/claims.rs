@@ -27,11 +27,11 @@ pub(crate) struct Member<'a> {
     pub(crate) volume: Option<&'a Object>,
     /// The StatefulSet and the claim template, unless the StatefulSet was deleted.
     pub(crate) template: Option<(&'a Record, &'a Value)>,
-    /// Whether it has data, or a pod with a node.
+    /// Whether the claim has data, or has a pod that is assigned to a node.
     pub(crate) is_bound: bool,
 }
 
-/// The kind, namespace and name of the Kubernetes object that a native one was made from.
+/// The kind, namespace and name of the Kubernetes object that a native object was made from.
 pub(crate) fn owner(labels: &BTreeMap<String, String>) -> Option<[&str; 3]> {
     labels.get(OWNER_LABEL)?.split('/').collect::<Vec<_>>().try_into().ok()
 }
@@ -42,7 +42,7 @@ pub(crate) fn volumes(snapshot: &Snapshot) -> impl Iterator<Item = (&Object, [&s
     volumes.filter_map(|it| Some((&**it, owner(it.spec.labels())?)))
 }
 
-/// The volume of a declared claim; `None` if it has a PersistentVolume.
+/// The volume of a declared claim; `None` if the claim is bound to a PersistentVolume.
 pub(crate) fn volume_of<'a>(snapshot: &'a Snapshot, claim: &Record) -> Option<&'a Object> {
     let volume = snapshot.view.object_named(Kind::Volume, &claim.object.native)?;
     (owner(volume.spec.labels())? == [CLAIM, claim.namespace(), claim.name()]).then_some(&**volume)
@@ -66,7 +66,8 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
     for (volume, [_kind, namespace, set]) in
         volumes(snapshot).filter(|(_, [kind, ..])| *kind == "StatefulSet")
     {
-        // Volumes of earlier versions have no label. Their names end with that of the template.
+        // Volumes that earlier versions created have no label. The name of such a volume ends with the name of the
+        // claim template.
         let label = volume.spec.labels().get(CLAIM_TEMPLATE_LABEL).map(String::as_str);
         let template =
             label.or_else(|| volume.spec.name().as_str().rsplit('.').next()).unwrap_or_default();

@@ -62,7 +62,7 @@ pub(crate) async fn delete(
     Ok(reply)
 }
 
-/// Deletes one object as a request for its own path does, and returns the warnings.
+/// Deletes one object in the same way as a DELETE request for that object's own path, and returns the warnings.
 async fn delete_one(call: &Call, target: Target) -> Result<Vec<HeaderValue>, Error> {
     let special = match target.resource.kind {
         "Pod" => eviction::delete(call, &target).boxed().await?,

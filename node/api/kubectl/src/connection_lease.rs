@@ -4,7 +4,8 @@ use std::convert::Infallible;
 
 use tokio::sync::mpsc;
 
-/// An extension of each request on the TCP port. The connection counts as open while a clone of it exists.
+/// An HTTP extension that is attached to each request on the TCP port. The connection counts as open while a clone
+/// of the lease exists.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease(mpsc::Sender<Infallible>);
 

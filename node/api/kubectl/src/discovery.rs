@@ -40,7 +40,7 @@ const SHORT_NAMES: [(&str, &str); 23] = [
 const IN_ALL: [&str; 6] =
     ["Pod", "Service", "DaemonSet", "Job", "CronJob", "HorizontalPodAutoscaler"];
 
-/// The document at a path; `None` if the path is not one of discovery.
+/// The discovery document at a path; `None` if the path is not a discovery path.
 pub(crate) fn document(path: &[&str]) -> Option<Value> {
     let versions: BTreeSet<&str> = Resource::all().iter().map(|it| it.version).collect();
     let known = |version: String| versions.get(&*version).copied();
@@ -83,7 +83,8 @@ pub(crate) fn document(path: &[&str]) -> Option<Value> {
     })
 }
 
-/// An OpenAPI 2 document without schemas, in protobuf. kubectl 1.27 needs one, although it uses version 3.
+/// An OpenAPI 2 document without schemas, in protobuf. kubectl 1.27 requires this document, although it uses
+/// OpenAPI 3.
 pub(crate) fn openapi_v2() -> Reply {
     const MEDIA: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
     // The fields are `swagger: "2.0"` and `info: {title: "swarm", version: "1"}`.
@@ -91,7 +92,8 @@ pub(crate) fn openapi_v2() -> Reply {
     reply::stream(MEDIA, futures::stream::iter([DOCUMENT.to_owned()]))
 }
 
-/// The error for a path that is not served. For a removed API version and a custom resource, it has the reason.
+/// The error for a path that is not served. For a removed API version or a custom resource, the error gives the
+/// reason.
 pub(crate) fn not_found(path: &[&str]) -> Error {
     let mut message = "the server could not find the requested resource".to_owned();
     if let ["apis", group, version, "namespaces", _, plural, ..]

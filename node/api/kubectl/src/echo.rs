@@ -1,4 +1,5 @@
-//! Echoes: objects that a client sends back as it has read them. They must not change what runs. Pure.
+//! Echoes: objects that a client sends back exactly as it has read them. An echo must not change any running
+//! workload. Pure.
 
 use serde_json::Value;
 use swarm_kube::{LAST_APPLIED, is_equivalent};
@@ -6,8 +7,8 @@ use swarm_kube::{LAST_APPLIED, is_equivalent};
 use crate::edit::Existing;
 use crate::{fields, versions};
 
-/// Whether `new`, the object to store, differs from `old` only in defaults and in what clients note about their
-/// own requests. For a Job no metadata counts: if its ConfigMap has changed, a new label would run it again.
+/// Whether `new`, the object to store, differs from `old` only in defaults and in the clients' own bookkeeping.
+/// For a Job, all metadata is ignored: storing a new label would run the Job again if its ConfigMap has changed.
 pub(crate) fn is_echo(new: &Value, old: &Existing) -> bool {
     let [declared, shown] =
         [&old.declared, &old.shown].map(|it| essence(versions::stored(it.clone())));
@@ -33,8 +34,8 @@ fn essence(mut object: Value) -> Value {
     object
 }
 
-/// Removes the defaults and the chosen node from an applied Pod whose spec is otherwise unchanged. To declare them
-/// would replace the pod.
+/// Removes the defaults and the chosen node from an applied Pod whose spec is otherwise unchanged. Declaring those
+/// values would replace the pod.
 pub(crate) fn remove_defaults(pod: &mut Value, old: &Existing) {
     if pod["kind"] == "Pod" && is_equivalent(&pod["spec"], &old.shown["spec"]) {
         pod["spec"] = old.declared["spec"].clone();

@@ -61,16 +61,16 @@ pub(crate) struct Edit {
 
 /// An object that exists.
 pub(crate) struct Existing {
-    /// As it was applied.
+    /// The object as it was applied.
     pub(crate) declared: Value,
-    /// As clients read it, with defaults and status.
+    /// The object as clients read it, with defaults and status.
     pub(crate) shown: Value,
 }
 
 /// Decodes the body of a request.
 ///
 /// # Errors
-/// When it is not what its media type says.
+/// When the body does not match its media type.
 pub(crate) fn decode(media: &str, body: &[u8]) -> Result<Value, Error> {
     if media.ends_with("protobuf") {
         protobuf::object(body).map_err(|why| Error::bad(format!("the body cannot be read: {why}")))
@@ -101,7 +101,7 @@ fn several(count: usize) -> Error {
 /// Checks the `resourceVersion` and the `uid` in the metadata of a request, or in its preconditions.
 ///
 /// # Errors
-/// When the object has others.
+/// When the object has a different `resourceVersion` or `uid`.
 pub(crate) fn check_current(target: &Target, given: &Value, shown: &Value) -> Result<(), Error> {
     let differs = |name: &str| {
         !given[name].is_null() && given[name] != "" && given[name] != shown["metadata"][name]
@@ -170,7 +170,8 @@ impl Edit {
         field_managers::apply(&old, &versions::stored(new), &manager, force, &self.now)
     }
 
-    /// The patched object, or the one in the body. A JSON patch may refer to all fields that its client has read.
+    /// The patched object, or the object in the body. A JSON patch may refer to all fields that its client has
+    /// read.
     fn changed(&self, declared: &Value, shown: &Value) -> Result<Value, Error> {
         match self.verb {
             Verb::Create | Verb::Replace | Verb::Apply { .. } => Ok(self.body.clone()),
@@ -213,7 +214,7 @@ impl Edit {
         Ok(new)
     }
 
-    /// Checks that an object matches the path, and gives its fields the types in which they are stored.
+    /// Checks that an object matches the path, and converts its fields to the types that they are stored with.
     fn checked(&self, target: &Target, mut object: Value) -> Result<Value, Error> {
         let (kind, version) = (target.resource.kind, target.resource.version);
         if let Some(items) = object["items"].as_array().filter(|_| object["kind"] != kind) {
@@ -254,7 +255,7 @@ impl Edit {
         let mut object = swarm_kube::typed(&only(&object.to_string(), "")?);
         secret::encode_strings(&mut object);
         if let Some(metadata) = object["metadata"].as_object_mut() {
-            // As in Kubernetes. `kubectl diff` would show an empty map as a change.
+            // Drop empty maps, as Kubernetes does. `kubectl diff` would show an empty map as a change.
             metadata.retain(|_, value| *value != json!({}));
         }
         Ok(object)

@@ -1,4 +1,5 @@
-//! Completes the answers to reads: Secrets get their values, and autoscalers the API version of the request.
+//! Completes the responses to reads: Secrets get their values, and autoscalers are converted to the API version of
+//! the request.
 
 use futures::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
@@ -63,7 +64,8 @@ async fn object(
 ) -> Result<Option<String>, Error> {
     *object = versions::convert(object.take(), resource.version);
     match secret::reveal(node, object).await? {
-        // helm skips releases that it cannot decode, and would act as if they did not exist.
+        // Fail instead of warning: helm skips releases that it cannot decode, and would act as if they did not
+        // exist.
         Some(reason) if object["type"] == RELEASE => Err(Error::new(
             StatusCode::FORBIDDEN,
             format!(

@@ -1,4 +1,4 @@
-//! Evicts and deletes pods. The task of a workload's pod is stopped, and a new one takes its slot.
+//! Evicts and deletes pods. For a workload's pod, the task is stopped, and a new task takes its slot.
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -67,18 +67,20 @@ pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>
 /// Evicts a pod. A pod without a workload is deleted.
 ///
 /// # Errors
-/// 429 if the budget of the pod forbids it at the moment; 404 if the pod does not exist, or has ended.
+/// 429 if the pod's budget does not allow an eviction at the moment; 404 if the pod does not exist, or has ended.
 pub(crate) async fn evict(
     mut call: Call,
     target: Target,
     write_lock: &Semaphore,
 ) -> Result<Reply, Error> {
-    // A drain sends all its evictions at once, and concurrent ones for the same workload would conflict.
+    // A drain sends all its evictions at once. Serialize them, because concurrent evictions for the same workload
+    // would conflict.
     let _permit = write_lock.acquire().await.map_err(Error::internal)?;
     let pod = Located::read(&call.node, &target).await?.ok_or_else(|| target.not_found())?;
     let options = Options::of(&call, &Sent::of(&call)?.part("deleteOptions", 2)?, &target, &pod)?;
     if pod.task.status.state.is_terminal() && !pod.is_bare() {
-        // After any other answer, a drain would wait for the pod to disappear from the history of its workload.
+        // Respond with 404. After any other response, a drain would wait for the pod to disappear from the history
+        // of its workload.
         return Err(target.error(StatusCode::NOT_FOUND, "has ended: there is nothing to evict"));
     }
     check_budgets(&Snapshot::read(&call.node).await?, &pod)?;

@@ -10,7 +10,8 @@ use swarm_model::view::View;
 use crate::show::{self, Draft};
 use crate::snapshot::Snapshot;
 
-/// Size limit for the objects in the changes of a feed. The changes of the last step are always kept.
+/// Size limit for the objects that a feed keeps in its list of changes. The changes of the last step are always
+/// kept.
 const CHANGES_BYTES_MAX: usize = 4 << 20;
 
 /// One version of an object.
@@ -59,7 +60,7 @@ impl Item {
         Some(Self { namespace, name, uid, version, stamp, json: object.to_string().into() })
     }
 
-    /// Its position in a list.
+    /// The key by which the object is sorted in a list.
     pub(crate) fn key(&self) -> [&str; 3] {
         [&self.namespace, &self.name, &self.uid]
     }
@@ -122,7 +123,7 @@ impl Feed {
         Some(items.into_values().cloned().collect())
     }
 
-    /// Advances to a snapshot, unless the feed is there already or is newer.
+    /// Advances the feed to a snapshot, unless the feed is already at that snapshot or at a newer one.
     pub(crate) fn advance(&mut self, snapshot: &Snapshot, kind: &str) {
         // Without a quorum, views of the same revision can differ in the reachability of nodes.
         let view = Arc::downgrade(&snapshot.view);
@@ -171,8 +172,9 @@ fn changes(before: &[Arc<Item>], after: &[Arc<Item>], previous: u64, revision: u
     let mut all = Vec::new();
     for new in after {
         let old = gone.remove(&*new.uid);
-        // The version of a derived object is the highest version among its parts. It does not rise when a part is
-        // removed, but clients ignore a change without a new version.
+        // The version of a derived object is the highest version among its parts, so it does not rise when a part
+        // is removed. Clients ignore a change without a new version, so such a change gets the step's revision
+        // instead.
         let has_risen = new.version > previous;
         let is_same = |old: &Arc<Item>| {
             old.json == new.json || !has_risen && old.value_at(0) == new.value_at(0)

@@ -7,7 +7,8 @@ use swarm_kube::{HIDDEN, LAST_APPLIED};
 use crate::fields::{self, Fields, Path, Set};
 use crate::reply::Error;
 
-/// The manager of all fields of an object that had no managers, because `swarm apply` has written it.
+/// The manager that is given all fields of an object without managers. An object has no managers if `swarm apply`
+/// has written it.
 const FIRST: &str = "before-first-apply";
 
 /// The identity of a manager.
@@ -41,7 +42,7 @@ fn entries(object: &Value) -> Vec<Entry> {
     object["metadata"]["managedFields"].as_array().into_iter().flatten().map(entry).collect()
 }
 
-/// Writes the entries into an object, without the fields that it does not have.
+/// Writes the entries into an object. Fields that the object does not have are left out of the entries.
 fn store(mut object: Value, mut entries: Vec<Entry>) -> Value {
     let present = Fields::of(&object).values;
     entries.iter_mut().for_each(|it| it.fields.retain(|path| present.contains_key(path)));
@@ -63,7 +64,8 @@ fn store(mut object: Value, mut entries: Vec<Entry>) -> Value {
     object
 }
 
-/// Removes the entry of a manager from the list and returns it, or a new one.
+/// Removes the entry of a manager from the list, and returns the entry with its position. Returns a new entry if
+/// the manager has none.
 fn take(entries: &mut Vec<Entry>, manager: &Manager) -> (usize, Entry) {
     match entries.iter().position(|it| it.manager == *manager) {
         Some(place) => (place, entries.remove(place)),
@@ -77,12 +79,14 @@ fn take(entries: &mut Vec<Entry>, manager: &Manager) -> (usize, Entry) {
 /// Records a creation, replacement or patch: the manager takes over the fields that it has changed. `old` is null
 /// for a new object.
 pub(crate) fn update(old: &Value, new: Value, manager: &Manager, now: &str) -> Value {
-    // A client may edit the managers. An empty list is no edit, since old clients drop the field.
+    // A client may edit `managedFields`. An empty list does not count as an edit, since old clients drop the
+    // field.
     let (given, before) = (entries(&new), Fields::of(old));
     let mut entries = if given.is_empty() { entries(old) } else { given };
     entries.retain(|it| !it.fields.is_empty());
     if entries.is_empty() && !old.is_null() && !before.sent.is_empty() {
-        // The authors of the other fields are unknown, so tracking only begins with the first apply.
+        // The object has no managers, so the owners of its existing fields are unknown. Tracking only begins with
+        // the first apply.
         return store(new, entries);
     }
     let changed = Fields::of(&new).changed_since(&before);
@@ -96,8 +100,8 @@ pub(crate) fn update(old: &Value, new: Value, manager: &Manager, now: &str) -> V
     store(new, entries)
 }
 
-/// Server-side apply: merges the configuration, and removes the fields that its manager no longer sends and nobody
-/// else owns. `old` is null for a new object.
+/// Server-side apply: merges the configuration into the object. A field is removed if `manager` no longer sends it
+/// and no other manager owns it. `old` is null for a new object.
 ///
 /// # Errors
 /// When a field of another manager would change and `force` is not set, or two items of a list have the same key.
@@ -155,7 +159,8 @@ pub(crate) fn apply(
 /// The fields that still have the values of kubectl's last client-side apply.
 fn set_by_copy(copy: &str, old: &Value, before: &Fields<'_>) -> Set {
     let Ok(Value::Object(mut copy)) = serde_json::from_str(copy) else { return Set::new() };
-    // The copy of a Secret only has keys, and the copies of other kinds have numbers for quantities.
+    // The copy can differ from the object in form: a Secret's copy has only the keys, and other copies may have
+    // quantities as numbers instead of strings.
     copy.extend(["apiVersion", "kind"].map(|name| (name.to_owned(), old[name].clone())));
     let mut copy = Value::from(copy);
     if old["kind"] == "Secret" && copy["stringData"].is_object() {

@@ -85,7 +85,7 @@ fn key(list: &Member, item: &Value) -> String {
 /// All fields of an object that can have a manager.
 #[derive(Debug, Default)]
 pub(crate) struct Fields<'a> {
-    /// The value of each indivisible field, and `None` for those that have parts.
+    /// The value of each indivisible field, and `None` for fields that have parts.
     pub(crate) values: BTreeMap<Path, Option<&'a Value>>,
     /// The fields that a client owns if it sends this object: values, items of lists, and empty objects.
     pub(crate) sent: Set,
@@ -171,7 +171,7 @@ fn merged(shape: Shape, old: &Value, applied: &Value) -> Value {
     new
 }
 
-/// Removes the fields in `gone`, and the objects and lists that this leaves empty unless they are in `kept`.
+/// Removes the fields in `gone`. Objects and lists that become empty are removed too, unless they are in `kept`.
 pub(crate) fn prune(object: &Value, gone: &Set, kept: &Set) -> Value {
     pruned(Shape::of(object), object, &[], gone, kept).unwrap_or_default()
 }
@@ -209,7 +209,7 @@ fn restored(shape: Shape, new: &Value, shown: &Value, declared: Option<&Value>) 
     }))
 }
 
-/// The steps that lead to several items of a list.
+/// The steps that match more than one item of a list.
 fn repeated(shape: Shape, value: &Value) -> BTreeSet<String> {
     let mut seen = BTreeSet::new();
     let steps = shape.parts(value).into_iter().flatten().map(|(step, ..)| step);
@@ -221,7 +221,7 @@ pub(crate) fn encode(set: &Set) -> Value {
     let mut tree = Value::Object(Map::new());
     for path in set {
         let node = path.iter().fold(&mut tree, |node, step| &mut node[step]);
-        // In the order of the set, the fields below a path follow it directly.
+        // The set is sorted, so the fields below a path come directly after that path.
         let has_parts = set.range::<Path, _>(path..).nth(1).is_some_and(|it| it.starts_with(path));
         *node = if has_parts { serde_json::json!({".": {}}) } else { Map::new().into() };
     }

@@ -25,7 +25,7 @@ struct Rule {
 #[derive(Debug)]
 pub(crate) struct Filter {
     rules: Vec<Rule>,
-    /// Whether the request is not for all namespaces.
+    /// Whether the request is limited to one namespace, or is for a kind without namespaces.
     is_placed: bool,
 }
 
@@ -33,7 +33,7 @@ impl Filter {
     /// The filter of a request.
     ///
     /// # Errors
-    /// When a selector cannot be read, or has a field that cannot select objects of the kind.
+    /// When a selector cannot be parsed, or uses a field that is not selectable for the kind.
     pub(crate) fn of(call: &Call, target: &Target) -> Result<Self, Error> {
         let mut rules = parse(call.get("labelSelector"), &label)?;
         rules.extend(field_rules(target.resource.kind, call.get("fieldSelector"))?);
@@ -74,7 +74,7 @@ impl Filter {
             .then(|| Self { rules: labels.chain(expressions).collect(), is_placed: false })
     }
 
-    /// Whether it asks for one name in one namespace, or for one name of a kind without namespaces.
+    /// Whether the filter selects one name in one namespace, or one name of a kind without namespaces.
     pub(crate) fn has_one_name(&self) -> bool {
         self.is_placed
             && self.rules.iter().any(|it| {

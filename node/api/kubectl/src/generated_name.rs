@@ -5,14 +5,14 @@ use serde_json::Value;
 
 use crate::reply::Error;
 
-/// The characters of a suffix, as in Kubernetes. Without vowels, they form no words.
+/// The characters of a suffix, as in Kubernetes. There are no vowels, so a suffix cannot form a word.
 const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 /// The length of a suffix.
 const SUFFIX: usize = 5;
-/// A longer prefix is cut, so that the name is a label of DNS.
+/// A longer prefix is truncated, so that the name is a valid DNS label.
 const PREFIX_MAX: usize = 63 - SUFFIX;
 
-/// Gives `object` a random name, if it asks for one.
+/// Gives `object` a random name, if it has a `generateName` instead of a name.
 ///
 /// # Errors
 /// When the system has no random numbers.

@@ -1,7 +1,8 @@
 //! The API of Kubernetes, as far as the everyday commands of kubectl need it.
 //!
-//! Only translates: `swarm_kube` turns objects into changes, and the native API makes them. The API is on a socket
-//! beside the native one. kubectl needs a TCP port, which `listener` opens when an administrator asks for it.
+//! This crate only translates: `swarm_kube` turns objects into changes, and the native API applies the changes.
+//! The Kubernetes API is served on a socket beside the native socket. kubectl needs a TCP port, which `listener`
+//! opens when an administrator asks for it.
 
 mod body_fields;
 mod budget;

@@ -72,7 +72,7 @@ fn containers(pod: &Value) -> String {
     names.collect::<Vec<_>>().join("+")
 }
 
-/// The sums of the processes of tasks; `None` if there are tasks, but none of them could be measured.
+/// The total usage of the tasks' processes; `None` if there are tasks, but none of them could be measured.
 fn usage(entries: &[&TopEntry]) -> Option<Value> {
     let is_unknown = |it: &&TopEntry| it.error.is_some() && it.processes.is_empty();
     if !entries.is_empty() && entries.iter().all(is_unknown) {

@@ -10,12 +10,12 @@ use swarm_node::api::{Body, Native, json};
 
 use crate::reply::{Error, Reply};
 
-/// The node that answers.
+/// A client for the native API of the node that serves the request.
 #[derive(Debug, Clone)]
 pub(crate) struct Node(pub(crate) Native);
 
 impl Node {
-    /// Sends a request; returns the answer if it is a success.
+    /// Sends a request; returns the response if it is successful.
     ///
     /// # Errors
     /// When the node refuses.
@@ -55,18 +55,18 @@ impl Node {
     }
 }
 
-/// The body of an answer.
+/// The body of a response.
 ///
 /// # Errors
-/// When it ends early.
+/// When the body ends early.
 pub(crate) async fn bytes(answer: Reply) -> Result<Bytes, Error> {
     Ok(answer.into_body().collect().await.map_err(Error::internal)?.to_bytes())
 }
 
-/// Parses an answer of the native API.
+/// Parses a response of the native API.
 ///
 /// # Errors
-/// When it has another form.
+/// When the body does not deserialize to `T`.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     json::from_slice(body).map_err(Error::internal)
 }

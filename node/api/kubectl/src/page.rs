@@ -1,7 +1,7 @@
 //! The part of a list that a request asks for: `limit`, `continue`, and an exact `resourceVersion`. No I/O.
 //!
-//! All pages of a list show the revision of the first one. The `continue` token contains that revision and the key
-//! of the last object, so the node keeps no state for a client.
+//! All pages of a list show the same revision as the first page. The `continue` token contains that revision and
+//! the key of the last object, so the node keeps no state for a client.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -23,7 +23,7 @@ impl Page {
     /// Reads the parameters. `parameter` returns an empty text for a missing one.
     ///
     /// # Errors
-    /// When one is invalid, or they contradict each other.
+    /// When a parameter is invalid, or the parameters contradict each other.
     pub(crate) fn of<'a>(parameter: impl Fn(&str) -> &'a str) -> Result<Self, Error> {
         let invalid = |name: &str| {
             Error::bad(format!("{:?} is not a valid value of {name}", parameter(name)))

@@ -69,7 +69,8 @@ fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
         Value::Array(items) if !changes.iter().any(replaces) => items,
         _ => Vec::new(),
     };
-    // Ports with two protocols have the same key, so only items from before the patch are merged.
+    // The same port with two protocols gives two items with the same key. To keep both, merge only into items that
+    // existed before the patch.
     let mut added = Vec::new();
     for change in changes.iter().filter(|it| !replaces(it)) {
         let protocol =

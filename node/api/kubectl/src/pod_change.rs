@@ -19,7 +19,8 @@ type Texts = BTreeMap<String, String>;
 /// The changes of the cluster for a request, and the pod that results.
 ///
 /// # Errors
-/// When the request changes other fields, or labels that decide what a Service or a budget selects.
+/// When the request changes other fields, or changes labels in a way that affects which pods a Service or a budget
+/// selects.
 pub(crate) fn plan(
     snapshot: &Snapshot,
     target: &Target,
@@ -77,7 +78,8 @@ pub(crate) fn plan(
              `-l swarm.service={name}`"
         )));
     }
-    // The revision of the change is not known yet. It is at least this one, which no object has had so far.
+    // The revision of the change is not known yet, so use its lower bound: the next revision. No object has had
+    // that version so far.
     entry["version"] = (snapshot.revision + 1).into();
     Ok((store(snapshot, pod, entry)?, shown))
 }

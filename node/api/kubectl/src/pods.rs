@@ -61,17 +61,17 @@ impl Located {
         self.object["metadata"]["name"].as_str().unwrap_or_default()
     }
 
-    /// The name of its first container.
+    /// The name of the pod's first container.
     pub(crate) fn first_name(&self) -> &str {
         self.object["spec"]["containers"][0]["name"].as_str().unwrap_or_default()
     }
 
-    /// Whether it was declared as a Pod, rather than by a workload.
+    /// Whether the pod was declared as a Pod, rather than by a workload.
     pub(crate) fn is_bare(&self) -> bool {
         self.object["metadata"]["ownerReferences"][0]["controller"] != true
     }
 
-    /// Its containers other than the first one.
+    /// The pod's containers other than the first.
     pub(crate) fn others(&self) -> Vec<Container> {
         let runtime = &self.task.template.runtime;
         let companions = runtime.container().into_iter().flat_map(|it| &it.companions);
@@ -86,7 +86,7 @@ impl Located {
     /// The container with this name. An empty name means the first one.
     ///
     /// # Errors
-    /// When there is none.
+    /// When the pod has no such container.
     pub(crate) fn container(&self, name: &str) -> Result<Container, Error> {
         if name.is_empty() || name == self.first_name() {
             return Ok(Container::First);
@@ -97,10 +97,10 @@ impl Located {
         })
     }
 
-    /// Its task, if that has been started and has not ended.
+    /// The pod's task, if it has been started and has not ended.
     ///
     /// # Errors
-    /// When it does not run.
+    /// When the task is not running.
     pub(crate) fn running(&self) -> Result<TaskId, Error> {
         match self.task.status.state {
             ObservedState::Starting | ObservedState::Running => Ok(self.task.id),
@@ -110,7 +110,7 @@ impl Located {
 }
 
 impl Container {
-    /// Its name in the task. The first container has none.
+    /// The container's name in the task. The first container has no such name.
     pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::First => None,

@@ -1,4 +1,4 @@
-//! Decodes bodies in protobuf, which the typed clients of Go send. Answers are always JSON.
+//! Decodes bodies in protobuf, which the typed clients of Go send. Responses are always JSON.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

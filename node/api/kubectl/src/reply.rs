@@ -1,4 +1,4 @@
-//! Answers: JSON documents, streams, and refusals as objects of the kind `Status`.
+//! Responses: JSON documents, streams, and refusals as objects of the kind `Status`.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
@@ -8,10 +8,10 @@ use hyper::body::Frame;
 use serde_json::{Value, json};
 use swarm_node::api::Body;
 
-/// The size of the pieces of a long answer. A connection buffers several of them for a slow client.
+/// The size of the pieces of a long response. A connection buffers several pieces for a slow client.
 pub(crate) const PIECE_BYTES: usize = 8 * 1024;
 
-/// The answer to a request.
+/// The response to a request.
 pub(crate) type Reply = Response<Body>;
 
 /// Why a request is refused.
@@ -71,7 +71,7 @@ pub(crate) fn json(code: StatusCode, value: &Value) -> Reply {
     reply
 }
 
-/// The answer to a successful request.
+/// The response to a successful request.
 pub(crate) fn ok(value: &Value) -> Reply {
     json(StatusCode::OK, value)
 }

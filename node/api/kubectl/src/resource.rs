@@ -23,8 +23,8 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// All resources; the preferred version of a kind comes first. Refused kinds are resources without objects, so
-    /// that clients send their requests and show the reason.
+    /// All resources; the preferred version of a kind comes first. Refused kinds are listed as resources without
+    /// objects. Clients then send their requests for these kinds, and can show the reason for the refusal.
     pub(crate) fn all() -> Vec<Self> {
         let refused = refused_kinds().filter(|it| !DERIVED.contains(it));
         let all = recorded_kinds().chain(DERIVED).chain(refused);
@@ -51,7 +51,8 @@ impl Resource {
         DERIVED.contains(&(self.kind, self.version))
     }
 
-    /// Whether one request can delete many of its objects. As in Kubernetes, that excludes namespaces.
+    /// Whether one request can delete many objects of this resource. As in Kubernetes, namespaces cannot be
+    /// deleted this way.
     pub(crate) fn has_collection_delete(self) -> bool {
         !self.is_derived() && self.kind != "Namespace"
     }
@@ -88,7 +89,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// The target of the path behind an API version.
+    /// Parses the part of a path that follows the API version.
     pub(crate) fn of(version: &str, path: &[&str]) -> Option<Self> {
         let (namespace, path) = match path {
             ["namespaces", namespace, rest @ ..] if !rest.is_empty() => (*namespace, rest),

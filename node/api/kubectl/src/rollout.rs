@@ -13,12 +13,12 @@ use swarm_model::view::View;
 /// The revisions of a workload.
 #[derive(Debug)]
 pub(crate) struct Rollout {
-    /// The current one is last. Never empty.
+    /// The revisions, with the current revision last. Never empty.
     revisions: Vec<Revision>,
-    /// By the template versions of the tasks.
+    /// The revisions of the tasks, by template version.
     of_tasks: BTreeMap<Version, Revision>,
-    /// The time at which the service first used each template, by template hash. It covers only what the service's
-    /// history still has.
+    /// The time at which the service first used each template, by template hash. Only templates that are still in
+    /// the service's history are covered.
     created: BTreeMap<String, Timestamp>,
 }
 
@@ -82,7 +82,7 @@ impl Rollout {
         self.of_tasks.get(&task.template_version).unwrap_or(self.current())
     }
 
-    /// The revisions of the history, and those of `tasks`.
+    /// The revisions of the history, and the revisions of `tasks`.
     pub(crate) fn with_those_of<'a>(
         &self,
         tasks: impl Iterator<Item = &'a Task>,

@@ -98,7 +98,7 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     Ok(reply::warned(write::answer(&call, target).boxed().await?, warning.as_slice()))
 }
 
-/// The warning for the first object in a namespace that is not declared. Its name may be misspelt.
+/// The warning for the first object in an undeclared namespace. The namespace's name may be misspelt.
 fn new_namespace(snapshot: &Snapshot, name: &str) -> Option<String> {
     let is_known =
         |it: &Record| it.namespace() == name || (it.kind(), it.name()) == ("Namespace", name);

@@ -10,8 +10,8 @@ use swarm_node::api::backend::ProposeError;
 use crate::node::Node;
 use crate::reply::Error;
 
-/// Replaces the placeholders in a Secret by the values. Returns the reason if this node or client may not read
-/// them; the placeholders then stay. Objects of other kinds are not changed.
+/// Replaces the placeholders in a Secret by the values. If this node or client may not read the values, the
+/// placeholders stay and the reason is returned. Objects of other kinds are not changed.
 ///
 /// # Errors
 /// When no reachable manager has the key.
@@ -66,7 +66,8 @@ pub(crate) fn encode_strings(object: &mut Value) {
     }
 }
 
-/// Removes the keys that a merge patch removes from `stringData`. A stored Secret has all keys in `data`.
+/// If a merge patch removes keys from `stringData`, removes those keys from `data`. A stored Secret has all its
+/// keys in `data`.
 pub(crate) fn remove_strings(object: &mut Value, patch: &Value) {
     if object["kind"] == "Secret"
         && let Some(Value::Object(data)) = object.get_mut("data")

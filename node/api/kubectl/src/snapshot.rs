@@ -25,8 +25,8 @@ use crate::node::Node;
 use crate::reply::Error;
 use crate::rollout::Rollout;
 
-/// An applied object, with the id and the version of its record. A native service has a made-up record with its
-/// own id and version.
+/// An applied object, with the id and the version of its record. A native service has a synthetic record with the
+/// service's own id and version.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) object: Arc<Recorded>,
@@ -63,7 +63,7 @@ pub(crate) struct Contents {
     deleted: Vec<(ServiceId, Record)>,
     pub(crate) objects: Vec<ObjectSpec>,
     pub(crate) services: Vec<ServiceEntry>,
-    /// By the id of their service, and by slot.
+    /// The tasks, sorted by the id of their service and then by slot.
     pub(crate) tasks: Vec<TaskEntry>,
     pub(crate) nodes: Vec<NodeEntry>,
 }
@@ -95,7 +95,7 @@ impl Snapshot {
         Self::shared(node, &node.0.replica().read_local().await)
     }
 
-    /// Waits until this node's state is newer than `revision`; false when the daemon ends.
+    /// Waits until this node's state is newer than `revision`; false when the daemon shuts down.
     ///
     /// # Cancel safety
     /// Cancel-safe.
@@ -116,7 +116,7 @@ impl Snapshot {
         new
     }
 
-    /// Only parses the records that differ from those of `previous`.
+    /// Only parses the records that have changed since the snapshot `previous`.
     fn new(reading: &Reading, previous: Option<&Self>) -> Self {
         let known = previous.into_iter().flat_map(|it| it.records.iter().chain(&it.natives));
         let known: BTreeMap<_, _> =
@@ -137,7 +137,7 @@ impl Snapshot {
         let recorded: BTreeSet<usize> = records.iter().filter_map(|it| it.service).collect();
         let native = |(at, entry): (usize, &ServiceEntry)| {
             let service = &entry.service;
-            // Standalone containers are not services to their users.
+            // Standalone containers are stored as services, but users do not see them as services.
             if recorded.contains(&at) || service.template.standalone().is_some() {
                 return None;
             }
@@ -256,7 +256,8 @@ impl Record {
         Self { object, id, meta, service, origin: Origin::Manifest, rollout, pod_metadata }
     }
 
-    /// A made-up record for the workload of a service that is being removed; `None` for a Pod or a native service.
+    /// A synthetic record for the workload of a service that is being removed; `None` for a Pod or a native
+    /// service.
     fn deleted(view: &View, service: &Service) -> Option<Self> {
         let mut owner = service.spec.labels.get(OWNER_LABEL)?.splitn(3, '/');
         let mut json = workload_of(&service.spec);
@@ -274,7 +275,7 @@ impl Record {
         Self { origin: Origin::DryRun, ..Self::new(object, self.id, self.meta, self.service) }
     }
 
-    /// Whether it stands for a service that does not come from a manifest.
+    /// Whether this record stands for a service that does not come from a manifest.
     pub(crate) fn is_native(&self) -> bool {
         self.origin == Origin::Native
     }

@@ -14,7 +14,7 @@ pub(crate) fn cpu_percent(autoscaler: &Value) -> u64 {
     convert(autoscaler.clone(), FIRST)["spec"][TARGET].as_u64().unwrap_or(DEFAULT_PERCENT)
 }
 
-/// An object in an API version of its kind.
+/// Converts an object to another API version of its kind.
 pub(crate) fn convert(mut object: Value, version: &str) -> Value {
     if object["kind"] != AUTOSCALER || object["apiVersion"] == version {
         return object;
@@ -38,7 +38,7 @@ pub(crate) fn convert(mut object: Value, version: &str) -> Value {
     object
 }
 
-/// An object in the version in which it is stored.
+/// Converts an object to the API version that it is stored in.
 pub(crate) fn stored(object: Value) -> Value {
     convert(object, SECOND)
 }

@@ -19,7 +19,7 @@ use crate::resource::Resource;
 use crate::show;
 use crate::snapshot::Snapshot;
 
-/// After a change, a watch waits this long for further ones, so that a feed takes few steps.
+/// After a change, a watch waits this long for further changes, so that a feed takes few steps.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The time between two bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
@@ -122,7 +122,7 @@ impl Watch {
         }
     }
 
-    /// Waits for changes, or for the time of a bookmark; `None` when the daemon ends.
+    /// Waits for changes, or until a bookmark is due; `None` when the daemon shuts down.
     async fn wait(&mut self) -> Option<()> {
         let until = self.next_bookmark.min(self.deadline);
         if let Ok(is_newer) = timeout_at(until, Snapshot::wait(&self.node, self.revision)).await {

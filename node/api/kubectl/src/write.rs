@@ -1,4 +1,4 @@
-//! Changes: each one is a translation, and one request to `/v1/apply`.
+//! Write requests: each is translated, and then applied with one request to `/v1/apply`.
 
 use futures::FutureExt as _;
 use http::{Method, StatusCode};
@@ -17,7 +17,8 @@ use crate::show::Pod;
 use crate::snapshot::{Record, Snapshot};
 use crate::{claim_deletion, echo, generated_name, pod_change, protobuf, secret, show, versions};
 
-/// How many times a change is computed if other users change the cluster at the same time.
+/// The maximum number of attempts for a change. An attempt fails if another user changes the cluster at the same
+/// time.
 const TRIES: usize = 8;
 
 /// Why an attempt has changed nothing.
@@ -65,8 +66,8 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
         };
         match done {
             Ok(reply) => return Ok(reply),
-            // Retry unless the same message comes twice. The error for an outdated snapshot names its revision, so
-            // a repeated message has another cause.
+            // Retry unless the same message comes twice. The error for an outdated snapshot names the snapshot's
+            // revision, which differs on each attempt. A repeated message must therefore have another cause.
             Err(Failure::Conflict(error)) if conflict.as_ref() != Some(&error.message) => {
                 conflict = Some(error.message);
             }
@@ -165,11 +166,13 @@ async fn change(
     let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
     let mut changes = translate(target, vec![object.clone()], false, &snapshot)?;
     if is_settled && old.as_ref().is_some_and(|old| echo::is_echo(&new, old)) {
-        // The translation would revert the native changes that the object does not show.
+        // The object is only an echo, so store just its record. Applying the translation would revert native
+        // changes that the object does not show.
         changes.keep_record_of(&object);
     }
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
-    // The changes also have the records of workloads that have waited for this object.
+    // Select the record by kind: the changes also contain the records of workloads that were waiting for this
+    // object.
     let is_meant = |it: &Value| it["kind"] == target.resource.kind;
     let planned = configs.filter_map(Recorded::of).map(|it| it.json).find(is_meant);
     let is_dry = !call.get("dryRun").is_empty();
@@ -182,7 +185,8 @@ async fn change(
     let mut result = result.ok_or_else(|| target.not_found())?;
     if target.resource.kind == "Secret" {
         secret::reveal(&call.node, &mut result).await?;
-        // The client knows these values, even in a dry run or on a worker.
+        // Return the values that the client has sent. The client already knows them, so this is safe even in a dry
+        // run or on a worker.
         result["data"] = new.get("data").cloned().unwrap_or_else(|| json!({}));
     }
     let result = versions::convert(result, target.resource.version);
@@ -199,7 +203,8 @@ fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object
         object.bookkeeping.insert("managedFields".to_owned(), managers.clone());
     }
     if let Some(old) = old.filter(|_| target.resource.kind == "Secret") {
-        // The record of a Secret has no values. It counts their changes, so that watches see each one.
+        // The record of a Secret has no values. Instead, the record counts how often the values have changed, so
+        // that watches see each change.
         let count = old["metadata"]["generation"].as_u64().unwrap_or_default();
         let values = |it: &Value| it["data"].as_object().cloned().unwrap_or_default();
         let count = count + u64::from(values(old) != values(new));
@@ -235,14 +240,16 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
         let objects = inside.chain(record).map(|it| edit::only(&it.object.json.to_string(), ""));
         changes = translate(target, objects.collect::<Result<_, _>>()?, true, snapshot)?;
     }
-    // A Service or budget loses its pods whenever their workload is deleted first.
+    // Drop warnings about selectors. It is normal for a Service or budget to lose its pods when their workload is
+    // deleted first.
     changes.warnings.retain(|it| it.path != "spec.selector");
     changes.objects.extend(release.volumes);
     let mut warnings = apply(call, changes, snapshot, is_dry).await?;
-    // The keys of a Secret are removed with the last workload that uses them.
+    // Drop warnings about keys of a Secret that are still in use. Those keys are removed with the last workload
+    // that uses them.
     warnings.retain(|it| !it.contains(" is not removed: service "));
     warnings.extend(release.warnings);
-    // kubectl waits until the object with this UID is gone. A namespace without a record has its name as UID.
+    // kubectl waits until the object with this UID is gone. The UID of a namespace without a record is its name.
     let uid =
         if release.is_terminating { json!(target.name) } else { json!(record.map(|it| it.id)) };
     let details = json!({"name": target.name, "kind": target.resource.plural(), "uid": uid});
@@ -258,7 +265,8 @@ fn translate(
     delete: bool,
     snapshot: &Snapshot,
 ) -> Result<Changes, Error> {
-    // kubectl sends the objects of a file one by one, in any order.
+    // kubectl sends the objects of a file one by one, in any order, so a workload may have to wait for objects
+    // that it needs.
     let request = Request { objects, delete, may_wait: true, ..Request::default() };
     swarm_kube::translate(&request, &snapshot.state()).map_err(|mistakes| {
         let (kind, name) = (target.resource.kind, &target.name);

@@ -182,7 +182,8 @@ fn flag(
     }
 }
 
-/// The here-document markers in `arguments`. As in a shell, a space may follow `<<`, and `$((1 << 2))` is a shift.
+/// The here-document markers in `arguments`. As in a shell, a space may follow `<<`, and the `<<` in `$((1 << 2))`
+/// is a shift operator, not a marker.
 fn heredocs(arguments: &str) -> Vec<Heredoc> {
     let (words, mut found, mut open) = (words(arguments, '\\'), Vec::new(), 0_usize);
     for (at, word) in words.iter().enumerate() {

@@ -14,7 +14,7 @@ pub(crate) use words::{first_word, list, words};
 
 use crate::error::Error;
 
-/// Maximum number of stages. Each has a thread.
+/// Maximum number of stages. Each stage runs in its own thread.
 const STAGES_MAX: usize = 128;
 
 /// A Dockerfile whose syntax is valid.
@@ -29,7 +29,7 @@ pub struct Dockerfile {
     pub(crate) stages: Vec<Stage>,
 }
 
-/// A `FROM` with the instructions up to the next one.
+/// A `FROM` with the instructions up to the next `FROM`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stage {
     pub(crate) from: Instruction,

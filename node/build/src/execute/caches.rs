@@ -70,9 +70,10 @@ impl Caches {
         Ok(CacheGuard(self, wanted))
     }
 
-    /// Removes the caches that are not in use. With `before`, it keeps those that were used since then.
+    /// Removes the caches that are not in use. If `before` is given, caches that were used since that time are
+    /// kept.
     pub(crate) fn prune(&self, before: Option<SystemTime>) {
-        // With this token, `acquire` does not wait.
+        // The token is already cancelled, so `acquire` does not wait for a cache that is in use.
         let cancelled = CancellationToken::new();
         cancelled.cancel();
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {

@@ -31,7 +31,7 @@ impl Executor<'_> {
         self.layer(&|archive| changes.pack(archive)).map(Some)
     }
 
-    /// The layer that adds `sources` to `tree`; `None` if there are none.
+    /// The layer that adds `sources` to `tree`; `None` if there are no sources.
     pub(super) fn copy(
         &self,
         copy: &Copy,

@@ -32,7 +32,7 @@ impl Executor<'_> {
         Ok(found.ok_or_else(|| format!("{} is a socket", part.path))?)
     }
 
-    /// The files on which the result of `action` depends: the sources of a copy, or those of the bind mounts.
+    /// The files that the result of `action` depends on: the sources of a copy, or the sources of the bind mounts.
     pub(super) fn inputs(
         &self,
         action: &Action,

@@ -1,7 +1,7 @@
 //! Prepares the mounts of a `RUN`.
 //!
-//! The runtime only gets paths that this module has generated, or symlink-free paths in the immutable context. It
-//! resolves the mount targets inside the container.
+//! The runtime only gets paths that this module has generated, or symlink-free paths in the immutable context. The
+//! runtime resolves the mount targets inside the container.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown};

@@ -46,7 +46,7 @@ impl Shared {
 }
 
 impl Executor<'_> {
-    /// Runs the step `number`. Returns its layer; `None` if it has changed nothing.
+    /// Runs the step `number`. Returns the step's layer; `None` if the step has changed nothing.
     pub(super) fn run(
         &self,
         number: usize,
@@ -102,7 +102,7 @@ impl Executor<'_> {
         launch
     }
 
-    /// Runs the container until it ends, the build is cancelled, or the disk is nearly full.
+    /// Runs the container until it exits, the build is cancelled, or the disk is nearly full.
     async fn supervise(&self, number: usize, launch: Arc<Launch>) -> Result<(), Error> {
         let (runtime, task) = (&self.shared.runtime, launch.task);
         runtime.prepare(launch.clone()).await.map_err(not_started)?;

@@ -37,7 +37,8 @@ impl Drop for CompletionGuard<'_> {
 }
 
 impl<'a> Stages<'a> {
-    /// Builds all stages, and returns the image of the last one. `images` are those that the plan has asked for.
+    /// Builds all stages, and returns the image of the last stage. `images` are the images that the plan has asked
+    /// for.
     pub(super) fn build(
         executor: &'a Executor<'a>,
         plan: &'a Plan,
@@ -69,7 +70,7 @@ impl<'a> Stages<'a> {
         cancel.cancel();
     }
 
-    /// The image of an origin; waits for a stage. `None` for the context.
+    /// The image of an origin; `None` for the context. If the origin is a stage, waits until that stage is built.
     fn image(&self, origin: Origin) -> Result<Option<&Draft>, Error> {
         match origin {
             Origin::Context => Ok(None),
@@ -93,7 +94,8 @@ impl<'a> Stages<'a> {
                     Some((key, made)) => draft.add_cached(&step.text, key, made),
                     None => {
                         draft.add(&step.text, None);
-                        // The history has the text of an instruction, but not the values of its variables.
+                        // A step with variables is never reported as cached: the history has the text of an
+                        // instruction, but not the values of its variables.
                         if !step.text.contains('$') && self.inline.has_history_of(&draft) {
                             self.executor.emit(Event::Cached(number))?;
                         }
@@ -122,7 +124,7 @@ impl<'a> Stages<'a> {
         // If all origins are layers, the key can be computed from their digests without reading any file.
         let known: Option<Vec<_>> =
             origins.iter().map(|origin| origin.as_deref().map(ids)).collect();
-        // The same holds for a download with a checksum.
+        // The key of a download with a checksum can also be computed without reading any file.
         let is_pinned = matches!(action, Action::Copy(copy) if copy.checksum.is_some());
         let known = known.or(is_pinned.then(Vec::new));
         let quick = known.map(|known| Digest::of(format!("{start} {known:?}").as_bytes()));

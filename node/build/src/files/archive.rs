@@ -29,7 +29,7 @@ impl<'a> Archive<'a> {
         Self { out, links: BTreeMap::new(), buffer: vec![0; BUFFER] }
     }
 
-    /// Adds a file. `path` is relative; an empty one is the root.
+    /// Adds a file. `path` is relative; an empty path is the root.
     pub(crate) fn add(&mut self, path: &Path, entry: &Entry) -> Result<(), Error> {
         let mut header = Header::new_ustar();
         header.set_mode(entry.mode);

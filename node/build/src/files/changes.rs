@@ -23,7 +23,7 @@ pub(super) fn check_name(path: &Path) -> Result<(), Error> {
     }
 }
 
-/// New files on top of a tree. A directory never replaces another kind of file, nor the reverse.
+/// New files on top of a tree. A directory never replaces another kind of file, and is never replaced by one.
 #[derive(Debug)]
 pub(crate) struct Changes {
     /// The directories of the tree that were looked up; the root has an empty path.

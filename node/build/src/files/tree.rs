@@ -27,7 +27,7 @@ pub(crate) struct TreeNode {
     pub(crate) path: PathBuf,
     /// `None` for the root of a tree without layers.
     stat: Option<Stat>,
-    /// The layers that contain this path, topmost first. Only a directory has several.
+    /// The layers that contain this path, topmost first. Only a directory can have several layers.
     layers: Vec<Arc<OwnedFd>>,
     /// Whether whiteouts hide files. If false, whiteouts are treated as ordinary device files.
     is_merged: bool,
@@ -169,7 +169,7 @@ impl TreeNode {
         resolve(path, &mut |real| self.at(real)?.map_or(Ok(None), |node| node.link()))
     }
 
-    /// The file to which `path` leads in a container with this root.
+    /// The file that `path` resolves to in a container with this root.
     pub(crate) fn find(&self, path: &Path) -> Result<Option<Self>, Error> {
         self.at(&self.resolve(path)?)
     }

@@ -26,8 +26,9 @@ pub(crate) struct Upper {
 
 impl Upper {
     /// Reads the writable layer `dir` on top of `below`. `old` is the earlier owner and mode of `/`, and `targets`
-    /// are the mount points. The stubs of the mount points are left out of the archive, but never removed from the
-    /// disk: the program may have put symlinks in their paths.
+    /// are the mount points. The stubs of the mount points are left out of the archive. They are never removed
+    /// from the disk, because the program may have put symlinks in their paths, and a removal could follow those
+    /// links.
     pub(crate) fn open(
         dir: &Path,
         below: &TreeNode,

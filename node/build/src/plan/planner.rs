@@ -1,4 +1,4 @@
-//! Follows the references between stages, from the target to everything that it needs.
+//! Follows the references between stages, from the target stage to everything that the target needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 

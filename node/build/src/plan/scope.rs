@@ -20,7 +20,7 @@ pub(super) struct Scope {
     pub(super) author: Option<String>,
     /// The `ARG` variables that have a value.
     pub(super) arguments: Values,
-    /// Whether this stage has its own `CMD`. `ENTRYPOINT` clears an inherited one.
+    /// Whether this stage has its own `CMD`. `ENTRYPOINT` clears an inherited `CMD`.
     pub(super) has_cmd: bool,
     pub(super) escape: char,
 }

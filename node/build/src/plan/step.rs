@@ -38,7 +38,7 @@ pub(crate) struct Stage {
     /// The base image or stage; `None` for `scratch`.
     pub(crate) base: Option<Origin>,
     pub(crate) platform: Platform,
-    /// The first one is its `FROM`.
+    /// The steps. The first step is the stage's `FROM`.
     pub(crate) steps: Vec<Step>,
     pub(crate) config: ImageConfig,
     pub(crate) author: Option<String>,
@@ -60,9 +60,9 @@ pub(crate) struct Step {
     /// The prefix for messages about this step.
     pub(crate) location: String,
     pub(crate) text: String,
-    /// `None` if it only changes settings.
+    /// `None` if the step only changes settings.
     pub(crate) action: Option<Action>,
-    /// The trees that its action reads. The action refers to them by position.
+    /// The trees that the step's action reads. The action refers to them by position.
     pub(crate) origins: Vec<Origin>,
 }
 

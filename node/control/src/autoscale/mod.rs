@@ -1,8 +1,8 @@
 //! Autoscaling: derives the next change of a service's number of tasks from the measured CPU use.
 //!
-//! The rules are those of Kubernetes' HorizontalPodAutoscaler: scale up immediately, and scale down only after a
-//! window in which the surplus tasks were never needed. This module measures nothing and stops no task: a step
-//! changes the number of replicas in the spec, and `reconcile` starts and stops the tasks.
+//! The rules are the same as in Kubernetes' HorizontalPodAutoscaler: scale up immediately, and scale down only
+//! after the surplus tasks were not needed for a whole time window. This module measures nothing and stops no
+//! task: a step changes the number of replicas in the spec, and `reconcile` starts and stops the tasks.
 
 mod need;
 mod window;

@@ -89,8 +89,8 @@ pub(super) fn of(
     }
 }
 
-/// Whether working tasks may be stopped now. They may not while a task of the service is missing or being
-/// replaced, because the current CPU use is then a poor predictor of later use.
+/// Whether working tasks may be stopped now. They may not be stopped while a task of the service is missing or
+/// being replaced, because the current CPU use is then a poor predictor of later use.
 fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> bool {
     let nothing = Default::default();
     let facts = Facts::for_reading(view, now, &nothing);
@@ -101,8 +101,8 @@ fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> 
     !updated && settled.len() >= usize::try_from(replicas).unwrap_or(usize::MAX)
 }
 
-/// Whether the slot of `task` will not have a running task soon: it found no node, failed repeatedly, or ended for
-/// good. Such a slot does not prevent scaling down.
+/// Whether the slot of `task` will not have a running task soon, because the task found no node, failed
+/// repeatedly, or ended and will not be restarted. Such a slot does not prevent scaling down.
 fn is_hopeless(service: &Service, task: &Task, now: Timestamp) -> bool {
     if ended_by_itself(task) {
         let next = after_end(task, &service.template.restart_policy, now);

@@ -1,7 +1,9 @@
-//! Scales down only after a time window, to the largest number of tasks that was needed during it.
+//! Scales down only after a time window. The new size is the largest number of tasks that was needed during the
+//! window.
 //!
-//! The progress of the window is kept in the replicated state. The exception is the first part of the window,
-//! because recording short dips in CPU use would fill the log. That part starts over after a leader change.
+//! The progress of the window is kept in the replicated state. The first part of the window is an exception: only
+//! the leader tracks it, because recording short dips in CPU use would fill the log. That part starts over after a
+//! leader change.
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Forecasts the effect of a change: makes the same decisions on a copy of the state, with simulated agents that
 //! follow their assignments.
 //!
-//! It has no rules of its own: it runs `reconcile`, advances the time to the next wake-up, and records what
-//! happens. Programs are assumed to start at once and to keep running; failures are not predicted. Jobs are the
-//! exception. If the change starts a run, the tasks of that run succeed immediately. Active tasks of other runs
-//! keep running, and schedules never fire.
+//! This module has no rules of its own: it runs `reconcile`, advances the time to the next wake-up, and records
+//! what happens. Programs are assumed to start at once and to keep running; failures are not predicted. Jobs are
+//! the exception. If the change starts a run, the tasks of that run succeed immediately. Active tasks of other
+//! runs keep running, and schedules never fire.
 
 mod steps;
 mod trace;

@@ -1,6 +1,6 @@
 //! Describes a forecast in terms of tasks: start, replace, move, wait, stop, preempt.
 //!
-//! It reads a trace and the views before and after it.
+//! This module reads a trace, and the views before and after the trace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,8 +72,8 @@ fn number_batches(told: &mut [(Moment, Step)]) {
     }
 }
 
-/// Tasks that should leave a node affected by the change but cannot, each with the reason. If such a task has a
-/// waiting replacement, the reason is reported for the replacement instead.
+/// Tasks that should leave their node but cannot, each with the reason. Only nodes that the change affects are
+/// considered. If such a task has a waiting replacement, the reason is reported for the replacement instead.
 fn held_back<'a>(trace: &Trace, after: &'a View, now: Timestamp) -> Vec<(&'a Task, String)> {
     let mut held = HeldBack::new(after, now);
     let drained = trace.nodes.iter().filter(|id| is_closed(after, **id));
@@ -160,8 +160,8 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// The services with a task that is stuck because of a node affected by the change: the task waits, or cannot
-    /// leave its node. These services might have no other steps.
+    /// The services that have a stuck task. A task is stuck if it waits, or cannot leave its node, because of a
+    /// node that the change affects. These services might have no other steps.
     fn stuck(&self) -> impl Iterator<Item = ServiceId> {
         let waits = self.after.waiting.iter().filter_map(|id| self.after.tasks.get(id));
         let waits = waits.map(AsRef::as_ref).filter(|task| self.lacks_changed_node(task));

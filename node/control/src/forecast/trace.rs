@@ -24,11 +24,11 @@ pub(super) struct Moment {
 pub(super) struct TaskTrace {
     /// Its last state.
     pub(super) task: Arc<Task>,
-    /// When it was created, if it did not exist before.
+    /// When the task was created, if it did not exist before the change.
     pub(super) born: Option<Moment>,
-    /// When it got its node, if it had none before.
+    /// When the task got its node, if it had none before the change.
     pub(super) placed: Option<Moment>,
-    /// When it ended or was stopped, if it was active before.
+    /// When the task ended or was stopped, if it was active before the change.
     pub(super) ended: Option<Moment>,
 }
 

@@ -16,8 +16,8 @@ pub(super) fn over_at(facts: Facts<'_>, since: Timestamp, span: Duration) -> Opt
     ahead(since, span, facts.now).max(heard_at(facts, since))
 }
 
-/// The time by which a new leader will know the result of something that began at `since`, before its election.
-/// `None` if the leader already knows the result, or was already leading at `since`.
+/// For something that began at `since`, before this leader was elected: the time by which the leader will know the
+/// result. `None` if the leader already knows the result, or was already leading at `since`.
 pub(super) fn heard_at(facts: Facts<'_>, since: Timestamp) -> Option<Timestamp> {
     ahead(facts.led_since, HEARD_AFTER, facts.now).filter(|_| since < facts.led_since)
 }

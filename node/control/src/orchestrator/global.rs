@@ -1,7 +1,8 @@
 //! Global services: one slot on each node that meets the constraints.
 //!
-//! Each slot belongs to a node. An unreachable node keeps its slot, a paused one keeps its task, and a drained one
-//! loses its task without replacement. A node that an update excludes loses its task when the update is complete.
+//! Each slot belongs to a node. An unreachable node keeps its slot, a paused node keeps its task, and a drained
+//! node loses its task without replacement. A node that an update excludes loses its task when the update is
+//! complete.
 
 use std::collections::BTreeMap;
 
@@ -68,9 +69,9 @@ fn has_taken_over<'a>(
     })
 }
 
-/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. Tasks that run under the
-/// previous constraints keep running until the update is `over`, or until their node is drained. This function
-/// then returns those tasks, and the caller stops them within the budget.
+/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. Tasks that were placed
+/// under the previous constraints keep running until the update is `over`, or until their node is drained. Once
+/// that happens, this function returns those tasks, and the caller stops them within the budget.
 fn leave<'a>(
     round: &mut Round<'a, '_>,
     former: Option<&'a Service>,

@@ -57,7 +57,7 @@ pub(crate) enum Trial {
     /// The first attempt after the slot got its turn.
     First,
     /// The new version failed in this slot, and the old task is still running. The new task is placed only if a
-    /// permit is free, and no task is stopped for it.
+    /// permit is free, and no task is stopped to make room for it.
     Retry,
     /// The previous attempt found no node in time. That is not the version's fault, so the old task may be stopped
     /// for the next attempt. In all other respects, the attempt is treated like a retry.
@@ -103,7 +103,7 @@ impl Old<'_> {
         }
     }
 
-    /// The node to which a user asked to move it, if any. No other node is acceptable.
+    /// The node that a user asked to move the task to, if any. No other node is acceptable.
     pub(crate) fn moves_to(&self) -> Option<NodeId> {
         match self.stance {
             Stance::Evicted { to } => Some(to),

@@ -1,6 +1,6 @@
-//! New tasks that run alongside the old task on the same node. If the two share a network, the old task may answer
-//! the new task's health command, such as `curl localhost:80`. A successful command therefore proves nothing until
-//! the old task has ended.
+//! New tasks that run alongside the old task on the same node. If the two tasks share a network, the old task may
+//! answer the new task's health command, such as `curl localhost:80`. A successful command therefore proves
+//! nothing until the old task has ended.
 
 use std::time::Duration;
 
@@ -50,9 +50,9 @@ pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap
 }
 
 /// How long `task` has to stay healthy after the old task has ended: long enough for its health command to fail
-/// the required number of times. `None` if no other task can answer the probe. That is true of HTTP and TCP
-/// probes, which check the task's own sockets. It is also true of a task with its own network, which has its own
-/// `localhost`.
+/// the required number of times. `None` if no other task can answer the probe. No other task can answer HTTP and
+/// TCP probes, because they check the task's own sockets. Nor can another task answer if `task` has its own
+/// network, and therefore its own `localhost`.
 pub(super) fn time_alone(task: &Task) -> Option<Duration> {
     let probe = task.template.health.as_ref()?;
     let runtime = &task.template.runtime;

@@ -18,7 +18,7 @@ pub(super) struct PlannedSlot<'p, 'a> {
 pub(super) struct Missing {
     /// Their number.
     pub(super) all: usize,
-    /// Number of these slots that can get a task now. In the others, the last task is still ending.
+    /// Number of these slots that can get a task now. In the remaining slots, the last task is still ending.
     pub(super) open: usize,
 }
 

@@ -69,8 +69,8 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
     }
 }
 
-/// Requests tasks in the `open` slots. In an update, the first `turns` of them get the new version at once; the
-/// others start with the version that is known to run.
+/// Requests tasks in the `open` slots. In an update, the first `turns` slots get the new version at once; the
+/// remaining slots start with the version that is known to run.
 fn create_missing<'a>(
     round: &mut Round<'a, '_>,
     open: Vec<u32>,

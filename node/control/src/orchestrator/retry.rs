@@ -1,6 +1,6 @@
-//! Retries of an update. If the new version failed in a slot where the old task still runs, the slot is retried
-//! with a permit that the update does not need. This keeps the number of new tasks that run alongside old ones
-//! within the update's parallelism.
+//! Retries of an update. If the new version failed in a slot where the old task still runs, the slot is retried,
+//! but only with a spare permit: one that no first attempt needs. New tasks that run alongside old tasks therefore
+//! never exceed the update's parallelism.
 //!
 //! In slots without a running task, only the restart policy decides; such slots do not wait for the update.
 
@@ -35,7 +35,7 @@ struct Found<'p, 'a> {
 }
 
 /// Gives free permits to slots where the new version failed, longest waiting first. If a task is stuck and does
-/// not reach Running, its permit passes to such a slot, or to a slot that has not been updated yet.
+/// not reach Running, its permit passes to one of the failed slots, or to a slot that has not been updated yet.
 pub(super) fn assign<'a>(
     round: &mut Round<'a, '_>,
     update: &UpdateState,

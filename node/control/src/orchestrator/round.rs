@@ -1,4 +1,5 @@
-//! One service's part of a round: the input for its decisions, and the code that carries them out.
+//! One service's part of a round: the input for the decisions about the service, and the code that carries out
+//! those decisions.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,8 @@ use crate::reaper;
 use crate::restart;
 use crate::scheduler::Wish;
 
-/// The state of the round for one service: the input for its decisions, and the place where they are recorded.
+/// The state of the round for one service: the input for the decisions, and the draft and the needs that record
+/// them.
 pub(super) struct Round<'a, 'b> {
     pub(super) facts: Facts<'a>,
     pub(super) service: &'a Service,

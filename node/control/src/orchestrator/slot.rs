@@ -48,7 +48,7 @@ pub(super) enum Next {
 pub(super) struct SlotPlan<'a> {
     /// The slot.
     pub(super) slot: Slot,
-    /// The service with the template for its tasks.
+    /// The service, with the template that this slot's tasks are made from.
     pub(super) service: &'a Service,
     /// The plan that the slot would have with the new version. Set only while the slot still uses the previous
     /// version.
@@ -196,7 +196,7 @@ impl<'a> SlotPlan<'a> {
         }
     }
 
-    /// Whether it has a running task.
+    /// Whether the slot has a running task.
     pub(super) fn is_served(&self) -> bool {
         self.old.is_some() || self.keep.is_some_and(runs)
     }
@@ -239,7 +239,8 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let voluntary = old.is_some_and(|old| old.moves_to().is_some());
     let create = |seed| Next::Create { seed, voluntary };
     let outdated = old.is_some_and(|old| old.stance == Stance::Outdated);
-    // If the new version failed in this slot, the task that took over carries the failure in its restart record.
+    // If the new version failed in this slot, the failure is stored in the restart record of the task that took
+    // over the slot.
     let failed_beside = old.and_then(|old| old.task.restart.failed_update);
     let Some(last) = newest else {
         let displaced = lost_its_place(tasks, old);
@@ -297,8 +298,9 @@ fn took_over(service: &Service, tasks: &[&Task]) -> bool {
     before.is_some_and(|before| before.status.state == ObservedState::Shutdown)
 }
 
-/// Whether the slot's last task was preempted. All tasks in the slot are outdated. A task that was merely waiting
-/// for a node when its template changed is recreated without being marked as displaced.
+/// Whether the slot's last task was preempted. The caller has found that all tasks in the slot are outdated. A
+/// task that was merely waiting for a node when its template changed is recreated without being marked as
+/// displaced.
 fn lost_its_place(tasks: &[&Task], old: Option<Old<'_>>) -> bool {
     let kept = tasks.iter().filter(|task| task.desired != DesiredState::Remove);
     let last = kept.max_by_key(|task| recency(task));

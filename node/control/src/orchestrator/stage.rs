@@ -25,9 +25,9 @@ const ALL_CLOSED: Duration = Duration::from_secs(1);
 /// The progress of one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It has a running task of an older template, and no new task yet.
+    /// The slot has a running task of an older template, and no new task yet.
     Old,
-    /// Its new task is starting, or has to prove itself.
+    /// The slot's new task is starting, or has to prove itself.
     Moving {
         /// When to check the slot again even if no event occurs.
         until: Option<Timestamp>,
@@ -39,9 +39,9 @@ pub(super) enum Stage {
     /// During a rollback, there is no node for the slot's new task. That does not count as a failure of the
     /// version.
     Unplaced,
-    /// Its new task ended too early, or does not reach Running.
+    /// The slot's new task ended too early, or does not reach Running.
     Failed,
-    /// Its new task failed, and a task of the previous version is starting.
+    /// The slot's new task failed, and a task of the previous version is starting.
     FallingBack {
         /// When that task counts as overdue.
         until: Option<Timestamp>,
@@ -203,7 +203,7 @@ fn start(
 }
 
 /// Whether users have drained, paused or tainted every node that meets the constraints of `service`. Waiting does
-/// not help in that case. It may help if a node is merely down or full.
+/// not help in that case, unlike when a node is merely down or full.
 fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
     let nodes = facts.view.nodes.values();
     let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();

@@ -1,7 +1,7 @@
 //! Chooses the slots that a scale-down frees.
 //!
-//! It is the reverse of placement, so that the remaining tasks are spread as evenly as possible without moves. The
-//! only placement preference that it considers is `spread=`.
+//! The choice is the reverse of placement, so that the remaining tasks are spread as evenly as possible without
+//! moves. The only placement preference that is considered is `spread=`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +16,9 @@ use swarm_model::view::View;
 type Path<'v> = Vec<Option<Cow<'v, str>>>;
 
 /// Chooses `count` of `slots`. The slots are sorted, and each comes with the node of its running task. Slots
-/// without a running task are chosen first. The rest are chosen one by one, each from the fullest place: for
-/// example, the zone with the most tasks of the service, then the fullest rack in that zone, then the fullest node
-/// in that rack. Ties go to the slot with the highest number.
+/// without a running task are chosen first. The rest are chosen one by one, each from the fullest group at every
+/// level: for example, the zone with the most tasks of the service, then the fullest rack in that zone, then the
+/// fullest node in that rack. Ties go to the slot with the highest number.
 pub(super) fn surplus(
     view: &View,
     service: &Service,

@@ -56,8 +56,8 @@ pub(super) fn assess<'a>(
         before.fell_back = true;
         match &mut before.next {
             Next::Create { seed, .. } => mark(&mut seed.record, service),
-            // A task without a node leaves no history. It stays as the record of the failure until a task with
-            // the mark can replace it.
+            // A task without a node leaves no history when it is stopped. It is therefore kept as the record of
+            // the failure, until it can be replaced by a task that carries the failure mark (see `mark`).
             Next::Wait => {
                 before.stop.retain(|task| task.node.is_some() || !is_current(task, service))
             }

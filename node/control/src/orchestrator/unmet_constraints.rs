@@ -1,4 +1,4 @@
-//! Detects updates whose constraints no node meets, before any task is stopped for them.
+//! Detects that no node meets the constraints of an update, before the update stops any task.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::enforcer::{meets_constraints, takes};
 pub(super) struct UnmetConstraints {
     /// The reason, as text.
     pub(super) reason: String,
-    /// The time at which this makes the update fail; `None` if the update has already failed.
+    /// The time at which the unmet constraints make the update fail; `None` if the update has already failed.
     pub(super) until: Option<Timestamp>,
 }
 

@@ -136,13 +136,15 @@ fn roll<'a>(
         return Some(Turns { over: true, ..Turns::default() });
     }
     let free = free_permits(round, update, &count, all);
-    // Under a hold, a new slot first gets the previous version, because its number is not known here.
+    // Under a hold, a new slot first gets the previous version. Whether the hold covers the slot depends on the
+    // slot's number, which is not known here.
     let open = if holds::holds_update(service) { 0 } else { missing.open };
     Some(assign_permits(round, slots, open, free))
 }
 
-/// Until when the update waits for its failed slots to recover; `None` if it has to pause now. Only a slot whose
-/// old task still runs is retried. The start time-out counts from the last progress in another slot.
+/// The time until which the update waits for its failed slots to recover; `None` if the update has to pause now. A
+/// slot is retried only if its old task still runs. The start time-out counts from the last progress in another
+/// slot.
 fn retries_until(
     round: &Round<'_, '_>,
     update: &UpdateState,
@@ -306,7 +308,8 @@ fn assign_permits<'a>(
             fresh = Some(missing.min(free));
             free -= missing.min(free);
         }
-        // A task that could stay is not stopped for a new one that would have to wait for other services.
+        // If the new task would have to wait for other services, an old task that could keep running is not
+        // stopped.
         let stays = shut && could_stay(plan) || holds::is_held(service, plan.slot);
         if free == 0 || stays {
             refused += usize::from(!stays);

@@ -27,14 +27,14 @@ pub(super) struct End {
     pub(super) served: bool,
     /// The task ended shortly after its predecessor did, or it will not be restarted.
     pub(super) again: bool,
-    /// Whether the old task on its node may have answered its health command.
+    /// Whether the old task on the same node may have answered the new task's health command.
     pub(super) overlap: Overlap,
 }
 
-/// The update in which the slot of `task` counts as failed, if any. `task` has the current template and ended by
-/// itself. The slot counts as failed if it already failed earlier in this update, or if `task` ended within its
-/// monitor time. While the update is active, the slot also counts as failed if its tasks end repeatedly or are not
-/// restarted. After the update, a failure counts only if an outdated task is still running in the slot.
+/// The update in which the slot of `task` counts as failed, if any. `task` must have the current template and must
+/// have ended by itself. The slot counts as failed if it already failed earlier in this update, or if `task` ended
+/// within its monitor time. While the update is active, the slot also counts as failed if its tasks end repeatedly
+/// or are not restarted. After the update, a failure counts only if an outdated task is still running in the slot.
 pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<Revision> {
     let update = service.update.as_ref()?;
     let id = update.id;
@@ -54,8 +54,8 @@ pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<R
     (counts && task.update == Some(id) && !ended_well).then_some(id)
 }
 
-/// Whether `task` ended at `ended_at` because its health command succeeded only as long as the old task answered
-/// it.
+/// Whether `task` ended at `ended_at` because its health command began to fail once the old task no longer
+/// answered the command.
 fn ended_once_alone(task: &Task, ended_at: Timestamp, overlap: Overlap) -> bool {
     let (Overlap::Ended { at }, Some(alone)) = (overlap, time_alone(task)) else { return false };
     let stop = Duration::from_millis(task.template.stop_grace_ms).saturating_add(END_NOTED_WITHIN);

@@ -43,14 +43,14 @@ fn address(info: &Info) -> Result<SocketAddr, Error> {
     info.node_addr.parse().map_err(invalid)
 }
 
-/// The record, and this node. The record is read first and through the leader: a replica that is still catching up
-/// may count too few nodes.
+/// The swarm's record, and the info of this node. The record is read first and through the leader, which brings
+/// the local replica up to date. A replica that is still catching up could count too few nodes.
 async fn current(node: &Node) -> Result<(Stored, Info), Error> {
     let stored = Stored::read(node, false).await?;
     Ok((stored, node.get("/v1/info", &[]).await?))
 }
 
-/// The record of an active swarm. Without a quorum, it comes from this node's replica.
+/// The record of an active swarm. Without a quorum, the record is read from this node's replica.
 async fn active(node: &Node) -> Result<Stored, Error> {
     let stored = match Stored::read(node, false).await {
         Ok(stored) => stored,
@@ -89,7 +89,7 @@ async fn store(node: &Node, before: &Cluster, spec: &ClusterSpec) -> Result<(), 
     node.post::<Written>("/v1/cluster/update", &query, spec).await.map(drop)
 }
 
-/// Applies the settings to a cluster of one node. It removes nothing.
+/// Applies the settings to a cluster of one node. Nothing is removed.
 async fn init(call: &mut Call) -> Result<Reply, Error> {
     let Parsed { value: request, warnings } = call.body::<Init>().await?;
     let node = &call.node;
@@ -136,8 +136,8 @@ async fn leave(call: &Call) -> Result<Reply, Error> {
         ));
     }
     if stored.record.phase == Phase::Left {
-        // This swarm is active only because it has services. Mark it as active before they are removed, so that a
-        // second request can finish the job if this one is interrupted.
+        // This swarm counts as active only because it has services. Record it as active before the services are
+        // removed, so that a second request can finish the job if this request is interrupted.
         stored.replace(node, &Record::default()).await?;
         stored = Stored::read(node, false).await?;
     }

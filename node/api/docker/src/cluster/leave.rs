@@ -21,13 +21,13 @@ use crate::objects::Object;
 
 /// How long the request waits for tasks to stop. Clients give up after a minute.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
-/// Pause between two checks whether they have stopped.
+/// Pause between two checks of whether the tasks have stopped.
 const STOP_POLL: Duration = Duration::from_millis(100);
 
 /// Checks that the cluster consists of this node only.
 ///
 /// # Errors
-/// When it has other nodes, even if they are down.
+/// When the cluster has other nodes, even if they are down.
 pub(super) fn require_one_node(info: &Info) -> Result<(), Error> {
     if info.nodes == 1 {
         return Ok(());
@@ -42,7 +42,7 @@ pub(super) fn require_one_node(info: &Info) -> Result<(), Error> {
 /// # Errors
 /// When the node refuses, or another node has joined.
 pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
-    // The tokens come first: a client that may not replace them removes nothing.
+    // Replace the tokens first. A client that may not replace them then fails before anything is removed.
     for role in ["worker", "manager"] {
         node.post::<TokenAnswer>(&format!("/v1/tokens/{role}/rotate"), &[], &()).await?;
     }

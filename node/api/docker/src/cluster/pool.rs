@@ -25,7 +25,7 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// The pool that the cluster uses by itself.
+    /// The pool that the cluster uses by default.
     pub(super) fn native() -> Self {
         Self { ranges: vec![POOL], size: PREFIX }
     }

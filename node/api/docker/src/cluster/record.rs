@@ -28,7 +28,7 @@ const KUBERNETES: &str = "kubernetes.io/";
 /// The last membership request of a Docker client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) enum Phase {
-    /// There was none. The swarm is active, and `init` is still accepted.
+    /// There was no such request. The swarm is active, and `init` is still accepted.
     #[default]
     Untouched,
     Initialised,
@@ -47,11 +47,12 @@ pub(crate) struct Record {
     pub(super) force_rotate: u64,
     /// The fields of the spec that have no effect, by their paths, like `Raft.ElectionTick`.
     pub(super) unused: BTreeMap<String, Value>,
-    /// The warnings about the other fields of `init`, whose response has no place for them.
+    /// The warnings about the other fields of `init`. They are stored because the response to `init` has no field
+    /// for warnings.
     pub(super) warnings: Vec<String>,
 }
 
-/// A record, and the version of its config if that exists.
+/// A record, and the version of its config if the config exists.
 #[derive(Debug, Default)]
 pub(crate) struct Stored {
     pub(crate) record: Record,
@@ -98,7 +99,8 @@ impl Stored {
 
     fn of(meta: Meta, spec: &ConfigSpec) -> Self {
         Self {
-            // Users can edit the config. The next change replaces content that is not a record.
+            // Users can edit the config. Content that is not a valid record counts as the default, and the next
+            // change overwrites it.
             record: serde_json::from_slice(spec.data.as_slice()).unwrap_or_default(),
             version: Some(meta.version.0),
         }
@@ -157,13 +159,13 @@ pub(super) async fn swarm_services(node: &Node) -> Result<Vec<ServiceEntry>, Err
     Ok(all)
 }
 
-/// Like [`Stored::is_inactive`], but an active swarm costs no request to the leader.
+/// Like [`Stored::is_inactive`], but sends no request to the leader if the local replica shows an active swarm.
 pub(crate) async fn is_inactive(node: &Node) -> bool {
     let confirmed = async {
         let may_be = Stored::read(node, true).await?.record.phase == Phase::Left;
         Ok::<_, Error>(may_be && Stored::read(node, false).await?.is_inactive(node).await?)
     };
-    // If the node does not answer, the request itself reports that.
+    // If the node does not respond, the client's own request will fail and report that.
     confirmed.await.unwrap_or(false)
 }
 
@@ -172,9 +174,9 @@ pub(super) fn not_a_manager() -> Error {
     Error::unavailable("This node is not a swarm manager. Use \"docker swarm init\" and try again.")
 }
 
-/// Refuses a request that needs a swarm after `docker swarm leave`. If a service has made the swarm active again,
-/// any request other than GET records the swarm as active. Without that record, `docker stack rm` would be refused
-/// after it has removed the last service.
+/// Refuses a request that needs a swarm if `docker swarm leave` has ended the swarm. If a service has since made
+/// the swarm active again, any request other than GET records the swarm as active. Without that record, `docker
+/// stack rm` would be refused after it has removed the last service.
 ///
 /// # Errors
 /// When the swarm is inactive.
@@ -187,7 +189,8 @@ pub(crate) async fn require_active(node: &Node, method: &Method) -> Result<(), E
         && stored.record.phase == Phase::Left
     {
         let record = Record { phase: Phase::Untouched, ..stored.record.clone() };
-        // Another client may have done the same. Other errors also make the request itself fail.
+        // Errors are ignored. A conflict means that another client may have stored the same record, and any other
+        // error will also make the client's own request fail.
         stored.replace(node, &record).await.ok();
     }
     Ok(())

@@ -69,7 +69,7 @@ struct Raft {
 struct CaConfig {
     node_cert_expiry: i64,
     force_rotate: Option<u64>,
-    /// External CAs, and the certificate and key of a given one.
+    /// The remaining fields: external CAs, and the certificate and key of a CA that the client supplies.
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
 }
@@ -133,7 +133,7 @@ impl Init {
 }
 
 impl Spec {
-    /// Applies the settings to the cluster's spec. Settings that the spec has no field for go to `record`.
+    /// Applies the settings to the cluster's spec. Settings without a field in the spec are stored in `record`.
     ///
     /// # Errors
     /// When a setting is invalid, or too important to be ignored.

@@ -125,7 +125,7 @@ pub(crate) async fn get(call: &Call, container: &str) -> Result<Reply, Error> {
     )
 }
 
-/// The user of a container, if it or its image names one.
+/// The user that a container runs as, if the container or its image names a user.
 async fn user(node: &Node, container: &str) -> Result<Option<String>, Error> {
     let entry = find(node, container).await?;
     let user = match entry.task_template.runtime.program().user.clone() {

@@ -25,7 +25,7 @@ pub(super) fn address(
 ) -> Result<Option<Ipv4Addr>, Error> {
     let mut address = parse::<Ipv4Addr>(&wanted.ipv4, "IPv4")?;
     if let Some(ipv6) = parse::<Ipv6Addr>(&wanted.ipv6, "IPv6")? {
-        // An IPv6 address ends with the IPv4 address of the container, so choosing one of them chooses both.
+        // A container's IPv6 address ends with its IPv4 address, so choosing either address determines the other.
         let [.., a, b, c, d] = ipv6.octets();
         let ipv4 = address.unwrap_or(Ipv4Addr::new(a, b, c, d));
         let reason = match (network.ipv6_address(ipv4), network.ipv6_subnet.as_deref()) {
@@ -53,10 +53,11 @@ pub(super) fn mac(spec: &StandaloneSpec) -> Option<&str> {
     spec.annotations.get(MAC_ADDRESS).map(String::as_str)
 }
 
-/// Stores the MAC address in `text`, unless that is empty. Returns whether the container had none before.
+/// Stores the MAC address `text` in `spec`, unless `text` is empty. Returns whether the container had no MAC
+/// address before.
 ///
 /// # Errors
-/// When the address is invalid, or the container has another one.
+/// When the address is invalid, or the container already has a different MAC address.
 pub(super) fn set_mac(spec: &mut StandaloneSpec, text: &str) -> Result<bool, Error> {
     if text.is_empty() {
         return Ok(false);

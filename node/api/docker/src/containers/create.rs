@@ -45,7 +45,7 @@ fn missing_reference(error: Error) -> Error {
     if error.is_not_found() { Error::invalid(error.message) } else { error }
 }
 
-/// Refuses a `wanted` platform that differs from the one in which this node runs the image. Variants are not
+/// Refuses a `wanted` platform that differs from the platform that this node uses for the image. Variants are not
 /// compared.
 fn check_platform(wanted: Option<&str>, platforms: &[String], image: &str) -> Result<(), Error> {
     let Some(wanted) = wanted else { return Ok(()) };
@@ -107,9 +107,9 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &json!({ "Id": done.id, "Warnings": warnings }))
 }
 
-/// Adds anonymous volumes at the `targets` that have no mount. They get random names, because they outlive the
-/// container and Compose passes them to its replacement. With `AutoRemove`, they stay unnamed and are removed with
-/// the container. The `borrowed` ones belong to other containers.
+/// Adds anonymous volumes at the `targets` that have no mount. The volumes get random names, because they outlive
+/// the container and Compose passes them to the container's replacement. With `AutoRemove`, they stay unnamed and
+/// are removed with the container. The `borrowed` volumes belong to other containers, and are not named here.
 pub(super) fn add_volumes<'a>(
     container: &mut ContainerSpec,
     targets: impl Iterator<Item = &'a String>,

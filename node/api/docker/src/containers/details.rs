@@ -195,7 +195,7 @@ pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
         "GraphDriver": { "Name": "swarm", "Data": null },
     });
     for key in container.standalone.iter().flat_map(|it| it.annotations.keys()) {
-        // Annotations can have arbitrary keys, so one is applied only if its parent object exists.
+        // Annotations can have arbitrary keys, so an annotation is applied only if its parent object exists.
         let (above, name) = key.rsplit_once('.').unwrap_or_default();
         let above = shown
             .pointer_mut(&format!("/{}", above.replace('.', "/")))

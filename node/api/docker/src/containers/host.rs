@@ -101,7 +101,7 @@ pub(super) fn with_protocol(port: &str) -> String {
     if port.contains('/') { port.to_owned() } else { format!("{port}/tcp") }
 }
 
-/// The published ports. Those that answer only at some addresses are also added to `bound`.
+/// The published ports. Ports that are published only on specific addresses are also added to `bound`.
 pub(super) fn ports(
     host: &Host,
     exposed: &BTreeSet<String>,
@@ -156,7 +156,7 @@ pub(super) fn ports(
     Ok(ports)
 }
 
-/// Applies the limits that are set in `host`, and keeps the others.
+/// Applies the limits that are set in `host`, and leaves the other limits unchanged.
 pub(super) fn limit(resources: &mut ResourceRequirements, host: &Host) {
     let period = if host.cpu_period == 0 { CPU_PERIOD } else { host.cpu_period };
     let quota =
@@ -173,7 +173,8 @@ pub(super) fn limit(resources: &mut ResourceRequirements, host: &Host) {
     }
 }
 
-/// The restart policy. A container that a user has stopped stays stopped, so `always` is `unless-stopped`.
+/// The restart policy. A container that a user has stopped stays stopped, so `always` behaves like
+/// `unless-stopped`.
 pub(super) fn restart_policy(wanted: &Restart) -> Result<RestartPolicy, Error> {
     let condition = match wanted.name.as_str() {
         "" | "no" => RestartCondition::None,

@@ -25,10 +25,10 @@ pub(super) fn keep(body: &Value, warnings: &[String], spec: &mut StandaloneSpec)
     };
     for (path, _reason) in warnings.iter().filter_map(|it| it.split_once(" has no effect")) {
         match path.split('.').collect::<Vec<_>>()[..] {
-            // The template has this one already.
+            // The template already stores the log config.
             ["HostConfig", "LogConfig"] => {}
             ["HostConfig", field] => put(path.to_owned(), &body["HostConfig"][field]),
-            // docker-py sends this one outside of `HostConfig`.
+            // docker-py sends `Runtime` outside of `HostConfig`.
             ["Runtime"] => put("HostConfig.Runtime".to_owned(), &body["Runtime"]),
             [field] => put(format!("Config.{field}"), &body[field]),
             ["NetworkingConfig", .., DRIVER_OPTIONS] => {

@@ -51,7 +51,7 @@ pub(crate) async fn stop(call: &Call, container: &str, again: bool) -> Result<Re
     act(call, container, if again { "start" } else { "stop" }, &query).await
 }
 
-/// The stop signal that the container of a service has from its image.
+/// The stop signal that a service's container inherits from its image.
 async fn signal_of_task(node: &Node, container: &str) -> Option<String> {
     let entry = find(node, container).await.ok()?;
     let template = &entry.task_template;

@@ -1,7 +1,7 @@
-//! `--link`: a name for another container that only one container knows.
+//! `--link`: an alias for another container. Only the container that has the link knows the alias.
 //!
-//! A link leads to a name, not to an address, so it follows its target through restarts. For the same reason, the
-//! variables of a link contain the alias where Docker has an address.
+//! A link points to a name, not to an address, so it still works after its target has restarted. For the same
+//! reason, the variables of a link contain the alias where Docker's variables contain an address.
 
 use std::collections::BTreeMap;
 

@@ -145,7 +145,7 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
                 removed.push(entry.id);
                 freed = freed.saturating_add(size);
             }
-            // It was removed or started in the meantime.
+            // The container was removed or started in the meantime.
             Err(error) if error.is_not_found() || error.code == "conflict" => {}
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! `/containers`: the standalone containers of this node, and those of its tasks.
+//! `/containers`: the standalone containers of this node, and the containers of its tasks.
 //!
 //! `request` defines the body of `create`, and `template` translates it into a task template. `summary` and
 //! `details` translate back, for lists and for `inspect`.
@@ -52,7 +52,7 @@ const FIELDS: [(&str, &str); 4] = [
     ("Networks: ", ""),
 ];
 
-/// Rewords an error about the job behind a container, because Docker's clients do not know its fields.
+/// Rewords an error about the job behind a container, because Docker's clients do not know the job's fields.
 fn reworded(mut error: Error) -> Error {
     let reason = error.message.strip_prefix("invalid service: ").unwrap_or(&error.message);
     let plain =

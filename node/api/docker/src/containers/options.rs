@@ -16,7 +16,8 @@ const OTHER_DRIVERS: [&str; 8] =
 /// The node does not rotate smaller log files.
 const LOG_FILE_MIN: Bytes = Bytes(128 << 10);
 
-/// The options for `request`. Other containers still have the names that the client gave.
+/// The options for `request`. References to other containers are not resolved yet: they still have the names that
+/// the client gave.
 pub(super) fn from_request(
     request: &Request,
     warnings: &mut Vec<String>,
@@ -86,7 +87,7 @@ fn sharing(request: &Request, warnings: &mut Vec<String>) -> Result<Sharing, Err
     Ok(Sharing { network: network.map(str::to_owned), pid, ipc, host_uts })
 }
 
-/// Applies the weight and the CPUs that are set in `host`, and keeps the others.
+/// Applies the CPU weight and the CPU set if `host` has them, and leaves the other settings unchanged.
 pub(super) fn share_cpus(cpu: &mut Cpu, host: &Host) -> Result<(), Error> {
     if host.cpu_shares > 0 {
         cpu.shares = Some(host.cpu_shares.clamp(2, 262_144));

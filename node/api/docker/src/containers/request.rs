@@ -120,7 +120,7 @@ pub(super) struct Device {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Networking {
-    /// By the name or id of the network.
+    /// The endpoint settings, by the name or id of the network.
     pub(super) endpoints_config: BTreeMap<String, Endpoint>,
 }
 

@@ -117,8 +117,8 @@ pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
     }
 }
 
-/// Pairs each of `ports` with each address at which it answers. `ports` are the container's declared or published
-/// ports.
+/// Pairs each of `ports` with each address that the port is bound to. `ports` are the container's declared or
+/// published ports.
 pub(super) fn with_addresses(entry: &ContainerEntry, ports: &[Port]) -> Vec<(Port, Ipv4Addr)> {
     let options = StandaloneOptions::for_ports(&entry.task_template).unwrap_or_default();
     let pairs = ports.iter().zip(&entry.task_template.ports).flat_map(|(port, declared)| {
@@ -142,7 +142,7 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
         options.links.iter().map(|(alias, link)| format!("{}:{alias}", link.name)).collect();
     let joined = &container.program.networks;
     let endpoint = |name: &str, id: String, aliases: Value| {
-        // Docker shows the links of its own networks only in `HostConfig`.
+        // For its predefined networks, Docker shows links only in `HostConfig`.
         let has_links = !links.is_empty() && ![BRIDGE, "host", "none"].contains(&name);
         let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
         let chosen = joined.iter().find(|it| it.name == name).and_then(|it| it.address);

@@ -26,7 +26,8 @@ const INTERVAL_MS: u64 = 30_000;
 /// The annotation with the variables that the client named without a value.
 pub(super) const UNSET_VARIABLES: &str = "UnsetEnv";
 
-/// The template for `request`, and the options that the caller completes and stores in it.
+/// The template for `request`, and the standalone options. The caller completes the options and stores them in the
+/// template.
 ///
 /// # Errors
 /// When a value is invalid, or is unsupported and cannot be ignored safely.
@@ -52,7 +53,8 @@ pub(super) fn from_request(
     let wanted = health(request, image);
     let (mut health, no_healthcheck) = health_probe(wanted.as_ref(), warnings)?;
     if let Some((probe, wanted)) = health.as_mut().zip(wanted) {
-        // Services extend the interval to the timeout. Standalone containers keep the requested interval.
+        // For services, the interval is raised to at least the timeout. Standalone containers keep the requested
+        // interval.
         let interval = if wanted.interval > 0 { millis(wanted.interval) } else { INTERVAL_MS };
         probe.interval_ms = interval.max(PROBE_INTERVAL_MIN_MS);
     }

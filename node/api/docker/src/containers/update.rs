@@ -100,8 +100,8 @@ pub(crate) async fn update(call: &mut Call, container: &str) -> Result<Reply, Er
     reply::ok(&json!({ "Warnings": warnings }))
 }
 
-/// Applies the stored limits to the running program. If the kernel refuses them, they would also prevent the next
-/// start, so the `old` template is stored again.
+/// Applies the stored limits to the running program. If the kernel refuses the limits, the `old` template is
+/// stored again, because the new limits would also make the next start fail.
 async fn apply_limits(node: &Node, container: &str, old: Box<TaskTemplate>) -> Result<(), Error> {
     let path = route(container, "limit");
     let Err(refusal) = node.post::<bool>(&path, &[], &()).await else { return Ok(()) };

@@ -47,7 +47,8 @@ pub(crate) async fn top(call: &Call, container: &str) -> Result<Reply, Error> {
     )
 }
 
-/// One sample of `stats`. Clients divide the container's CPU time since the previous sample by the machine's.
+/// One sample of `stats`. Clients compute CPU usage from two samples: they divide the increase in the container's
+/// CPU time by the increase in the machine's CPU time.
 pub(super) fn sample(
     entry: &ContainerEntry,
     processes: &[TopProcess],

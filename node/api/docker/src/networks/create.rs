@@ -23,7 +23,8 @@ use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
 
-/// How many subnets of a pool are tried if other clients take them at the same time.
+/// The maximum number of subnets to try from a pool. An attempt fails if another client takes the same subnet at
+/// the same time.
 const ATTEMPTS: u32 = 20;
 
 /// The body of the request.
@@ -146,7 +147,8 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let (wanted, is_ingress) = (spec.name.clone(), spec.ingress);
     let (native, is_local) = spec.into_native(&mut warnings)?;
     let node = &call.node;
-    // The cluster does not know the client's name for the ingress network, so it cannot check that name.
+    // Check for a name conflict here. The cluster does not know the client's name for the ingress network, so it
+    // cannot detect conflicts with that name.
     if let Ok(known) = name::find(node, &wanted).await
         && name::of(&known) == wanted
         && (is_ingress || known.name() == INGRESS)
@@ -181,7 +183,8 @@ async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Writte
                 "the address pool of the swarm has no free subnet: choose one with --subnet",
             )
         })?;
-        // If the subnet is still free, the last attempt failed for another reason.
+        // If the same subnet is chosen again, it is still free. The last attempt then did not fail because the
+        // subnet was taken, so retrying is pointless.
         if let Some((tried, error)) = failed.take()
             && (tried == subnet || attempts.next().is_none())
         {

@@ -6,8 +6,8 @@ use swarm_node::api::types::ContainerEntry;
 
 use crate::error::Error;
 
-/// A label on a container's job. Its value is the id of the task that has left its last network. That task keeps
-/// its interface.
+/// A label on a container's job. Its value is the id of a task that has left its last network. Such a task keeps
+/// its interface, so it can join a network again.
 const DETACHED: &str = "swarm.docker.detached";
 
 /// Checks that the running container `entry` can join the network `joins`, or leave a network if `joins` is

@@ -129,7 +129,8 @@ pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> 
         }
         (Err(error), _) => return Err(missing(network, error)),
     };
-    // Clients look for the networks of a service in the scope `swarm`, and services can use every network.
+    // Every network matches the scope `swarm`: clients look for a service's networks in that scope, and services
+    // can use every network.
     if call.query.text("scope").is_some_and(|scope| scope != "swarm" && shown["Scope"] != scope) {
         return Err(Error::not_found(format!("network {network} not found")));
     }
@@ -186,8 +187,8 @@ pub(crate) async fn find_object(node: &Node, network: &str) -> Result<Object, Er
     }
 }
 
-/// Creates the network for ingress ports, unless it exists. The cluster would create it only for the first service
-/// that needs it, but scripts expect it in a new swarm.
+/// Creates the network for ingress ports, unless it exists. The cluster would not create this network until a
+/// service needs it, but scripts expect a new swarm to have it.
 ///
 /// # Errors
 /// When the node refuses.

@@ -1,7 +1,7 @@
-//! The names of networks, where they differ from those in the cluster.
+//! Translates network names that differ between Docker's clients and the cluster.
 //!
-//! Docker allows spaces in a name and the cluster does not, so spaces are escaped. Docker's ingress network
-//! may have any name. The cluster knows it only as `ingress`, so a label has the client's name.
+//! Docker allows spaces in a name and the cluster does not, so spaces are escaped. Docker's ingress network may
+//! have any name. The cluster always calls that network `ingress`, so a label stores the client's name for it.
 
 use swarm_model::ingress::INGRESS;
 
@@ -11,7 +11,7 @@ use crate::objects::Object;
 
 /// The label with the client's name for the ingress network. Docker's clients do not see it.
 pub(super) const LABEL: &str = "swarm.docker.name";
-/// What stands for a space in the cluster.
+/// The escape sequence for a space in the cluster's names.
 const SPACE: &str = "_x20_";
 
 /// The cluster's name for a network that a client names.

@@ -5,12 +5,13 @@ use serde_json::{Map, Value};
 
 use crate::objects::Object;
 
-/// The label. Docker's clients do not see it.
+/// The label that stores the settings. Docker's clients do not see it.
 pub(super) const LABEL: &str = "swarm.docker.network";
 /// The default network of containers. It is a cluster network, created when a container first needs it.
 pub(crate) const BRIDGE: &str = "bridge";
 
-/// What a client has declared. Tools compare these values with their own, and recreate a network that differs.
+/// The settings that a client has declared. Tools compare these values with their own configuration, and recreate
+/// a network that differs.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Declared {
@@ -29,7 +30,7 @@ pub(crate) struct Declared {
 }
 
 impl Declared {
-    /// The settings of a network. One without the label is an overlay network.
+    /// The settings of a network. A network without the label is an overlay network.
     pub(crate) fn of(network: &Object) -> Self {
         if network.spec["Name"] == BRIDGE {
             return Self { bridge: true, local: true, ..Self::default() };

@@ -23,7 +23,8 @@ const WITH_PRIVILEGES: Version = Version(1, 44);
 /// The first version with capabilities and ulimits.
 const WITH_CAPABILITIES: Version = Version(1, 41);
 
-/// Copies the fields that an older client does not know from `shown`, so that its update does not reset them.
+/// Copies fields from `shown` to `wanted` if the client's API version is too old to know them. Otherwise the
+/// client's update would reset those fields.
 fn complete(wanted: &mut ContainerSpec, shown: &ContainerSpec, version: Version) {
     if version < WITH_PRIVILEGES {
         wanted.privileges.clone_from(&shown.privileges);

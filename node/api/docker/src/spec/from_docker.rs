@@ -162,7 +162,8 @@ fn update(
     Ok(policy)
 }
 
-/// Translates a published port. Each node picks free ports itself, so a port without a number uses host mode.
+/// Translates a published port. A port without a number uses host mode, because each node picks its own free port,
+/// and an ingress port needs the same number on all nodes.
 fn published(wanted: &Port, warnings: &mut Vec<String>) -> Result<port::Port, Error> {
     let protocol = non_empty(&wanted.protocol).unwrap_or_else(|| "tcp".to_owned());
     let mode = non_empty(&wanted.publish_mode).unwrap_or_else(|| "ingress".to_owned());
@@ -234,7 +235,7 @@ fn join(
             alias.parse::<Name>().map_err(warn).ok()
         };
         let aliases = aliases.iter().filter_map(valid).collect();
-        // Docker's form has no field for a chosen address, so the service keeps the one it has.
+        // Docker's form has no field for a chosen address, so the service keeps its current address.
         let before = template.runtime.program().networks.iter().find(|it| it.network == network);
         let address = before.and_then(|it| it.address);
         joined.push(NetworkReference { network, name, aliases, address });
@@ -279,7 +280,7 @@ fn place(
     if wanted.preferences != shown.preferences {
         let mut goals = Vec::new();
         for by in wanted.preferences.iter().map(|goal| &goal.spread.spread_descriptor) {
-            // Docker accepts any descriptor, and ignores those that name no label.
+            // Docker accepts any descriptor, and ignores descriptors that do not name a label.
             match format!("spread={by}").parse::<Goal>() {
                 Ok(goal) => goals.push(goal),
                 Err(why) => {

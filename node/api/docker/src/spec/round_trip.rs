@@ -1,10 +1,10 @@
 //! Shows a spec as its client has sent it.
 //!
 //! The translation rounds durations and CPUs, rewrites constraints and health checks, and drops the settings that
-//! it warns about. Tools that compare a service with their own declaration would update it on every run. To
-//! prevent that, a label on the service stores each sent value that the translation changes, with a checksum of
-//! its translation. The value is shown for as long as the translation is the same, so changes with other clients
-//! are never hidden.
+//! it warns about. A tool that compares a service with its own declaration would therefore see a difference, and
+//! update the service on every run. To prevent that, a label on the service stores each sent value that the
+//! translation changes, together with a checksum of the translated value. The sent value is shown only while that
+//! checksum still matches, so changes made by other clients are never hidden.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +17,11 @@ use swarm_model::update::UpdatePolicy;
 use super::types::ServiceSpec;
 use crate::body::is_set;
 
-/// The label. Docker's clients do not see it.
+/// The label that stores the sent values. Docker's clients do not see it.
 const LABEL: &str = "swarm.docker.sent";
 
-/// The JSON pointers of the values that the translation may change. Variables are left out, since more tools show
-/// labels than variables.
+/// The JSON pointers of the values that the translation may change. Environment variables are left out: they would
+/// be copied into a label, and more tools display labels than variables.
 const POINTERS: [&str; 14] = [
     "/UpdateConfig/Delay",
     "/UpdateConfig/Monitor",
@@ -39,7 +39,8 @@ const POINTERS: [&str; 14] = [
     "/TaskTemplate/ContainerSpec/Privileges/SELinuxContext",
 ];
 
-/// The entry that marks a sent `RollbackConfig`, and the space that the label reserves for it.
+/// The entry that records that a client has sent a `RollbackConfig`, and the space that the label reserves for
+/// that entry.
 const ROLLBACK_ORDER: &str = "/RollbackConfig/Order";
 const ROLLBACK_BYTES: usize = 64;
 
@@ -71,7 +72,7 @@ pub(crate) fn remember(spec: &mut service::ServiceSpec, sent: &Value) {
             continue;
         };
         kept.insert(pointer.clone(), (checksum(own), value.clone()));
-        // A value that does not fit is shown in its translated form.
+        // A value that does not fit in the label is shown in its translated form.
         if json!(kept).to_string().len() > LABEL_MAX - ROLLBACK_BYTES {
             kept.remove(&pointer);
         }
@@ -111,7 +112,8 @@ pub(crate) fn show(spec: &service::ServiceSpec, with_defaults: bool) -> Value {
             fields.insert(name.to_owned(), value);
         }
     }
-    // `UpdateConfig` always stays: Docker's client would fill it with defaults that pause a failed update.
+    // `UpdateConfig` is always shown. If it were missing, Docker's client would fill in its own defaults, which
+    // pause a failed update.
     if let Some(fields) = shown.as_object_mut()
         && !shows_defaults
         && spec.rollback == UpdatePolicy::default()

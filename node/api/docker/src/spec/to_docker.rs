@@ -75,7 +75,7 @@ fn mode(mode: ServiceMode) -> Mode {
         }
         ServiceMode::Global {} => Mode { global: Some(Empty {}), ..Mode::default() },
         ServiceMode::ReplicatedJob { completions, max_concurrent } => {
-            // 0 is no limit, which Docker cannot express.
+            // A `max_concurrent` of 0 means no limit, which Docker cannot express.
             let most = if max_concurrent == 0 { completions } else { max_concurrent };
             let job =
                 ReplicatedJob { max_concurrent: Some(most), total_completions: Some(completions) };

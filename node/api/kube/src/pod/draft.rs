@@ -18,11 +18,11 @@ pub(crate) struct Pod<'a> {
     pub(super) root: Cursor<'a>,
     pub(super) spec: Cursor<'a>,
     pub(super) mode: ServiceMode,
-    /// The mounts, configs, secrets and groups of all its containers.
+    /// The mounts, configs, secrets and groups of all the pod's containers.
     pub(super) program: Program,
-    /// The configs that it needs. Each workload has its own.
+    /// The configs that the pod needs. Each workload has its own configs.
     pub(super) configs: Vec<Native>,
-    /// The node selectors of its PersistentVolumes.
+    /// The node selectors of the pod's PersistentVolumes.
     pub(super) volume_affinities: Vec<Cursor<'a>>,
 }
 
@@ -38,7 +38,7 @@ impl<'a> Pod<'a> {
         pod_name(&self.root.key().kind, &self.root.key().name)
     }
 
-    /// Its init containers and containers.
+    /// The pod's init containers and containers.
     pub(super) fn containers(&self) -> Vec<Cursor<'a>> {
         [self.spec.get("initContainers").items(), self.spec.get("containers").items()].concat()
     }

@@ -1,6 +1,7 @@
 //! The environment of a container, and `$(NAME)` in its texts.
 //!
-//! Values of ConfigMaps become part of the service. Those of Secrets never do: the node adds them at the start.
+//! Values of ConfigMaps become part of the service. Values of Secrets never do: the node adds them when the task
+//! starts.
 
 use std::collections::BTreeMap;
 

@@ -73,7 +73,7 @@ impl<'a> Pod<'a> {
                 };
                 return items.iter().filter_map(of).collect();
             }
-            // The table refuses all others.
+            // The table of fields refuses all other kinds of volumes.
             _ => return Vec::new(),
         };
         let name = at.get("secretName").given().unwrap_or_else(|| at.get("name"));

@@ -59,7 +59,8 @@ impl<'a> Pod<'a> {
             ..TaskTemplate::default()
         };
         pod.probes(first, &mut task);
-        // A task also waits for its companions, and needs its name below a headless Service in the meantime.
+        // A task also waits for its companions before it counts as running. With `wait_for_ready`, its name under
+        // a headless Service already resolves during that wait.
         task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;
@@ -85,7 +86,7 @@ impl<'a> Pod<'a> {
         companions
     }
 
-    /// The task's container: the first one of the pod, with the mounts and files of all.
+    /// The task's container: the pod's first container, with the mounts and files of all the pod's containers.
     fn first(&mut self, own: CompanionSpec) -> ContainerSpec {
         let security = self.spec.get("securityContext");
         let mut labels = pod_labels(&self.root);

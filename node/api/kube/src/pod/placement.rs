@@ -47,7 +47,7 @@ impl Pod<'_> {
         }
         let mut placement = Placement::default();
         for (label, at) in self.spread(&mut placement) {
-            // Pods are spread over the nodes in any case.
+            // Spreading by host name needs no preference: pods are always spread over the nodes.
             preferred
                 .extend((label != HOSTNAME).then(|| (format!("spread={}", attribute(label)), at)));
         }
@@ -96,7 +96,7 @@ impl Pod<'_> {
     }
 }
 
-/// The attribute of a node that has the meaning of a label.
+/// The node attribute that corresponds to a Kubernetes node label.
 fn attribute(label: &str) -> String {
     match label.strip_prefix("beta.").unwrap_or(label) {
         HOSTNAME | "metadata.name" => "node.hostname".to_owned(),

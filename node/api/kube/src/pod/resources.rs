@@ -1,4 +1,4 @@
-//! The requests and limits of a pod's containers, as those of one task.
+//! Combines the requests and limits of a pod's containers into the resources of one task.
 
 use std::collections::BTreeSet;
 

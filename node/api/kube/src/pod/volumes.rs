@@ -114,8 +114,8 @@ impl<'a> Pod<'a> {
         })
     }
 
-    /// The volume of a StatefulSet's claim template, in which each pod has a directory. The volume gets the labels
-    /// of the claims, because these outlive the StatefulSet.
+    /// The volume of a StatefulSet's claim template. Each pod has a directory in this volume. The labels of the
+    /// claims are stored on the volume, because the claims outlive the StatefulSet.
     fn own_claim(&self, template: &Cursor<'a>, how: MountOptions<'a>) -> MountSource {
         let (key, name) = (self.root.key(), template.get("metadata.name").str());
         claim::check_released(self.world, &self.root, &key.part(name));

@@ -23,7 +23,7 @@ pub fn matrix() -> String {
                 None => rows.push((field.effect, vec![field.name])),
             }
         }
-        // Types that only have their usual parts need no row.
+        // `metadata` and `spec` are not listed, so a type that has only these fields gets no row.
         rows[0].1.retain(|name| !["metadata", "spec"].contains(name));
         for (effect, names) in rows.into_iter().filter(|(_, names)| !names.is_empty()) {
             lines.push(format!("| {owner} | `{}` | {} |", names.join("` `"), describe(effect)));

@@ -1,7 +1,7 @@
 //! The table of fields: their types, and whether they are honoured, ignored with a warning, or refused.
 //!
-//! `fields.txt` has the rows. Validation, the OpenAPI schemas and the support matrix of docs/kubernetes.md follow
-//! from it.
+//! `fields.txt` has the rows. Validation, the OpenAPI schemas and the support matrix of docs/kubernetes.md are
+//! derived from that file.
 
 mod matrix;
 mod openapi;
@@ -22,7 +22,7 @@ pub(crate) enum Effect {
     Differs(&'static str),
     /// No effect, for this reason. The object is applied with a warning.
     Ignored(&'static str),
-    /// The object is refused, because it would do something else without the field.
+    /// The object is refused, because it would behave differently if the field were ignored.
     Refused(&'static str),
 }
 
@@ -30,7 +30,7 @@ pub(crate) enum Effect {
 #[derive(Debug)]
 pub(crate) struct Field {
     pub(crate) name: &'static str,
-    /// Its type, as `fields.txt` describes them.
+    /// The field's type, in the notation of `fields.txt`.
     pub(crate) form: &'static str,
     pub(crate) is_required: bool,
     pub(crate) effect: Effect,

@@ -15,11 +15,12 @@ const STATUS: &str =
 enum Source<'a> {
     /// A type in the table of fields.
     Table(&'static str),
-    /// The table has no rows for them, so all have the description of the enclosing field or kind.
+    /// The table has no rows for the message's fields, so each field gets the description of the enclosing field
+    /// or kind.
     Enclosing(&'a str),
 }
 
-/// Adds the schema of a kind, and those that it refers to.
+/// Adds the schema of a kind, and the schemas that it refers to.
 pub fn add_schemas(schemas: &mut Map<String, Value>, kind: &str, version: &str) {
     let Some(known) = KINDS.iter().find(|it| it.name == kind) else { return };
     // The fields of most refused kinds are not in the schema.

@@ -1,6 +1,7 @@
 //! The messages of the Kubernetes API: the protobuf number, the type and the merge rule of each field.
 //!
-//! `schema.txt` has these facts of Kubernetes, and is generated. `fields.txt` says what the fields do here.
+//! `schema.txt` is generated, and holds these facts about Kubernetes. `fields.txt` says what effect each field has
+//! in swarm.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -94,7 +95,7 @@ pub fn member(message: &str, name: &str) -> Option<&'static Member> {
     })
 }
 
-/// A message for each field of an object that Kubernetes does not have. The status is not checked.
+/// An error message for each field in `object` that does not exist in Kubernetes. The status is not checked.
 pub fn unknown_fields(object: &Value) -> Vec<String> {
     let text = |name| object[name].as_str().unwrap_or_default();
     let mut found = Vec::new();

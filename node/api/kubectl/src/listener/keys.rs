@@ -1,8 +1,8 @@
 //! The certificates of the port for kubectl.
 //!
-//! They have their own certificate authority. It signs one certificate for the server and one for the
-//! administrator, and then its key is dropped. So the port refuses node certificates, and the administrator's
-//! certificate is valid nowhere else.
+//! These certificates have their own certificate authority. The authority signs one certificate for the server and
+//! one for the administrator, and then its key is dropped. The port therefore refuses node certificates, and the
+//! administrator's certificate is valid nowhere else.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use tokio_rustls::TlsAcceptor;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// The name in the server's certificate, so that its addresses may change.
+/// The name in the server's certificate. The certificate has a name instead of addresses, so that the server's
+/// addresses may change.
 const SERVER_NAME: &str = "kubernetes";
 
 /// The address and the credentials for a kubeconfig. Certificates and the key are PEM.

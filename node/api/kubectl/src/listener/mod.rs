@@ -163,7 +163,8 @@ impl Listener {
         {
             return Ok(keys.access.clone());
         }
-        // The new address may overlap the old one, so close first. If binding fails, `run` reopens the old one.
+        // The new address may overlap the old address, so close the old socket first. If binding fails, `run`
+        // reopens the old address.
         self.serving = None;
         let failed = |error| {
             format!("cannot listen on {listen}: {error}: choose another address with --listen")

@@ -7,10 +7,11 @@ use crate::pods::Container;
 /// The mark of the supervisor's lines.
 const SUPERVISOR: &str = "[swarm] ";
 
-/// How the lines of one container are recognized. Only the lines of the first container have no mark.
+/// The marks that identify a container's lines. A mark is a line prefix. Only the lines of the first container
+/// have no mark.
 #[derive(Debug)]
 pub(super) struct Marks {
-    /// The container's own mark, and the start of the line with which the supervisor reports its end.
+    /// The container's own mark, and the start of the supervisor's line that reports the container's exit.
     own: Option<(String, String)>,
     /// All marks in the log.
     all: Vec<String>,
@@ -57,7 +58,7 @@ impl Marks {
         line.strip_prefix(mark.as_bytes()).or(failure.map(|_| line))
     }
 
-    /// How the container has ended, if the line reports that.
+    /// How the container has exited, if the line reports an exit.
     fn end<'a>(&self, line: &'a [u8]) -> Option<&'a [u8]> {
         line.strip_prefix(self.own.as_ref()?.1.as_bytes())
     }
@@ -74,8 +75,8 @@ impl Index {
         !self.restarts.is_empty()
     }
 
-    /// The lines of the current run, or of the previous one. Until the current run has a line, the previous run
-    /// takes its place.
+    /// The lines of the current run, or of the previous run. Until the current run has written a line, the
+    /// previous run is treated as the current run.
     pub(super) fn window(
         &self,
         previous: bool,

@@ -1,7 +1,7 @@
 //! The output of a pod's container.
 //!
-//! A task has one log for all its containers, so the native API cannot count the lines of only one. For such a
-//! pod, a first pass over the log finds the position at which the answer begins.
+//! A task has one log for all its containers, so the native API cannot count the lines of a single container. For
+//! a pod with several containers, a first pass over the log finds the position where the response begins.
 
 mod index;
 
@@ -105,7 +105,7 @@ pub(crate) async fn read(
     mut query: Query,
 ) -> Result<Lines, Error> {
     let (marks, state) = (Marks::new(container, &pod.others()), pod.task.status.state);
-    // While a pod waits for its restart, its log is that of the run that has failed.
+    // While a pod waits for its restart, show the log of the run that has failed.
     let mut task = pod.previous.filter(|_| state < ObservedState::Starting).unwrap_or(pod.task.id);
     let is_init = matches!(container, Container::Init(_));
     query.follow &= !(query.previous || is_init && state >= ObservedState::Running);
@@ -164,7 +164,7 @@ async fn scan(node: &Node, task: TaskId, marks: &Marks) -> Result<Index, Error> 
     Ok(index)
 }
 
-/// Waits until the init containers of a task have ended, and their lines have arrived.
+/// Waits until the init containers of a task have exited, and their lines have arrived.
 async fn has_started(node: Node, task: TaskId) {
     loop {
         let answer = node.get(&format!("/v1/tasks/{task}")).await;

@@ -24,7 +24,7 @@ fn of_member(member: &Member<'_>) -> Option<Value> {
         (member.name.as_str().into(), member.namespace.into());
     let mut spec = json!({"accessModes": ["ReadWriteOnce"]});
     if let Some((record, template)) = member.template {
-        // As in Kubernetes, the labels of the selector are added to those of the template.
+        // As in Kubernetes, the labels of the selector are added to the labels of the template.
         let selector = &record.object.json["spec"]["selector"]["matchLabels"];
         let labels = [&template["metadata"]["labels"], selector].into_iter();
         metadata["labels"] =
@@ -57,8 +57,8 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record) -> Value {
     fields
 }
 
-/// The namespaces that have claims of StatefulSets or released volumes. A namespace without records has the time
-/// of its deletion while it has a released volume.
+/// The namespaces that have claims of StatefulSets or released volumes. A namespace that has a released volume but
+/// no records is being deleted, and is paired with the time of its deletion.
 pub(super) fn namespaces(snapshot: &Snapshot) -> BTreeMap<&str, Option<&str>> {
     let mut names: BTreeMap<_, _> =
         claims::members(snapshot).iter().map(|it| (it.namespace, None)).collect();

@@ -59,7 +59,7 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
             "capacity": capacity, "allocatable": capacity,
             "addresses": [{"type": "InternalIP", "address": address}],
             "conditions": [condition("Ready", is_ready, "", node.status.since)],
-            // Typed clients require all ten texts, including those that a node does not report.
+            // Typed clients require all ten fields, including the fields that a node does not report.
             "nodeInfo": {
                 "architecture": arch, "operatingSystem": about.os,
                 "kubeletVersion": format!("swarm-{}", about.version),

@@ -22,7 +22,7 @@ impl<'a> Draft<'a> {
         Self { namespace, name: name.into(), stamp: None, render: Box::new(render) }
     }
 
-    /// The draft of an object without a namespace that is rendered already.
+    /// The draft of an already rendered object that has no namespace.
     pub(crate) fn of(object: Value) -> Self {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         Self::new("", name, || Some(object))

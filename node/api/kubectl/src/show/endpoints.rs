@@ -1,4 +1,4 @@
-//! Services, their addresses, and the pods that they lead to.
+//! Services, their addresses, and the pods that they route to.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,8 @@ use super::draft::Draft;
 use super::pod::Pod;
 use crate::snapshot::{Record, Snapshot};
 
-/// Adds the addresses and ports that the cluster has chosen to a Service, and returns its defaults.
+/// Completes a Service with the addresses and ports that the cluster has chosen, and returns the Service's
+/// defaults.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
     let (balancer, kind) = (snapshot.balancer(record)?, record.text("/spec/type"));
     for port in
@@ -31,7 +32,7 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
         object["spec"]["clusterIPs"] = json!([address]);
         object["spec"]["clusterIP"] = address.into();
     }
-    // All nodes answer at a published port.
+    // A published port is reachable on every node.
     let nodes = snapshot.nodes.iter().map(|it| &it.node.status);
     let nodes = nodes.filter(|it| it.reachability == Reachability::Ready);
     let addresses = nodes.filter_map(|it| it.addr.parse::<SocketAddr>().ok());
@@ -61,7 +62,7 @@ fn cluster_ip(snapshot: &Snapshot, balancer: &BalancerSpec) -> Option<String> {
     view.addresses.get(&(network, holder)).map(ToString::to_string)
 }
 
-/// The Endpoints of each Service, or else its EndpointSlice.
+/// The Endpoints of each Service if `is_legacy` is set, and otherwise the EndpointSlice of each Service.
 pub(super) fn drafts<'a>(snapshot: &'a Snapshot, is_legacy: bool) -> Vec<Draft<'a>> {
     let draft = |record: &'a Record| {
         Draft::new(record.namespace(), record.name(), move || {

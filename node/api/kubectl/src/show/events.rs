@@ -98,7 +98,7 @@ fn source(record: &Record, subject: Owner, id: impl ToString, version: u64) -> S
 
 fn of_node(entry: &NodeEntry) -> Draft<'static> {
     let (node, name) = (&entry.node, &entry.node.description.hostname);
-    // As in Kubernetes, the events of a node have its name as the uid. `kubectl describe` relies on that.
+    // As in Kubernetes, the events of a node use the node's name as its uid. `kubectl describe` relies on that.
     let subject = Owner {
         version: "v1".to_owned(),
         kind: "Node".to_owned(),

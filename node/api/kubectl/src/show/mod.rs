@@ -83,7 +83,8 @@ pub(crate) fn planned(snapshot: Snapshot, target: &Target, json: Value) -> Optio
 pub(crate) fn declared(snapshot: &Snapshot, record: &Record) -> Value {
     let mut object = record.object.json.clone();
     let Some(entry) = snapshot.service(record) else { return object };
-    // If the record waits for missing objects, its replica count reaches the service only once they exist.
+    // If the record waits for missing objects, its replica count reaches the service only once those objects
+    // exist.
     let is_pending = snapshot.is_behind(record) && !object["spec"]["replicas"].is_null();
     if let ServiceMode::Replicated { replicas } = entry.service.spec.mode
         && record.kind() != "Pod"

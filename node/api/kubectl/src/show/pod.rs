@@ -14,7 +14,7 @@ use super::owner::Owner;
 use super::{jobs, pod_defaults, pod_status, revisions};
 use crate::snapshot::{Record, Snapshot};
 
-/// A task that is the current one of its slot, or still runs.
+/// A task that is the current task of its slot, or is still running.
 #[derive(Debug)]
 pub(crate) struct Pod<'a> {
     /// Its workload.
@@ -25,7 +25,7 @@ pub(crate) struct Pod<'a> {
     pub(crate) earlier: Vec<&'a TaskEntry>,
 }
 
-/// The pods of all workloads other than those of the kind Pod.
+/// The pods of all workloads, except for objects of the kind Pod.
 pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
     let draft = |pod: Pod<'a>| {
         let (entry, task) = (pod.task, &pod.task.task);
@@ -84,7 +84,7 @@ impl<'a> Pod<'a> {
             tasks.sort_by_key(|it| std::cmp::Reverse(it.task.meta.created_at));
             for (at, entry) in tasks.iter().enumerate() {
                 let task = &entry.task;
-                // Jobs keep their ended pods. Other workloads keep one only if nothing has replaced it.
+                // Jobs keep their ended pods. Other workloads keep an ended pod only if nothing has replaced it.
                 let is_kept = match task.slot.run() {
                     // A pod that was deleted or evicted is gone as soon as its task has stopped.
                     Some(_) if was_stopped(entry) && record.kind() != "Pod" => false,
@@ -108,7 +108,7 @@ impl<'a> Pod<'a> {
         pods.into_values().collect()
     }
 
-    /// The object that controls it.
+    /// The object that controls this pod.
     pub(super) fn owner(&self, snapshot: &Snapshot) -> Owner {
         let (record, task) = (self.record, &self.task.task);
         match (record.kind(), task.slot.run()) {
@@ -120,7 +120,8 @@ impl<'a> Pod<'a> {
         }
     }
 
-    /// For each claim template of its workload: the name of the volume, the name of its claim, and the template.
+    /// For each claim template of the pod's workload: the name of the volume, the name of the pod's claim, and the
+    /// template.
     pub(super) fn claims(&self) -> Vec<(&'a str, String, &'a Value)> {
         let templates = self.record.object.json["spec"]["volumeClaimTemplates"].as_array();
         let entry = |template: &'a Value| {
@@ -145,7 +146,7 @@ impl<'a> Pod<'a> {
         object
     }
 
-    /// The labels and annotations that were added to it, with their version.
+    /// The labels and annotations that were added to this pod, with their version.
     fn added(&self, snapshot: &Snapshot) -> Option<&'a Value> {
         let pods = &snapshot.pod_metadata(self.record).pods;
         if pods.is_empty() { None } else { pods.get(&self.uid()) }

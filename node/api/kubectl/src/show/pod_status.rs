@@ -1,5 +1,5 @@
-//! The status of a pod. A task has one state, and names its crashing companions. It does not tell which init
-//! container runs.
+//! The status of a pod. A task has only one state, and a list of its crashing companions. The task does not report
+//! which init container is running.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use super::cluster::condition;
 use super::pod::Pod;
 use crate::snapshot::Snapshot;
 
-/// The start of the error of a task whose init container has failed.
+/// The prefix of a task's error if one of its init containers has failed.
 const INIT_FAILED: &str = "pre hook ";
 /// The reason for which containers wait while init containers have not completed.
 pub(super) const INITIALIZING: &str = "PodInitializing";
@@ -28,7 +28,8 @@ pub(super) fn host(snapshot: &Snapshot, task: &Task) -> Option<String> {
 /// The status of `pod`, which has this `spec`.
 pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value {
     let (task, status) = (&pod.task.task, &pod.task.task.status);
-    // Each attempt of such a job is a pod of its own, so the earlier ones are not its restarts.
+    // With `restartPolicy: Never`, each attempt of a job is a separate pod, so earlier attempts do not count as
+    // restarts of this pod.
     let earlier = if spec["restartPolicy"] == "Never" { &[][..] } else { &pod.earlier[..] };
     let previous = earlier.first().map(|it| &it.task.status);
     let items = |list| spec[list].as_array().into_iter().flatten();
@@ -95,7 +96,7 @@ struct States {
 }
 
 impl States {
-    /// `previous` is the end of the last attempt, and `inits` the number of init containers.
+    /// `previous` is the final status of the last attempt, and `inits` is the number of init containers.
     fn of(task: &Task, previous: Option<&TaskStatus>, inits: usize) -> Self {
         let status = &task.status;
         let running = json!({"running": {"startedAt": status.since.to_string()}});

@@ -56,8 +56,8 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
 fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Value {
     let (service, desired) = (&entry.service, entry.service_status.desired_tasks as usize);
     let tasks = snapshot.tasks_of(record).iter().map(|it| &it.task);
-    // A DaemonSet cannot replace its pod on a node whose taint it does not tolerate. As in Kubernetes, that pod
-    // only counts as misscheduled, so that a rollout does not wait for it.
+    // A DaemonSet cannot replace its pod on a node with a taint that the DaemonSet does not tolerate. As in
+    // Kubernetes, that pod only counts as misscheduled, so that a rollout does not wait for it.
     let is_misscheduled = |task: &&Task| {
         let node = task.node.and_then(|id| snapshot.view.nodes.get(&id));
         record.kind() == "DaemonSet"

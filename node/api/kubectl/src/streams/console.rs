@@ -1,4 +1,5 @@
-//! The standard streams of a client of `exec` or `attach`, on the channels of a WebSocket or the streams of SPDY.
+//! The standard streams of an `exec` or `attach` client. They are carried on WebSocket channels or on SPDY
+//! streams.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub(super) struct Wanted {
 
 /// A client, as a program sees it.
 pub(super) struct Console {
-    /// Its input, the end of its input, and the sizes of its terminal.
+    /// The client's input, the end of that input, and the sizes of the client's terminal.
     pub(super) input: mpsc::Receiver<Chunk>,
     pub(super) screen: Screen,
 }
@@ -58,7 +59,7 @@ pub(super) struct Screen {
 /// The client's side of the streams.
 enum Keyboard<'a> {
     Channels(&'a mut Reader),
-    /// With the channel of each stream.
+    /// SPDY streams, with the channel number of each stream.
     Streams(Box<SpdyLink<'a>>, BTreeMap<u32, u8>),
 }
 
@@ -106,7 +107,7 @@ pub(super) async fn serve(
                 _ => None,
             };
             if let Some(chunk) = chunk {
-                // A program that has ended needs no input.
+                // Sending fails if the program has exited, and then the input is not needed.
                 chunks.send(chunk).await.ok();
             }
         }
@@ -126,7 +127,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Waits until the client has opened its streams; `None` if it disconnects, or opens an unexpected one.
+/// Waits until the client has opened its streams; `None` if the client disconnects, or opens an unexpected stream.
 async fn open(
     from: &mut Reader,
     transport: Transport,
@@ -213,7 +214,7 @@ fn status(result: Result<u8, Error>) -> Value {
 pub(super) struct Sizes(Vec<u8>);
 
 impl Sizes {
-    /// Adds bytes. If they complete any valid sizes, returns the last one.
+    /// Adds bytes to the buffer. Returns the last valid size that these bytes complete, if any.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Option<Size> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]

@@ -91,7 +91,7 @@ async fn relay(
         let mut chunks = futures::stream::iter(first)
             .chain(futures::stream::poll_fn(|context| input.poll_recv(context)));
         while let Some(chunk) = chunks.next().await {
-            // If the program has ended, its last output is still on its way.
+            // Ignore a failed send: the program may have exited, and its last output still has to be relayed.
             to.send(&chunk).await.ok();
         }
         pending().await
@@ -116,7 +116,8 @@ async fn relay(
 /// other cases, shows the new lines of the container's log, and fails as soon as the client sends input.
 ///
 /// # Errors
-/// When the container does not exist or does not run, or the client wants a terminal for an input that is closed.
+/// When the container does not exist or does not run, or when the client wants a terminal but the container's
+/// stdin is closed.
 pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error> {
     let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
     let (container, wanted) = (pod.container(call.get("container"))?, Wanted::of(call)?);

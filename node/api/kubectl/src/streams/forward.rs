@@ -31,10 +31,10 @@ const PROTOCOLS: [Protocol; 3] = [
 ];
 /// Maximum number of concurrent connections of one client. Further ones are refused.
 const CONNECTIONS_MAX: usize = 256;
-/// The number of a channel is one byte.
+/// Maximum number of ports in one request. Each port needs two channels, and a channel number is one byte.
 const PORTS_MAX: usize = 127;
-/// Maximum number of pieces that wait for one connection. If they fill up, the client's other connections wait,
-/// too: the protocols have no way to slow down only one of them.
+/// Maximum number of pieces that are queued for one connection. If the queue is full, the client's other
+/// connections wait too, because the protocols cannot slow down a single connection.
 const PIECES_MAX: usize = 4;
 /// Size limit for the id of a connection.
 const ID_MAX: usize = 64;
@@ -109,7 +109,8 @@ async fn over_spdy(from: &mut Reader, pod: Pod) {
     }
 }
 
-/// Passes the client's events to their connections, and the relays of new connections to `relays`.
+/// Passes the client's events to their connections. For each new connection, sends the future that relays its data
+/// to `relays`.
 async fn dispatch(mut link: SpdyLink<'_>, pod: Pod, relays: mpsc::Sender<BoxFuture<'static, ()>>) {
     // The error streams whose data streams are not open yet, by the id of their connection.
     let mut waiting = BTreeMap::<String, Outlet>::new();
@@ -171,7 +172,7 @@ impl Pod {
         (Connection { input: Some(input), alive }, relay.boxed())
     }
 
-    /// Relays data until the pod has sent everything. After an error, kubectl ends all its connections.
+    /// Relays data until the pod has sent everything. If an error is reported, kubectl closes all its connections.
     async fn relay(
         &self,
         port: u16,

@@ -38,7 +38,7 @@ fn lists(headers: &HeaderMap, name: &str, wanted: &str) -> bool {
 /// The first of the `known` protocols that the client offers.
 ///
 /// # Errors
-/// When it offers none of them.
+/// When the client offers none of these protocols.
 pub(super) fn choose(call: &Call, known: &[Protocol]) -> Result<Protocol, Error> {
     let headers = &call.head.headers;
     let is_offered = |(transport, protocol): &Protocol| {
@@ -52,7 +52,7 @@ pub(super) fn choose(call: &Call, known: &[Protocol]) -> Result<Protocol, Error>
     })
 }
 
-/// Answers 101, and then runs `session` on the connection until it ends, or until the port is closed.
+/// Responds with 101, and then runs `session` on the connection until the session ends or the port is closed.
 ///
 /// # Errors
 /// When the request lacks a part of the handshake.

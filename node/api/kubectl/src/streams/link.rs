@@ -1,4 +1,4 @@
-//! An upgraded connection: reads the client's messages, and writes those of many senders in turn.
+//! An upgraded connection: reads the client's messages, and writes the messages of many senders in turn.
 
 use std::io;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const LINGER: Duration = Duration::from_secs(30);
 /// The status code of a WebSocket that is closed normally.
 const NORMAL_CLOSURE: u16 = 1000;
 
-/// What a connection was upgraded to.
+/// The protocol that a connection was upgraded to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     WebSocket,

@@ -18,7 +18,7 @@ pub(super) const FIN: u8 = 1;
 const CONTROL: [u8; 2] = [0x80, 3];
 const HEAD: usize = 8;
 
-/// What a client has sent. The numbers are those of streams, except in `Ping`.
+/// An event that a client has sent. The numbers are stream ids, except in `Ping`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Open(u32, Headers),
@@ -91,7 +91,7 @@ impl Decoder {
             }
             RST_STREAM => Event::Reset(stream?),
             PING => Event::Ping(number?),
-            // Skipping their header blocks would damage the state of the decompression.
+            // These frames cannot be skipped: skipping their header blocks would corrupt the decompressor's state.
             SYN_REPLY | HEADERS => return Err("SPDY headers are only expected on new streams"),
             _ => return Ok(None),
         }))

@@ -193,7 +193,7 @@ fn sizes_are_read_across_pieces_and_after_garbage() {
     assert_eq!(sizes.push(b"ght\":2}\n{\"Width\":-1}"), Some(Size { rows: 2, columns: 1 }));
 }
 
-/// The program neither reads nor stops writing, and neither does the client.
+/// Both the program and the client keep writing, and neither of them reads.
 #[tokio::test(start_paused = true)]
 async fn both_directions_wait_for_their_reader() {
     let ((mut client, server), written) = (duplex(DATA_MAX), Arc::new(AtomicUsize::new(0)));

@@ -14,7 +14,8 @@ pub(super) const PONG: u8 = 10;
 /// The bit of the last frame of a message.
 const FIN: u8 = 0x80;
 const MASKED: u8 = 0x80;
-/// The longest payload whose length fits into the second byte. Control frames are not longer.
+/// The longest payload whose length fits into the second byte of a frame. This is also the limit for control
+/// frames.
 const SHORT_MAX: u8 = 125;
 
 /// What a client has sent.
@@ -34,7 +35,7 @@ pub(super) enum Event {
 pub(super) struct Decoder {
     /// Number of payload bytes of the current data frame that have not arrived yet.
     left: u64,
-    /// The mask, beginning with the byte for the next payload byte.
+    /// The mask, rotated so that its first byte applies to the next payload byte.
     mask: [u8; 4],
     /// Whether the current message has further frames.
     is_continued: bool,

@@ -1,4 +1,5 @@
-//! One slot of a run that has not succeeded yet: which task works on it, and whether it needs another one.
+//! One slot of a run that has not succeeded yet: which task works on the slot, and whether the slot needs another
+//! task.
 //!
 //! This module does not enforce the limit on concurrent tasks.
 
@@ -73,8 +74,8 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], stop: &[&Task]) ->
     match restart::after_end(last, &service.restart_policy(), facts.now) {
         Verdict::Restart { record, not_before } => create(Seed { record, not_before }),
         Verdict::Finished { failed: true } => Next::Finished { failed: true, under: None },
-        // The success did not count, because the task's run had not begun, or because another run had the same
-        // number.
+        // The task succeeded, but the slot is still open. The success did not count, because the task's run had
+        // not begun, or because another run had the same number.
         Verdict::Finished { failed: false } => create(Seed::default()),
     }
 }

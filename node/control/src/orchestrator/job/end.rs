@@ -44,7 +44,8 @@ pub(super) fn end_of(
         return Some(failure(format!("task {}{said}; {why}", plan.slot)));
     }
     if run.open_slots().all(|(_, slot)| is_gone(round.facts, slot)) {
-        // The state machine ends a run when its last slot succeeds, so this run is only waiting for removed nodes.
+        // All open slots are on removed nodes. The state machine only ends a run when its last slot succeeds,
+        // which can no longer happen, so end the run here.
         let none = run.succeeded.count() == 0;
         let reason = "all its nodes were removed from the cluster".to_owned();
         return Some(if none { RunPhase::Failed { reason } } else { RunPhase::Complete });

@@ -180,7 +180,7 @@ fn held_up_by<'a>(view: &'a View, service: &Service) -> Vec<&'a Task> {
     tasks.filter(|task| ends_for_next(view, task)).collect()
 }
 
-/// Whether tasks of one run may run beside those of another.
+/// Whether tasks of different runs may run at the same time.
 fn may_overlap(service: &Service) -> bool {
     service.spec.schedule.as_ref().is_some_and(|schedule| schedule.overlap == Overlap::Allow)
 }
