@@ -20,16 +20,16 @@ use crate::volume_affinity::is_bound;
 pub enum Outlook {
     /// Nothing that needs an explanation.
     Open,
-    /// It replaces a task that ended, and starts after a delay.
+    /// The task replaces a task that ended, and starts after a delay.
     Waits {
         /// The earliest start.
         until: Timestamp,
         /// How the last task ended.
         reason: String,
     },
-    /// It ended as intended, and is not replaced.
+    /// The task ended as intended, and is not replaced.
     Done,
-    /// It ended although it should be running, and is not replaced.
+    /// The task ended although it should be running, and is not replaced.
     GivenUp {
         /// The part of the restart policy that applies.
         reason: String,

@@ -46,7 +46,7 @@ struct Placing<'a> {
     started: BTreeSet<ServiceId>,
     /// For services in an update: how many more tasks may be retried while the old tasks still run.
     permits: BTreeMap<ServiceId, usize>,
-    /// For services with ports: tasks that are being stopped and whose replacements run on other nodes.
+    /// For services with ports: tasks that are being stopped while their replacements run on other nodes.
     leaving: BTreeMap<ServiceId, Vec<&'a Task>>,
 }
 
@@ -55,7 +55,7 @@ struct Placing<'a> {
 enum Wait {
     /// No node has room for it.
     NoRoom,
-    /// It has to wait, regardless of free resources.
+    /// The task has to wait, regardless of free resources.
     HeldUp,
 }
 
@@ -65,10 +65,10 @@ fn importance(service: &Service) -> impl Ord + use<> {
 }
 
 impl<'a> Placing<'a> {
-    /// Places tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose slot has just
-    /// lost its place, so that no waiting task takes that place; (2) waiting tasks, oldest first; (3) successors
-    /// of tasks for which room is being made; (4) preempted tasks, which come late so that they cannot take the
-    /// room made for others; (5) all other new tasks. The reasons for waiting are recorded last.
+    /// Places tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose predecessor has
+    /// just left its node, so that no waiting task takes the freed room; (2) waiting tasks, oldest first; (3)
+    /// successors of tasks for which room is being made; (4) preempted tasks, which come late so that they cannot
+    /// take the room made for other tasks; (5) all other new tasks. The reasons for waiting are recorded last.
     fn place(&mut self, needs: Needs<'a>, ids: &mut dyn IdSource) {
         let Needs { mut waiting, new, .. } = needs;
         waiting.sort_by_cached_key(|(task, need)| {
@@ -180,7 +180,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// The previous task in the slot of `need`, if room is being made for that task and the plan removes it.
+    /// The previous task in the slot of `need`, if the plan removes that task while room is being made for it.
     fn replaced_task(&self, need: &Need<'a>) -> Option<&'a Task> {
         let view = self.scheduler.facts().view;
         if view.making_room.is_empty() {
@@ -222,7 +222,8 @@ impl<'a> Placing<'a> {
             return;
         }
         if placed.is_err() {
-            // Tasks of higher priority were placed earlier and may have taken the place of the replaced task.
+            // Tasks of higher priority were placed earlier in this round, and may have preempted the replaced
+            // task.
             let view = self.scheduler.facts().view;
             let mut tasks = view.tasks_in(need.service.id, need.slot);
             seed.record.displaced |= tasks.any(|task| self.draft.preempts(task.id));
@@ -300,8 +301,8 @@ impl<'a> Placing<'a> {
     }
 
     /// Handles a `task` that waits to replace a running task on a drained node. If the ports of `task` are in use
-    /// on all other nodes, this stops the running task, provided that the budget allows it. Without this, the
-    /// running task would never leave its node.
+    /// on all other nodes, the running task is stopped, provided that the budget allows it. Otherwise, the running
+    /// task would never leave its node.
     fn vacate(&mut self, task: &Task, need: &Need<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);

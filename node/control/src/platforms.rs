@@ -1,7 +1,7 @@
 //! The machines on which images cannot run.
 //!
 //! The leader fills this table, and drops it at the end of its term. The scheduler excludes nodes only for images
-//! in the table. Other images are tried: a node that cannot run one rejects the task.
+//! in the table. Any other image is simply tried, and a node that cannot run the image rejects the task.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -17,9 +17,9 @@ pub(crate) fn forget(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     }
 }
 
-/// Trims the history of one slot to `limit` ended tasks, plus those that are `needed`. The newest task is kept
-/// while the slot has no `successor`, because that task carries the restart record and shows that the slot is
-/// finished.
+/// Trims the history of one slot to `limit` ended tasks, plus the tasks that are `needed`. The newest task is kept
+/// while the slot has no `successor`, because the newest task carries the restart record and shows that the slot
+/// is finished.
 pub(crate) fn trim_history(
     tasks: &[&Task],
     successor: bool,

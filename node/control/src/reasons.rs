@@ -1,8 +1,8 @@
 //! The reasons why tasks wait, as shown in their status, and how often they are updated.
 //!
-//! The texts contain figures that change constantly, and each update is a replicated write. For that reason, only
-//! the first few waiting tasks of each service are updated within seconds. The more tasks are waiting, the less
-//! often the rest are updated. `explain` always shows the current reason.
+//! The reasons contain figures that change constantly, and each update is a replicated write. To limit the writes,
+//! only the reasons of the first few waiting tasks of each service are updated within seconds. The more tasks are
+//! waiting, the less often the remaining reasons are updated. `explain` always shows the current reason.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -65,8 +65,8 @@ pub(crate) fn tell(
     }
 }
 
-/// Records the reason once more when an update has waited too long for a node for `task`. This tells watchers
-/// that the time has passed.
+/// Records the reason once more when `task` has waited for a node longer than its update allows. The write
+/// notifies watchers that the time limit has passed.
 pub(crate) fn tell_overdue(
     service: &Service,
     task: &Task,

@@ -1,8 +1,8 @@
 //! Rebalancing: finds tasks that would be better placed on another node, after nodes were added, came back, or
 //! were filled unevenly.
 //!
-//! It only proposes moves, at a user's request. Each move improves one criterion without making a more important
-//! one worse, so repeated calls eventually find no more moves.
+//! This module only proposes moves, at a user's request. Each move improves one criterion without making a more
+//! important criterion worse, so repeated calls eventually find no more moves.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 

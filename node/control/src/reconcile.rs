@@ -57,8 +57,8 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     for need in waiting.chain(needs.new.iter().map(|(_, need)| need)) {
         *demand.entry(need.service.id).or_default() += 1;
     }
-    // If this plan removes a task for which room is being made, or that task waits for other services, its room is
-    // available to other tasks.
+    // Room that is being made for a task becomes available to other tasks if this plan removes the task, or if the
+    // task waits for other services.
     let waits = |by: TaskId| {
         let service = view.tasks.get(&by).and_then(|task| view.services.get(&task.service));
         service.is_some_and(|service| facts.shut(service).is_some())
@@ -69,7 +69,7 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     placing::place(scheduler, needs, draft, ids).into_plan()
 }
 
-/// The versions of `services` whose tasks were rejected by a node and can be tried on another one.
+/// The versions of `services` that a node has rejected, but that can still be tried on another node.
 fn untried(facts: Facts<'_>, services: &[&Service]) -> Untried {
     let former = services.iter().filter_map(|service| facts.former.get(&service.id));
     let rejected = |service: &&Service| {

@@ -12,9 +12,9 @@ use crate::facts::{Facts, recency};
 use crate::scheduler::{is_rejection, is_untried};
 use crate::volume_affinity::is_bound;
 
-/// The first rejection of `task`, if no other node is left to try. The first rejection is the most helpful one,
-/// because nodes whose platform has no image are tried last. `known` caches the part of the result that is the
-/// same for all tasks of `service`.
+/// The error of the first rejection in the slot of `task`, if no other node is left to try. The first error is the
+/// most helpful: nodes whose platform has no image are tried last, so later errors may only report the missing
+/// image. `known` caches the part of the result that is the same for all tasks of `service`.
 pub(crate) fn everywhere(
     facts: Facts<'_>,
     service: &Service,

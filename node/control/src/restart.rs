@@ -84,7 +84,7 @@ fn current_record(task: &Task, policy: &RestartPolicy, ended_at: Timestamp) -> R
     record
 }
 
-/// The delay before a restart after `streak` consecutive ones.
+/// The delay before the next restart, after `streak` consecutive restarts.
 fn delay(policy: &RestartPolicy, streak: u32, seed: u128) -> Duration {
     if let Some(fixed) = policy.delay_ms {
         return Duration::from_millis(fixed);

@@ -1,7 +1,7 @@
 //! Collects the objects for a round: the services in its scope, and all waiting or rejected tasks.
 //!
-//! The cost depends on the size of the scope. Future due times are not missed, because the round that noticed them
-//! requested a wake-up for the service.
+//! The cost depends on the size of the scope. A service outside the scope misses no deadline, because the round
+//! that noticed the deadline requested a wake-up for the service.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -58,7 +58,7 @@ impl<'a> Schedule<'a> {
     /// The schedule that `spec` describes.
     ///
     /// # Errors
-    /// When its time zone is unknown; the error has the most similar names.
+    /// When the time zone is unknown. The error lists the most similar zone names.
     pub fn new(spec: &'a ScheduleSpec) -> Result<Self, UnknownZone> {
         match TimeZone::get(&spec.time_zone) {
             Ok(zone) => Ok(Self { spec, zone }),
@@ -89,8 +89,8 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// The first due time from `from` to `until`. In this period the UTC offset is constant; just before it, the
-    /// offset was `before`.
+    /// The first due time from `from` to `until`. The UTC offset is constant in this period. `before` is the
+    /// offset just before the period.
     fn within(
         &self,
         before: Offset,
@@ -114,8 +114,8 @@ impl<'a> Schedule<'a> {
         offset.to_timestamp(found).ok()
     }
 
-    /// The local time that the clock showed just before its last change before `at`. If the clock was set back,
-    /// the local times leading up to the result occur a second time.
+    /// The local time that the clock showed just before the last change of the UTC offset before `at`. If that
+    /// change set the clock back, the local times leading up to the result occur a second time.
     fn shown_until(&self, at: Moment) -> DateTime {
         let next = at + SignedDuration::from_secs(1);
         let Some(change) = self.zone.preceding(next).next() else { return DateTime::MIN };
@@ -146,15 +146,15 @@ impl<'a> Schedule<'a> {
             // Only one of the due times can start a run now: the newest one.
             drop(fire.drain(..fire.len().saturating_sub(1)));
         }
-        // Do not advance the cursor to `now`. If this clock is ahead, that would skip due times that really lie in
-        // the future.
+        // Do not advance the cursor to `now`. If this node's clock is ahead, advancing would skip due times that
+        // are really still in the future.
         let cursor = fire.last().copied();
         Due { fire, cursor, next }
     }
 
-    /// Reduces `fire` to the runs that start now, under the catch-up policy that starts a run for every missed
-    /// time. The first `missed` entries are the missed times. Their runs start one after the other, unless runs
-    /// may overlap.
+    /// Reduces `fire` to the runs that start now, if the catch-up policy is to start a run for every missed time.
+    /// The first `missed` entries are the missed times. Their runs start one after the other, unless runs may
+    /// overlap.
     fn in_turn(&self, fire: &mut Vec<Timestamp>, missed: usize, busy: Option<Timestamp>) {
         // Runs that become due during an active run are skipped. Runs that were due before the active run started
         // wait for it to end.

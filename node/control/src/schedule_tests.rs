@@ -170,7 +170,7 @@ fn schedule_that_a_wrong_clock_advanced_continues_from_now() {
     assert_eq!((little.cursor, little.next), (None, Some(at("2026-01-02T02:00:00Z"))));
 }
 
-/// Every minute from `from` to `to` at which the model is due.
+/// Every minute from `from` to `to` that is a due time according to the model.
 fn naive(cron: &Cron, zone: &TimeZone, from: i64, to: i64) -> Vec<i64> {
     // The model's own definition of "all hours": each hour has some matching time.
     let has_hour = |hour| (0..60).any(|minute| cron.has_time(hour, minute, 0));

@@ -1,9 +1,9 @@
 //! The part of the view that a round considers.
 //!
 //! A scope is an optimization. Every round considers tasks that wait for a node or were rejected, even with an
-//! empty scope. Tasks that wait for other services are considered only when those services change. A round that
-//! considers a service finds the delays and deadlines of its tasks, and requests another round for the time at
-//! which each of them expires.
+//! empty scope. Tasks that wait for other services are considered only when those services change. When a round
+//! considers a service, it finds the delays and deadlines of the service's tasks, and requests another round for
+//! each expiry time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct Scope {
     pub services: BTreeSet<ServiceId>,
     /// For these nodes, the round also considers the services with tasks on them, and all global services.
     pub nodes: BTreeSet<NodeId>,
-    /// Everything: for a new leader, and after missed events.
+    /// Whether the round considers the whole view. Set for a new leader, and after missed events.
     pub all: bool,
     /// When this leader was elected. A new leader does not yet know the reports that agents sent shortly before
     /// its election.

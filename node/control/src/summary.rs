@@ -27,7 +27,7 @@ pub struct TaskSummary {
     pub task: Task,
     /// Its name, see [`task_name`].
     pub name: String,
-    /// The name of its service; empty if that is gone.
+    /// The name of the task's service; empty if the service was removed.
     pub service_name: String,
     /// Its node.
     pub place: Option<NodeName>,
@@ -75,8 +75,8 @@ impl<'v> Summaries<'v> {
         };
         let mut task = task.clone();
         if given_up || outlook == Outlook::Done {
-            // In the stored task, the desired state stays Running, so that a leader knows that nobody stopped the
-            // task. Users see Shutdown instead.
+            // In the stored task, the desired state stays Running, so that a leader can tell that the task ended
+            // by itself. Users see Shutdown instead.
             task.desired = DesiredState::Shutdown;
         }
         TaskSummary {

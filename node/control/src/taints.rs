@@ -58,7 +58,7 @@ pub struct Taint<'a> {
 
 impl<'a> Taint<'a> {
     /// Reads one item of a label. An item without a known effect is read as a value with the effect `NoSchedule`.
-    /// This way, a typo neither opens the node to new tasks nor stops its running ones.
+    /// This way, a typo neither opens the node to new tasks nor stops its running tasks.
     fn read(key: &'a str, item: &'a str) -> Self {
         let (value, effect) = item.rsplit_once(':').unwrap_or(("", item));
         match Effect::named(effect) {
@@ -111,8 +111,8 @@ pub(crate) fn untolerated<'a>(template: &TaskTemplate, node: &'a Node) -> Option
 
 /// The effect of the taints of `node` on a task of `service` that is created from `template`.
 ///
-/// Standalone containers ignore taints, because they belong to their node. Global jobs ignore them, because the
-/// state machine chooses the nodes of a run, and the run would wait for a tainted node forever.
+/// Standalone containers ignore taints, because they belong to their node. Global jobs ignore taints too. The
+/// state machine chooses the nodes of their runs, so a run would otherwise wait forever for a tainted node.
 pub(crate) fn effect(service: &Service, template: &TaskTemplate, node: &Node) -> Option<Effect> {
     let taint = untolerated(template, node)?;
     let is_global_job = matches!(service.spec.mode, ServiceMode::GlobalJob {});

@@ -341,7 +341,7 @@ impl Cluster {
         }
     }
 
-    /// The views after each prefix of `plan`; the last one is after the whole plan.
+    /// The view after each prefix of `plan` is applied. The last view is the result of the whole plan.
     pub(crate) fn prefixes(&self, plan: &Plan, base: Revision) -> Vec<View> {
         let apply = |length: usize| {
             let mut machine = self.machine.clone();

@@ -29,7 +29,7 @@ pub(crate) enum Home {
         /// One of the volumes.
         volume: ObjectId,
     },
-    /// On two nodes, so that no task can use both volumes.
+    /// The data is on two different nodes, so no task can use both volumes.
     Apart {
         /// A volume and its node.
         one: (ObjectId, NodeId),

@@ -49,7 +49,7 @@ enum Reach<'a> {
 }
 
 impl Reach<'_> {
-    /// Whether this includes the blob or layer `digest`, which is stored at `path`.
+    /// Whether the blob or layer `digest`, which is stored at `path`, may be removed.
     fn has(self, digest: Option<Digest>, path: &Path) -> bool {
         match self {
             Self::All => true,
@@ -72,8 +72,8 @@ struct Needed {
 }
 
 impl Images {
-    /// Keeps `images` until the next call. Pass the images of all services, including those of their earlier
-    /// specs.
+    /// Keeps `images` until the next call. Pass the images of all services, including the images in the services'
+    /// earlier specs.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -264,7 +264,8 @@ impl Images {
         Ok(freed)
     }
 
-    /// Removes the compressed form of layers that are already unpacked, if a registry is known to have them.
+    /// Removes the compressed blobs of layers that are already unpacked, if a registry is known to have those
+    /// blobs.
     fn drop_packed(&self) -> Result<Freed, Error> {
         self.layers().settle()?;
         let leased = self.leases().held();
@@ -298,7 +299,7 @@ fn free(disk: &StatVfs) -> u64 {
     disk.f_bavail.saturating_mul(disk.f_frsize)
 }
 
-/// Deletes discarded files. The next collection deletes any that remain.
+/// Deletes discarded files. If some files remain, the next garbage collection deletes them.
 fn clear(path: &Path) {
     let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {

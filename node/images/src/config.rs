@@ -66,7 +66,7 @@ pub struct Healthcheck {
     /// Time after the start in which failures do not count.
     #[serde(with = "nanoseconds", skip_serializing_if = "Duration::is_zero")]
     pub start_period: Duration,
-    /// Time between two checks during that period.
+    /// Time between two checks during the start period.
     #[serde(with = "nanoseconds", skip_serializing_if = "Duration::is_zero")]
     pub start_interval: Duration,
     /// Number of consecutive failures after which the container is unhealthy.

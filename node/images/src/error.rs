@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use crate::{Digest, Platform};
 
-/// Maximum number of characters that a message shows of text from an external source.
+/// Maximum number of characters of external text that a message shows.
 const SHOWN_MAX: usize = 300;
 
 /// Why an operation on an image failed. An incomplete image never gets a name. Downloaded parts are kept for the
@@ -156,7 +156,7 @@ pub enum Error {
         /// The system's error.
         why: io::Error,
     },
-    /// A registry, or a server to which it redirects, does not answer. May be retried.
+    /// A registry, or a server that the registry redirects to, does not respond. May be retried.
     #[error(
         "registry {registry} cannot be reached: {why}; check its name and the network, then try again"
     )]

@@ -8,7 +8,7 @@ use crate::{Error, Images, Reference};
 /// One step in the history of an image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HistoryStep {
-    /// When it was performed, in RFC 3339.
+    /// When the step ran, in RFC 3339.
     pub created: Option<String>,
     /// Its instruction.
     pub created_by: String,
@@ -22,7 +22,7 @@ impl Images {
     /// The history of the image `name`, the oldest step first.
     ///
     /// # Errors
-    /// [`Error::Unknown`], or the damaged or missing part.
+    /// [`Error::Unknown`], or an error that names the damaged or missing part.
     pub fn history(&self, name: &Reference) -> Result<Vec<HistoryStep>, Error> {
         let (_digest, manifest) = self.own_manifest(self.find(name)?)?;
         let config = self.blobs().document("configuration", manifest.config.digest)?;

@@ -88,7 +88,7 @@ impl Images {
     /// Opens the folder `dir`, or creates it. Only one process can use it at a time.
     ///
     /// # Errors
-    /// When another process uses it, or the disk fails.
+    /// When another process uses the folder, or the disk fails.
     pub fn open(dir: &Path, settings: Settings) -> Result<Self, Error> {
         Self::open_as(dir, settings, None)
     }
@@ -147,8 +147,8 @@ impl Images {
     /// every login.
     ///
     /// # Errors
-    /// [`Error::Login`] or [`Error::Forbidden`] if the registry refuses the login. Other errors say why it did not
-    /// answer.
+    /// [`Error::Login`] or [`Error::Forbidden`] if the registry refuses the login. Other errors say why the
+    /// registry did not respond.
     pub async fn check_login(&self, registry: &str, login: Credentials) -> Result<(), Error> {
         self.registries().check(registry, login).await
     }
@@ -218,8 +218,9 @@ impl Images {
 
     /// Whether the registry decides which image `name` refers to. `digest` is its image on this node.
     ///
-    /// A name like `app:1` is only looked up at Docker Hub if the image came from that repository. Otherwise, a
-    /// public image could replace it after a push under another name.
+    /// A name like `app:1` is looked up at Docker Hub only if the local image came from that Docker Hub
+    /// repository. A local image also counts as pulled after a push under another name, and an unrelated public
+    /// `app:1` must not replace it then.
     pub fn follows_registry(&self, name: &Reference, digest: Digest) -> bool {
         let Some(known) = self.names().images().remove(&digest) else { return false };
         let is_its_source = known.source.is_none_or(|source| source.shares_repository(name));

@@ -19,7 +19,7 @@ pub struct Summary {
     pub digest: Digest,
     /// Its tags.
     pub tags: Vec<Reference>,
-    /// The name with which it was pulled or loaded, with its digest.
+    /// The name that the image was pulled or loaded under, including the digest.
     pub source: Option<Reference>,
     /// Its platforms.
     pub platforms: Vec<Platform>,
@@ -40,7 +40,7 @@ pub struct Details {
     pub config: ImageConfig,
     /// Digests of its uncompressed layers, the lowest one first.
     pub layers: Vec<Digest>,
-    /// The image of the container that it was created from; empty for other images.
+    /// For an image that was committed from a container, the container's image. Empty for other images.
     pub parent: String,
     /// Its author; may be empty.
     pub author: String,
@@ -112,7 +112,7 @@ impl Images {
     /// The details of the image `name`.
     ///
     /// # Errors
-    /// [`Error::Unknown`], or the damaged or missing part.
+    /// [`Error::Unknown`], or an error that names the damaged or missing part.
     pub fn inspect(&self, name: &Reference) -> Result<Details, Error> {
         let digest = self.find(name)?;
         let (_digest, manifest) = self.own_manifest(digest)?;

@@ -341,7 +341,7 @@ fn layers_that_a_power_cut_may_have_damaged_are_not_used() {
 /// The image folder of the killed process.
 const KILLED: &str = "SWARM_IMAGES_KILLED";
 
-/// The variable with the image to pull. Without it, the process loads an archive.
+/// The environment variable that names the image to pull. If it is unset, the process loads an archive.
 const PULLED: &str = "SWARM_IMAGES_PULLED";
 
 /// Not a test by itself: the next test runs it in a process, and kills that process.

@@ -22,8 +22,8 @@ pub struct Platform {
     pub variant: Option<String>,
 }
 
-/// Maps each kernel architecture to the platforms of the nodes that can run on it, the usual platform first. A
-/// 64-bit kernel may run a 32-bit node.
+/// Maps each kernel architecture to the platforms that a node with such a kernel can have, the usual platform
+/// first. A 64-bit kernel may run a 32-bit node.
 const MACHINES: [(&str, &[&str]); 9] = [
     ("x86_64", &["linux/amd64", "linux/386"]),
     ("i686", &["linux/386"]),

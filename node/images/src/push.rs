@@ -53,9 +53,11 @@ impl Images {
         Ok(digest)
     }
 
-    /// Records that the registry of `name` has the image. No tag is set, because it may have moved meanwhile.
+    /// Records that the registry of `name` has the image. No tag is set, because the tag may have moved to another
+    /// image during the push.
     fn note_pushed(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
-        // The record applies to all names of the image, but other repositories may not have it.
+        // The record applies to all names of the image, but the repositories of its other names may not have the
+        // image.
         let is_elsewhere = |(tag, image): (Reference, Digest)| {
             image == digest && !tag.is_bare() && !tag.shares_repository(name)
         };

@@ -28,7 +28,7 @@ impl Images {
     /// counts as loaded rather than pulled.
     ///
     /// # Errors
-    /// [`Error::Incomplete`] if a part of it is not stored here.
+    /// [`Error::Incomplete`] if a part of the image is not stored here.
     pub fn receive_image(&self, digest: Digest, tags: &[Reference]) -> Result<(), Error> {
         self.need_writes("receive an image")?;
         let mut lease = self.lease();

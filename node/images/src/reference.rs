@@ -20,8 +20,8 @@ const TAG_MAX: usize = 128;
 
 /// A complete image name: registry, repository, and a tag or a digest or both.
 ///
-/// Its text is always complete: `docker.io/library/nginx:latest` for `nginx`. [`Reference::familiar`] is the
-/// short form.
+/// A name is always displayed in full: `docker.io/library/nginx:latest` for `nginx`. [`Reference::familiar`]
+/// returns the short form.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Reference {

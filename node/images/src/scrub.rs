@@ -1,10 +1,9 @@
-//! Scrubbing: compares the files of unpacked layers with the checksums that were stored with them, a part at a
-//! time.
+//! Scrubbing: compares the files of unpacked layers with their stored checksums. A scrub runs in small steps.
 //!
 //! The reads bypass the page cache, so they detect damage on the disk and do not evict the containers' data. This
 //! module only finds damage; [`Images::renew`] replaces the layer.
 //!
-//! Files without a checksum get one, and their content is assumed to be correct.
+//! A file without a checksum is assumed to be intact, and its checksum is stored now.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, ReadDir};
@@ -99,7 +98,7 @@ impl Reading {
         Ok(Self { file: file.into(), path, stored, sum: 0 })
     }
 
-    /// Reads the next part, and returns its length. It is 0 at the end.
+    /// Reads the next part, and returns its length. Returns 0 at the end of the file.
     fn read(&mut self, buffer: &mut [u8]) -> Result<usize, String> {
         let count = self.file.read(buffer).map_err(|error| error.to_string())?;
         self.sum = crc32c::crc32c_append(self.sum, &buffer[..count]);
@@ -119,7 +118,7 @@ impl Walk {
         Ok(Self { layer, open, file: None })
     }
 
-    /// Reads about `left` bytes. Returns whether there is more.
+    /// Reads about `left` bytes. Returns whether there is more to read.
     fn read(&mut self, left: &mut u64, buffer: &mut [u8]) -> Result<bool, Stop> {
         while *left > 0 {
             if let Some(reading) = &mut self.file {

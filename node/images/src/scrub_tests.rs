@@ -18,7 +18,7 @@ fn content(size: usize) -> String {
     (0..size).map(|at| char::from(b'a' + u8::try_from(at * 7 % 26).unwrap())).collect()
 }
 
-/// An image of two layers, the upper one with a hard link to a file of the lower one.
+/// An image of two layers. The upper layer has a hard link to a file of the lower layer.
 fn layout() -> (Layout, Digest) {
     let file = |tar: Tar, size: &usize| tar.file(&format!("files/{size}"), &content(*size));
     let base = SIZES.iter().fold(Tar::new().dir("files").file("empty", ""), file);

@@ -1,10 +1,10 @@
 //! The smallest program with a data plane, for tests.
 //!
-//! `data_plane run DIR TASK NETWORK=ADDRESS… -- COMMAND…` runs a command as a container does: with the addresses
-//! of the task in the network namespace of this process, which must be new. `data_plane serve PORT TEXT` answers
-//! each connection and each datagram with the text and the address of the client. `data_plane ask ADDRESS:PORT`
-//! and `data_plane ask-udp ADDRESS:PORT` print such an answer; the latter sends a datagram for each line of its
-//! input.
+//! `data_plane run DIR TASK NETWORK=ADDRESS… -- COMMAND…` runs a command like a container. It adds the task's
+//! addresses to the network namespace of this process, which must be a new namespace. `data_plane serve PORT TEXT`
+//! answers each connection and each datagram with the text and the address of the client. `data_plane ask
+//! ADDRESS:PORT` and `data_plane ask-udp ADDRESS:PORT` print such an answer. `ask-udp` sends a datagram for each
+//! line of its input.
 #![expect(clippy::panic, clippy::unwrap_used, reason = "it serves tests only, which see it fail")]
 
 use std::io::{Read as _, Write as _};
@@ -56,7 +56,7 @@ fn ask_with_datagram(server: &str) {
     for _line in std::io::stdin().lines() {
         let mut answer = [0; 128];
         let received = socket.send(b"?").and_then(|_| socket.recv(&mut answer));
-        // A refusal, or silence.
+        // If the datagram is refused or no answer arrives, print an empty line.
         let answer = &answer[..received.unwrap_or_default()];
         std::io::stdout().write_all(&[answer, b"\n"].concat()).unwrap();
     }

@@ -1,4 +1,4 @@
-//! The difference between two topologies when tasks start or end. Applying it takes a time that depends on the
+//! The difference between two topologies when tasks start or end. The time to apply a change depends on the
 //! changed services, not on the size of the cluster. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ pub struct Change {
     remote: Vec<(Ipv4Addr, Option<NodeId>)>,
 }
 
-/// The entries of `new` that differ; `None` if the lists have different lengths.
+/// The entries of `new` that differ from `old`; `None` if the lists have different lengths.
 fn replaced<T: Clone + PartialEq>(old: &[T], new: &[T]) -> Option<Vec<(usize, T)>> {
     let differing = new.iter().enumerate().filter(|(at, new)| old.get(*at) != Some(new));
     (old.len() == new.len()).then(|| differing.map(|(at, new)| (at, new.clone())).collect())
@@ -81,8 +81,8 @@ impl Change {
         self.services.get(&network).into_iter().flatten().map(|(at, _)| *at)
     }
 
-    /// Applies the change. Returns the affected part of the topology before and after it. Each part has all
-    /// networks, but only the services, ports and tasks of this change.
+    /// Applies the change. Returns the affected part of the topology, both before and after the change. Each part
+    /// has all networks, but only the services, ports and tasks of this change.
     pub(crate) fn apply(&self, topology: &mut Topology) -> [Topology; 2] {
         let mut before = self.part(topology);
         for (id, network) in &mut topology.networks {
@@ -95,7 +95,8 @@ impl Change {
             topology.tasks.extend(task.clone().map(|task| (*id, task)));
         }
         let mut after = self.part(topology);
-        // Balancing depends on the nodes of all tasks of a service.
+        // Balancing depends on where each task of a service runs, so both parts also need the nodes of unchanged
+        // tasks.
         let changed = self.remote.iter().map(|(address, _)| *address);
         let addresses: BTreeSet<_> =
             changed.chain(targets(&before)).chain(targets(&after)).collect();
@@ -128,7 +129,7 @@ impl Change {
     }
 }
 
-/// The addresses to which services and ports lead.
+/// The task addresses that services and ports forward to.
 fn targets(of: &Topology) -> impl Iterator<Item = Ipv4Addr> {
     let services = of.networks.values().flat_map(|network| &network.services);
     let ports = of.ports.iter().chain(of.forwards.iter().map(|(_, port)| port));

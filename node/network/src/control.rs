@@ -1,6 +1,7 @@
 //! The requests to a data plane, and the client for them.
 //!
-//! Both sides may be of different versions: unknown fields are ignored, and missing ones have defaults.
+//! The client and the data plane may have different versions: unknown fields are ignored, and missing fields have
+//! defaults.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
@@ -22,7 +23,7 @@ use crate::{Change, device};
 
 /// The socket in the data plane's directory.
 const SOCKET: &str = "socket";
-/// The longest message: the topology of tens of thousands of tasks.
+/// Maximum size of a message. It is enough for a topology with tens of thousands of tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
 /// Maximum number of pauses while a task waits for the socket. The pauses and the wait for the answer fit into the
 /// 10 s limit for a task's start.
@@ -46,7 +47,7 @@ pub enum Request {
     Attach {
         /// The task.
         task: TaskId,
-        /// Its addresses by network.
+        /// The task's addresses by network.
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     },
     /// Removes the interface of an ended task, whose network namespace is still in use.
@@ -59,9 +60,9 @@ pub enum Request {
     Accept(NodeId, Hello),
     /// Keeps this connection open until the process ends. See [`Client::watch`].
     Watch,
-    /// Ends the process. Its network stays, so that another one can take over.
+    /// Exits the process. The network stays, so that another data plane can take it over.
     End,
-    /// Ends the process and removes the network.
+    /// Removes the network and exits the process.
     Remove,
 }
 
@@ -70,7 +71,7 @@ pub enum Request {
 pub struct Hello {
     /// The random number of the sender's process.
     pub start: Start,
-    /// Allows frames to the sender.
+    /// The ticket that allows the receiver of this message to send frames to the sender.
     pub ticket: Ticket,
 }
 
@@ -99,7 +100,7 @@ pub struct Status {
     pub peers: BTreeMap<NodeId, PeerStatus>,
     /// Packets without a known destination.
     pub lost_packets: u64,
-    /// The current failures. The data plane retries these steps until they succeed.
+    /// The steps that currently fail. The data plane retries them until they succeed.
     pub problems: Vec<String>,
     /// Ports that are not published on this node, because other programs use them.
     pub taken_ports: Vec<TakenPort>,
@@ -124,9 +125,9 @@ pub struct TakenPort {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PeerStatus {
-    /// The address from which its last frame came, or the one that the cluster knows.
+    /// The source address of the node's last frame, or else the node's address in the cluster state.
     pub address: Option<SocketAddr>,
-    /// Whether it does not answer.
+    /// Whether the node has stopped responding.
     pub is_silent: bool,
     /// The round trip in microseconds; `None` before the first answer.
     pub round_trip_us: Option<u64>,
@@ -134,13 +135,13 @@ pub struct PeerStatus {
     pub lost_permille: Option<u64>,
     /// The path MTU in bytes; `None` while it is being measured.
     pub mtu: Option<usize>,
-    /// Seconds since the key for frames to it was agreed on; `None` without a key.
+    /// Seconds since the key for frames to the node was agreed on; `None` without a key.
     pub key_age_s: Option<u64>,
-    /// Milliseconds since its last frame; `None` before the first one.
+    /// Milliseconds since the node's last frame; `None` before its first frame.
     pub last_heard_ms: Option<u64>,
-    /// Bytes of frames to it.
+    /// Total size of the frames sent to the node, in bytes.
     pub sent_bytes: u64,
-    /// Bytes of frames from it.
+    /// Total size of the frames received from the node, in bytes.
     pub received_bytes: u64,
     /// Frames from the node that were forged, replayed or not allowed.
     pub refused_frames: u64,
@@ -149,10 +150,10 @@ pub struct PeerStatus {
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No data plane answers. Nothing was changed, or the answer was lost.
+    /// No data plane responds. Either nothing was changed, or the response was lost.
     #[error("the data plane of this node's networks does not answer")]
     Unavailable(#[from] io::Error),
-    /// It refused the request. Nothing was changed.
+    /// The data plane refused the request. Nothing was changed.
     #[error("{0}")]
     Refused(String),
 }
@@ -237,7 +238,7 @@ impl Client {
     /// removes the interface itself.
     ///
     /// # Errors
-    /// When the kernel refuses it.
+    /// When the kernel refuses to remove the interface.
     pub fn detach(&self, task: TaskId) -> io::Result<()> {
         const TIMEOUT: Duration = Duration::from_secs(2);
         self.ask(&Request::Detach(task), TIMEOUT).map(drop).or_else(|_down| device::remove(task))
@@ -275,7 +276,7 @@ pub(crate) fn write(stream: &mut UnixStream, message: &impl Serialize) -> io::Re
     stream.write_all(&[&length.to_le_bytes()[..], &body].concat())
 }
 
-/// Reads such a message.
+/// Reads a message that is prefixed with its length.
 pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;

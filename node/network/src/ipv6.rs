@@ -32,7 +32,7 @@ impl Prefix {
     pub(crate) const BYTES: usize = 12;
     const BITS: u8 = 96;
 
-    /// A unique local prefix (RFC 4193). Its global id of 40 bits is a hash of the cluster's random id.
+    /// A unique local prefix (RFC 4193). Its 40-bit global id is a hash of the cluster's random id.
     pub fn of(cluster: ClusterId) -> Self {
         let hash = digest(&SHA256, &cluster.raw().to_be_bytes());
         let mut bytes = [0; Self::BYTES];
@@ -45,7 +45,7 @@ impl Prefix {
         self.0
     }
 
-    /// The IPv6 address of the task or service that has an IPv4 address.
+    /// The IPv6 form of the address `ipv4` of a task or service.
     pub fn address(self, ipv4: Ipv4Addr) -> Ipv6Addr {
         let mut bytes = [0; 16];
         bytes[..Self::BYTES].copy_from_slice(&self.0);
@@ -59,7 +59,7 @@ impl Prefix {
         (prefix == self.0).then(|| Ipv4Addr::new(a, b, c, d))
     }
 
-    /// The IPv6 subnet of the network that has an IPv4 subnet.
+    /// The IPv6 form of a network's subnet `ipv4`.
     pub fn subnet(self, ipv4: Subnet) -> Ipv6Subnet {
         Ipv6Subnet { first: self.address(ipv4.first()), length: Self::BITS + ipv4.prefix() }
     }
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn addresses_follow_from_the_cluster_and_the_ipv4_address() {
         let [one, other] = [1, 2].map(|id| Prefix::of(ClusterId::from_raw(id)));
-        // Nodes of all versions have to agree on this.
+        // Nodes of all versions have to derive the same subnet.
         let subnet = one.subnet("10.9.0.0/24".parse().unwrap());
         assert_eq!(subnet.to_string(), "fd7c:3ccd:10bb::a09:0/120");
         let task = Ipv4Addr::new(10, 9, 0, 5);

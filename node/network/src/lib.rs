@@ -1,8 +1,9 @@
 //! The networks of one node's containers.
 //!
-//! A process beside the daemon, the *data plane*, connects containers with each other and with those of other
-//! nodes, balances the connections to virtual addresses, and answers DNS queries. The daemon tells it what to do.
-//! This crate does not know the cluster, and does not choose addresses. See docs/design/network.md.
+//! The *data plane* is a process that runs beside the daemon. It connects containers with each other and with the
+//! containers of other nodes, balances the connections to virtual addresses, and answers DNS queries. The daemon
+//! tells the data plane what to do. This crate does not know the cluster, and does not choose addresses. See
+//! docs/design/network.md.
 
 mod change;
 pub mod control;

@@ -14,7 +14,7 @@ use crate::Change;
 use crate::dns::Zone;
 use crate::topology::Topology;
 
-/// The newest topology, and what follows from it.
+/// The newest topology, and the data that is derived from it.
 #[derive(Debug, Default)]
 struct Current {
     zone: Arc<Zone>,
@@ -32,7 +32,7 @@ pub(crate) struct Shared {
     turns: AtomicUsize,
 }
 
-/// The DNS servers of the containers that have their own.
+/// The DNS servers of each container that does not use the host's servers.
 fn resolvers(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, Vec<IpAddr>)> {
     let tasks = topology.tasks.values().filter(|task| !task.resolvers.is_empty());
     tasks.flat_map(|task| task.addresses.values().map(|address| (*address, task.resolvers.clone())))
@@ -47,7 +47,8 @@ impl Shared {
             resolvers: resolvers(topology).collect(),
             networks: networks.collect(),
         };
-        // The old names are freed at the end, so that no query waits for that.
+        // Free the old names at the end of the function, after the lock is released, so that queries do not have
+        // to wait.
         let _old =
             replace(&mut *self.current.write().unwrap_or_else(PoisonError::into_inner), current);
         let known = topology.tasks.keys().copied().collect();

@@ -13,7 +13,8 @@ use crate::plane::ARGUMENT;
 /// plane's directory, and `listen` the address for frames.
 ///
 /// # Errors
-/// When the program cannot be executed. Whether the data plane works is known when it answers.
+/// When the program cannot be executed. Success does not mean that the data plane works: only its response to a
+/// request shows that.
 ///
 /// [`run_if_asked`]: crate::run_if_asked
 pub fn start(program: &Path, dir: &Path, node: NodeId, listen: SocketAddr) -> io::Result<()> {
@@ -28,7 +29,7 @@ pub fn start(program: &Path, dir: &Path, node: NodeId, listen: SocketAddr) -> io
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()?;
-    // The thread reaps the process if it ends before this one.
+    // The thread reaps the data plane if it exits before this process.
     let wait = move || drop(child.wait());
     std::thread::Builder::new().name("data-plane".to_owned()).stack_size(32 << 10).spawn(wait)?;
     Ok(())

@@ -72,7 +72,7 @@ impl Topology {
         Self { networks, tasks, remote, ports, forwards, ..Self::default() }
     }
 
-    /// Whether a published port leads to a task with IPv6. Always false for a port that is bound to IPv4
+    /// Whether a published port forwards to a task with IPv6. Always false for a port that is bound to IPv4
     /// addresses.
     pub(crate) fn leads_to_ipv6(&self, port: &PublishedPort) -> bool {
         let networks = self.ipv6.iter().flat_map(|ipv6| &ipv6.networks);
@@ -81,8 +81,8 @@ impl Topology {
             && subnets.any(|subnet| port.targets.iter().any(|target| subnet.contains(*target.ip())))
     }
 
-    /// A copy in which the tasks on `nodes` are not ready. A service or a port only leads to such tasks if it has
-    /// no others.
+    /// A copy in which the tasks on `nodes` are not ready. A service or a port forwards to such tasks only if it
+    /// has no other tasks.
     pub(crate) fn avoiding(&self, nodes: &BTreeSet<NodeId>) -> Cow<'_, Self> {
         if nodes.is_empty() {
             return Cow::Borrowed(self);
@@ -115,10 +115,10 @@ pub struct Network {
     pub name: String,
     /// The addresses of its services and tasks.
     pub subnet: Subnet,
-    /// Whether its containers cannot connect to the outside.
+    /// Whether the network's containers are barred from connecting to the outside.
     #[serde(default)]
     pub is_internal: bool,
-    /// Whether its containers do not reach each other.
+    /// Whether the network's containers are barred from reaching each other.
     #[serde(default)]
     pub is_isolated: bool,
     /// The services in it.
@@ -131,8 +131,8 @@ pub struct Network {
 pub struct Service {
     /// Its name.
     pub name: String,
-    /// Its virtual address, which leads to its ready tasks; `None` if its name resolves to the addresses of the
-    /// tasks.
+    /// The service's virtual address, which forwards to its ready tasks; `None` if the service's name resolves
+    /// directly to the addresses of the tasks.
     pub address: Option<Ipv4Addr>,
     /// Its other names in this network.
     #[serde(default)]
@@ -142,13 +142,14 @@ pub struct Service {
     pub balance: Balance,
     /// Its running tasks.
     pub tasks: Vec<Endpoint>,
-    /// The ports on which they listen, as far as they are known.
+    /// The ports that the tasks listen on, as far as they are known.
     #[serde(default)]
     pub ports: Vec<(Protocol, u16)>,
 }
 
 impl Service {
-    /// The addresses of the tasks that can serve. If none is ready, all of them count: one may still answer.
+    /// The addresses of the ready tasks. If no task is ready, all tasks are returned, because one of them may
+    /// still respond.
     pub fn ready(&self) -> impl Iterator<Item = Ipv4Addr> {
         let has_ready = self.tasks.iter().any(|task| task.is_ready);
         self.tasks.iter().filter(move |task| task.is_ready || !has_ready).map(|task| task.address)
@@ -164,7 +165,7 @@ pub struct Endpoint {
     pub address: Ipv4Addr,
     /// Whether it may receive new connections.
     pub is_ready: bool,
-    /// Its host name, if it is not [`hostname`].
+    /// The task's host name, if it differs from the default that [`hostname`] returns.
     #[serde(default)]
     pub hostname: Option<String>,
 }
@@ -177,20 +178,21 @@ pub struct LocalTask {
     pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
     /// The ports that outside clients may reach through other nodes.
     pub ports: Vec<(Protocol, u16)>,
-    /// The servers for names outside of the cluster; those of the host if empty.
+    /// The DNS servers for names outside the cluster. If the list is empty, the host's servers are used.
     pub resolvers: Vec<IpAddr>,
-    /// The names that only this container knows, each with the name that it stands for. Both are in lower case.
+    /// Aliases that only this container knows, each mapped to its target name. Aliases and targets are in lower
+    /// case.
     pub links: BTreeMap<String, String>,
 }
 
-/// A port of this node that leads to containers.
+/// A port of this node that is forwarded to containers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishedPort {
     /// Its protocol.
     pub protocol: Protocol,
     /// The port of the node.
     pub published: u16,
-    /// The addresses of the node at which it answers; all of them if this is empty.
+    /// The node addresses that the port is bound to. An empty list means all addresses.
     #[serde(default)]
     pub addresses: Vec<Ipv4Addr>,
     /// Whether other programs of the node must not take the port.

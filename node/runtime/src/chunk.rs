@@ -143,7 +143,7 @@ impl Chunk {
         })
     }
 
-    /// Appends it to a byte stream.
+    /// Appends the chunk to a byte stream.
     pub fn put(&self, stream: &mut BytesMut) {
         let body = self.body();
         stream.reserve(HEAD + body.len());
@@ -156,7 +156,7 @@ impl Chunk {
     /// Takes the first chunk of a byte stream; `None` if it is not complete yet.
     ///
     /// # Errors
-    /// When it is invalid; the stream is then unusable.
+    /// When the chunk is invalid. The stream is then unusable.
     pub fn take(stream: &mut BytesMut) -> Result<Option<Self>, ChunkError> {
         let Some((head, _)) = stream.split_first_chunk::<HEAD>() else { return Ok(None) };
         let [kind, length @ ..] = *head;

@@ -145,7 +145,8 @@ pub enum Failure {
         /// The task.
         task: TaskId,
     },
-    /// The task was killed, but the kernel keeps its process (it waits for a device or a network disk).
+    /// The task was killed, but its process still exists, because the process waits in the kernel for a device or
+    /// a network disk.
     #[error("task {task} was killed but does not end: it hangs in the kernel (disk or device?)")]
     Unkillable {
         /// The task.
@@ -187,8 +188,8 @@ fn listed(ports: &BTreeSet<u16>) -> String {
 }
 
 impl Failure {
-    /// Whether another attempt on this node is pointless until somebody changes something. Such a failure makes
-    /// the task Rejected instead of Failed.
+    /// Whether another attempt on this node is pointless until a user corrects the cause. Such a failure makes the
+    /// task Rejected instead of Failed.
     pub fn is_permanent(&self) -> bool {
         match self {
             Self::EmptyCommand

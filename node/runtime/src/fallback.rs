@@ -63,8 +63,8 @@ impl Fallback {
         *self.in_memory() = tasks.clone();
         for mut adopted in self.0.disk.adopt().await? {
             if !self.0.writable && matches!(adopted.state, AdoptedState::Lost { .. }) {
-                // Do not report the loss to the leader, because the leader would replace the task. The task runs
-                // here again, as after a reboot.
+                // Treat the loss as a reboot, so that the task runs here again. If the loss were reported, the
+                // leader would replace the task.
                 adopted.state = AdoptedState::Lost { rebooted: true };
             }
             if !tasks.contains(&adopted.task) {

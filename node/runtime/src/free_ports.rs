@@ -15,8 +15,8 @@ const OUTGOING: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 /// Lower ports often belong to well-known services.
 const LOWEST: u16 = 10_000;
 
-/// The ports for tasks. Outgoing connections do not use them, so a port is still free when its task starts
-/// again.
+/// The ports for tasks. Outgoing connections do not use these ports, so a task's port is still free when the task
+/// starts again.
 pub(crate) fn range() -> RangeInclusive<u16> {
     let outgoing = std::fs::read_to_string(OUTGOING).unwrap_or_default();
     let mut ends = outgoing.split_whitespace().map(str::parse);

@@ -73,12 +73,12 @@ pub struct Launch {
     pub stop_grace: Duration,
     /// How much of its output is kept.
     pub log: LogLimits,
-    /// The standard input of a container's program. A standalone container has it in
+    /// The standard input of a container's program. For a standalone container, this setting is in
     /// [`StandaloneState`](crate::StandaloneState) instead.
     pub input: Input,
-    /// The container's settings; `None` for a program of the host. In a container, all other fields apply inside
-    /// it: users, programs and directories are looked up in the image. Configs with a relative path are placed
-    /// below `/`, and such secrets below `/run/secrets`.
+    /// The container's settings; `None` for a program of the host. If there is a container, all other fields apply
+    /// inside it: users, programs and directories are looked up in the image. Configs with a relative path are
+    /// placed below `/`, and secrets with a relative path below `/run/secrets`.
     pub container: Option<Container>,
     /// The containers of hooks and sidecars that have their own images.
     pub companions: BTreeMap<Beside, Companion>,
@@ -105,9 +105,9 @@ impl fmt::Display for Beside {
     }
 }
 
-/// The container of a hook or sidecar that has its own image. It has the same isolation as the task's container,
-/// and shares its host name, network, IPC namespace, configs, secrets, bind mounts and volumes. It has its own
-/// root file system, processes and in-memory file systems.
+/// The container of a hook or sidecar that has its own image. A companion has the same isolation as the task's
+/// container, and shares that container's host name, network, IPC namespace, configs, secrets, bind mounts and
+/// volumes. A companion has its own root file system, processes and in-memory file systems.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Companion {
     /// The name of the image, as in [`Container::image`].

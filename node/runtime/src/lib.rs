@@ -146,8 +146,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// When the task is unknown or the system refuses.
     fn signal(&self, task: TaskId, signal: Signal) -> BoxFuture<'static, Result<(), Failure>>;
 
-    /// Freezes all processes of a running standalone container, or thaws them. Returns whether that changed
-    /// anything. `stop` thaws them, too.
+    /// Freezes or thaws all processes of a running standalone container. Returns whether the state has changed.
+    /// `stop` also thaws the processes.
     ///
     /// # Errors
     /// When the task does not run, or this node has no freezer.
@@ -191,7 +191,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Answer>;
 
-    /// The latest runs of the sidecars `names` of a running task. If the runtime has no processes, they never end.
+    /// The latest runs of the sidecars `names` of a running task. In a runtime without processes, sidecars are
+    /// always reported as running.
     fn sidecar_runs(
         &self,
         task: TaskId,
@@ -232,7 +233,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// error.
     ///
     /// # Errors
-    /// [`Failure::StillRunning`], or what could not be removed.
+    /// [`Failure::StillRunning`], or an error that names what could not be removed.
     fn remove(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>>;
 
     /// Finds the tasks of earlier processes of the daemon. Call it once, before anything else.
@@ -241,8 +242,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// When the runtime's directory cannot be read.
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>>;
 
-    /// Gives the Unix `sockets` to the running containers that have mounted earlier sockets with these paths. May
-    /// be repeated, and may overlap with any other call.
+    /// Mounts each of the Unix `sockets` into the running containers that had mounted an earlier socket with the
+    /// same path. May be repeated, and may overlap with any other call.
     ///
     /// # Errors
     /// When the runtime's directory cannot be read.
@@ -310,10 +311,10 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         true
     }
 
-    /// Runs an additional action inside a running task. It ends with the task, or with the session.
+    /// Runs an additional action inside a running task. The action ends when the task or the session ends.
     ///
     /// # Errors
-    /// Why it was not started; [`Failure::Unsupported`] if the runtime's tasks cannot be entered.
+    /// Why the action was not started; [`Failure::Unsupported`] if the runtime's tasks cannot be entered.
     fn exec(
         &self,
         task: TaskId,

@@ -74,7 +74,7 @@ pub(super) fn judge(
         seen.running_since.entry(*id).or_insert(now);
     }
     let desired = match service.spec.mode {
-        // Nodes that are suitable for only one of the two versions may or may not have a task.
+        // A node that is suitable for only one of the two versions may or may not have a task.
         ServiceMode::Global {} if both => count(&slots(&wanted)),
         ServiceMode::Replicated { .. }
         | ServiceMode::Global {}

@@ -44,8 +44,8 @@ pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
     }
 }
 
-/// Why `task` is still on its node, if that is known. If its replacement is waiting, the replacement's reason is
-/// also considered.
+/// Why `task` is still on its node, if that is known. If the task has no note of its own, the reason why its
+/// replacement waits is used.
 fn reason(view: &View, task: &Task, summaries: &mut Summaries<'_>) -> Option<Reason> {
     let summary = summaries.of(task);
     let others = view.tasks_in(task.service, task.slot);

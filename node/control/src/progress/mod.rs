@@ -1,8 +1,8 @@
 //! Whether a service runs as wanted, a node is drained or the certificate authority (CA) was replaced, and if not,
 //! why. All clients get the same answer.
 //!
-//! It reports the result of the leader's decisions, and decides nothing. The caller keeps the observations from
-//! earlier views and passes them in.
+//! This module reports the result of the leader's decisions, and decides nothing. The caller keeps the
+//! observations from earlier views and passes them in.
 
 mod authority;
 mod convergence;
@@ -111,7 +111,7 @@ fn of_service(
     progress
 }
 
-/// Whether a global service that waits for nodes has none for its new version, and keeps its old tasks meanwhile.
+/// Whether a global service keeps its old tasks because it is still waiting for a node that suits its new version.
 fn lacks_nodes(service: &Service, counts: Counts, tasks: &[TaskSummary]) -> bool {
     service.spec.mode == (ServiceMode::Global {})
         && waits_for_nodes(service)

@@ -1,4 +1,4 @@
-//! Why tasks are not as wanted, in words.
+//! Explains in words why tasks are not in their desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -27,14 +27,14 @@ pub struct Seen {
     pub last_lines: BTreeMap<Ended, Option<String>>,
     /// When each task was first seen running.
     pub(super) running_since: BTreeMap<TaskId, Duration>,
-    /// The version to which the update leads.
+    /// The target version of the update.
     pub(super) to: Option<Version>,
     /// The number of the job's run.
     pub(super) run: Option<u64>,
 }
 
-/// How a task ended. Later tasks with the same name and error usually write the same lines, so the output is read
-/// only for the first of them.
+/// How a task ended. Tasks with the same name and error usually write the same lines, so only the output of the
+/// first such task is read.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ended {
     /// The name of the task.
@@ -48,7 +48,7 @@ pub struct Ended {
 pub struct Unread {
     /// The task.
     pub task: TaskId,
-    /// Its node, which has the output.
+    /// The task's node, which stores the output.
     pub node: NodeId,
     /// The key for [`Seen::last_lines`].
     pub ended: Ended,
@@ -66,7 +66,7 @@ pub struct Progress {
     pub desired: u32,
     /// The state in words.
     pub message: String,
-    /// Why tasks are not as wanted.
+    /// Why tasks are not in their desired state.
     pub reasons: Vec<Reason>,
     /// The images that nodes are downloading for tasks.
     pub downloads: Vec<Reason>,
@@ -178,7 +178,7 @@ impl Ending {
     }
 }
 
-/// Why a task is not as wanted.
+/// Why a task is not in its desired state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reason {
     /// The kind of reason.

@@ -93,7 +93,8 @@ fn under_hold(name: &Name, held: u32, counts: Counts) -> UpdateProgress {
     UpdateProgress::Stands(Cause::UpdatePaused, message)
 }
 
-/// The progress of an update that began before the change: relevant only if it waits for a decision.
+/// The progress of an update that began before the caller's change. Such an update is relevant only if it waits
+/// for a decision.
 fn older(name: &Name, update: &UpdateState) -> UpdateProgress {
     if !update.awaits_user() {
         return UpdateProgress::Free;

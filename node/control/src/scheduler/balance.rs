@@ -1,8 +1,8 @@
 //! Rebalancing of one service: computes the benefit of moving one of its tasks to another node. The benefit is
 //! judged by the placement criteria, and takes earlier moves into account.
 //!
-//! It chooses nodes, not tasks. A difference of one does not justify a move, because the move would only reverse
-//! the difference.
+//! This module chooses nodes, not tasks. A difference of one task does not justify a move, because the move would
+//! only reverse the difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +45,7 @@ pub(crate) struct Pair {
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) gain: Gain,
-    /// The nodes with too many tasks and those with too few, as text.
+    /// A text that says which nodes have too many tasks and which have too few.
     pub(crate) reason: String,
 }
 
@@ -88,7 +88,8 @@ impl<'a> Balance<'a> {
         let (facts, nodes) = (self.facts, &mut self.nodes);
         let class = self.classes.entry(service.id);
         let class = class.or_insert_with(|| Class::new(facts, nodes, service, 1));
-        // The old task occupies its node until the new task is running, but does not count as staying.
+        // The old task occupies its node until the new task is running, so only the number of staying tasks is
+        // reduced.
         class.shares[pair.from].staying = class.shares[pair.from].staying.saturating_sub(1);
         class.take(&mut self.nodes, pair.to);
         *self.leaving.entry(pair.from).or_default() += 1;
@@ -204,7 +205,7 @@ impl<'n, 'a> Weighing<'n, 'a> {
         )
     }
 
-    /// Number of tasks on the node at `at`, without those that leave it.
+    /// Number of tasks on the node at `at`, not counting the tasks that are moving away.
     fn tasks(&self, at: usize) -> u64 {
         let leaving = self.leaving.get(&at).copied().unwrap_or_default();
         u64::from(self.nodes.at(at).tasks.saturating_sub(leaving))

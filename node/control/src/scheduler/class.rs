@@ -45,8 +45,8 @@ const FEW: usize = 16;
 pub(super) struct Share {
     /// Tasks that occupy the node, including those that are ending. `max_replicas_per_node` limits this number.
     pub(super) held: u32,
-    /// Tasks that will stay. Spreading counts only these, because counting tasks that are about to be replaced
-    /// would leave the service uneven after an update.
+    /// Tasks that will stay. Spreading uses only this number, because counting tasks that are about to be replaced
+    /// would leave the service unevenly spread after an update.
     pub(super) staying: u32,
     /// Number of recent failures.
     pub(super) failures: u32,
@@ -62,7 +62,7 @@ impl Share {
         self.fails_often() || self.taint == Some(Effect::PreferNoSchedule)
     }
 
-    /// Whether tasks of the service failed there repeatedly.
+    /// Whether tasks of the service failed on the node repeatedly.
     pub(super) fn fails_often(&self) -> bool {
         self.failures >= FAILURES_MAX
     }
@@ -122,11 +122,11 @@ pub(super) struct Class<'a> {
     pub(super) service: &'a Service,
     /// The resources that a task needs on its node.
     pub(super) needs: Cow<'a, Resources>,
-    /// The machines that cannot run its images.
+    /// The machines that cannot run the service's images.
     lacks: Lacks<&'a str>,
     pub(super) shares: Vec<Share>,
     pub(super) preferences: Preferences,
-    /// Its constraints, as numbers from [`NodeSet::rule`].
+    /// The service's constraints, as numbers from [`NodeSet::rule`].
     rules: Vec<usize>,
     /// Maximum number of tasks to place in this round.
     demand: usize,
@@ -140,7 +140,7 @@ pub(super) struct Class<'a> {
     refusal: Option<Rc<str>>,
     /// Why no node is suitable at the end of the round.
     last_refusal: Option<Rc<str>>,
-    /// Whether its ports are taken on all nodes; determined at the end of the round.
+    /// Whether the service's ports are taken on all nodes; determined at the end of the round.
     lacks_ports: Option<bool>,
     /// Whether there is no node on which stopping tasks would make room for this class.
     pub(super) yields_nowhere: bool,
@@ -183,8 +183,8 @@ impl<'a> Class<'a> {
     }
 
     /// Whether all suitable nodes have rejected the version. If so, nodes whose platform has no image are tried as
-    /// well. The reason is that code which reads the view does not know the platforms, and would keep counting
-    /// those nodes as untried.
+    /// well. Code that reads only the view does not know the platforms, so it would otherwise count those nodes as
+    /// untried forever.
     fn is_rejected_by_all(&self, nodes: &NodeSet<'_>) -> bool {
         let mut suitable = (0..nodes.len()).filter(|at| self.may_use(nodes, *at)).peekable();
         !self.lacks.is_empty()
@@ -340,8 +340,8 @@ impl<'a> Class<'a> {
         self.tree.as_mut()?.pick(&look)
     }
 
-    /// Whether the node at `at` is as good as any in the cluster, ignoring how many tasks of other services it
-    /// has.
+    /// Whether no node in the cluster is a better choice than the node at `at`. Tasks of other services are
+    /// ignored.
     fn is_as_good_as_any(&self, at: usize) -> bool {
         self.shares[at].staying == 0 && !self.shares[at].is_last_choice()
     }

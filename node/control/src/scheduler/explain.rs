@@ -30,7 +30,7 @@ type Standing = (i64, u64, String);
 pub(crate) struct OneMore {
     /// Why no node is suitable, in one line; empty if there is one.
     pub(crate) refusal: String,
-    /// The tasks of lower priority that would be stopped for it; may be empty.
+    /// The tasks of lower priority that would be stopped to make room for the task; may be empty.
     pub(crate) preemption: String,
     /// The result for each node, the best one first.
     pub(crate) nodes: Vec<NodeVerdict>,
@@ -102,7 +102,7 @@ fn rejections<'v>(view: &'v View, service: &Service) -> BTreeMap<NodeId, &'v str
 fn standings(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Vec<Standing>> {
     let count = nodes.len();
     let mut standings = vec![Vec::<Standing>::new(); count];
-    // The values that each node shares with others.
+    // The group of each node, identified by the node's values in the levels so far.
     let mut group: Vec<Vec<(i64, String)>> = vec![Vec::new(); count];
     for level in &class.preferences.levels {
         for (at, group) in group.iter_mut().enumerate() {

@@ -1,7 +1,8 @@
 //! Keeps slots that share a new volume on one node.
 //!
-//! The state machine records the location of data only once a program has run. Until then, the node of the first
-//! placed task counts as that location. Otherwise, services that start together would each get their own data.
+//! The state machine records the location of data only once a program has run. Until then, the data is assumed to
+//! be on the node of the first placed task. Otherwise, services that start together could be placed on different
+//! nodes, and each would get its own copy of the volume.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use swarm_model::view::View;
 
 use crate::volume_affinity::{Home, slot_number};
 
-/// For each volume and slot number: the first service that has a task with them, and the node of that task.
+/// For each pair of volume and slot number: the first service whose task uses the volume in that slot, and the
+/// node of that task.
 #[derive(Debug, Default)]
 pub(super) struct FirstUses(BTreeMap<(ObjectId, u32), (ServiceId, NodeId)>);
 
@@ -21,7 +23,7 @@ fn volumes(template: &TaskTemplate) -> impl Iterator<Item = ObjectId> {
 }
 
 impl FirstUses {
-    /// The uses by the active tasks on nodes that take tasks.
+    /// Collects the volume uses of all active tasks. Tasks on nodes that accept no new tasks are ignored.
     pub(super) fn of(view: &View) -> Self {
         let mut uses = Self::default();
         for task in view.tasks.values().filter(|task| task.is_active()) {
@@ -46,7 +48,8 @@ impl FirstUses {
         }
     }
 
-    /// The location that another service has given to the data for slot `number` of `service`.
+    /// The location of the data for slot `number` of `service`, if another service was the first to use one of the
+    /// volumes.
     pub(super) fn home(&self, service: &Service, number: u32) -> Home {
         let used = |volume| {
             let (user, node) = *self.0.get(&(volume, number))?;

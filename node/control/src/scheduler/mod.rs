@@ -1,8 +1,8 @@
 //! The scheduler: filter, score, pick, for classes of identical tasks.
 //!
 //! All tasks of a service are alike, so each node is filtered and scored once per service, and a pick then costs
-//! one heap operation. All later picks of the round take each pick into account. Nodes are examined only when the
-//! first task needs one.
+//! one heap operation. Each pick takes the earlier picks of the round into account. Nodes are not examined until
+//! the first task needs a node.
 
 mod balance;
 mod class;
@@ -47,9 +47,9 @@ pub(crate) use releases::Fate;
 pub(crate) struct Wish {
     /// Only this node is acceptable.
     pub(crate) only: Option<NodeId>,
-    /// The node that has its data: no other node is acceptable.
+    /// The node that has the task's data. No other node is acceptable.
     pub(crate) home: Home,
-    /// The number of its slot, if it has volumes and none of them has data for that slot yet.
+    /// The task's slot number, if the task has volumes and none of them has data for that slot yet.
     without_data: Option<u32>,
 }
 
@@ -157,7 +157,7 @@ impl<'a> Scheduler<'a> {
         Ok(placed)
     }
 
-    /// `wish`, limited to the node on which another service is about to create the data of the slot.
+    /// Restricts `wish` to one node if another service is about to create the slot's data on that node.
     fn with_first_use(&mut self, service: &Service, wish: &Wish) -> Wish {
         let Some(number) = wish.without_data else { return *wish };
         let uses = self.first_uses.get_or_insert_with(|| FirstUses::of(self.facts.view));
@@ -214,7 +214,7 @@ impl<'a> Scheduler<'a> {
         Ok(placed)
     }
 
-    /// Finds tasks of lower priority that must be stopped to make room for the waiting `task`, which found no
+    /// Finds tasks of lower priority that must be stopped to make room for `task`, a waiting task that found no
     /// node. `fate` gives the plan's effect on other tasks.
     pub(crate) fn make_room(
         &mut self,
@@ -250,8 +250,9 @@ impl<'a> Scheduler<'a> {
         class.lacks_ports(nodes, fate)
     }
 
-    /// The plan removes `before`, so this transfers the room that is being made for it to its successor. The
-    /// successor is a task of `service` that found no node. Has no effect if another task has taken the room.
+    /// Transfers the room that is being made for the task `before` to its successor, because the plan removes
+    /// `before`. The successor is a task of `service` that found no node. Has no effect if another task has taken
+    /// the room.
     pub(crate) fn pass_on(
         &mut self,
         before: &Task,

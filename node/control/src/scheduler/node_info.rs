@@ -63,7 +63,7 @@ struct Hold {
 #[derive(Debug, Clone, Default)]
 struct HeldResources {
     holds: Vec<Hold>,
-    /// The sum of the needs.
+    /// The total resources that the tasks in `holds` need.
     needs: Resources,
     /// Resources that become free without further changes.
     comes: Resources,
@@ -150,8 +150,8 @@ impl<'a> NodeSet<'a> {
             }
             let waits = view.waiting.contains(by) && !gone.contains(by);
             let Some(waiting) = view.tasks.get(by).filter(|_| waits) else { continue };
-            // There may be room for the task on several nodes, because the first node may have come back after a
-            // second one was chosen. Use the node with the fewest tasks to stop.
+            // Room for the task may have been made on several nodes, because the first node may have come back
+            // after a second node was chosen. Use the node with the fewest tasks to stop.
             if let Some((at, ending)) = on.into_iter().min_by_key(|(_, ending)| *ending) {
                 let comes = match self.kept.get(&at) {
                     Some(kept) => kept.comes.clone(),
@@ -180,7 +180,7 @@ impl<'a> NodeSet<'a> {
         self.held.insert(task.id, at);
     }
 
-    /// The node on which room is reserved for `task`, and how many tasks are stopped for it.
+    /// The node on which room is reserved for `task`, and how many tasks are stopped to make that room.
     pub(crate) fn held_for(&self, task: TaskId) -> Option<(usize, usize)> {
         let at = *self.held.get(&task)?;
         let hold = self.kept.get(&at)?.holds.iter().find(|hold| hold.by == task)?;
@@ -229,8 +229,8 @@ impl<'a> NodeSet<'a> {
         short
     }
 
-    /// The resources that can still be reserved at `at`. Generic resources are included only if `needs` has their
-    /// kind.
+    /// The resources that can still be reserved on the node at `at`. Generic resources are included only for the
+    /// kinds in `needs`.
     #[inline]
     pub(crate) fn free(&self, at: usize, needs: &Resources) -> Resources {
         if needs.generic.is_empty() && !self.kept.contains_key(&at) {
@@ -267,8 +267,8 @@ impl<'a> NodeSet<'a> {
         if let Some(task) = gone {
             used.subtract(&task.needs());
         }
-        // Use the larger of two values: the current usage, and the usage once the ending tasks are gone and the
-        // reservations are met.
+        // Use the larger of two values: the current usage, and the future usage after the ending tasks are gone
+        // and the waiting tasks have taken their reserved room.
         let later = kept.map(|kept| {
             let own = kept.holds.iter().find(|hold| Some(hold.by) == by);
             let mut later = used.clone().plus(&kept.needs);
@@ -290,7 +290,8 @@ impl<'a> NodeSet<'a> {
         free
     }
 
-    /// The resources that are used at `at`. Generic resources are included only if `needs` has their kind.
+    /// The resources that are used on the node at `at`. Generic resources are included only for the kinds in
+    /// `needs`.
     fn used(&self, at: usize, needs: &Resources) -> Resources {
         let info = &self.infos[at];
         let mut used = Resources::new(info.cpu, info.memory);

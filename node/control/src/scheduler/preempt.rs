@@ -1,8 +1,8 @@
-//! Preemption: chooses the tasks of lower priority that are stopped to make room for one of higher priority.
+//! Preemption: chooses the tasks of lower priority that are stopped to make room for a task of higher priority.
 //!
-//! Preemption is used only if no node is suitable. To prevent cascades, it is never used for a task that replaces
-//! a preempted one. It never stops more tasks than needed: if room will become free anyway, the task waits for it.
-//! The room is reserved for the task that needs it.
+//! Preemption is used only if no node is suitable. To prevent cascades, the replacement of a preempted task never
+//! preempts other tasks. No more tasks are stopped than necessary: if room will become free anyway, the new task
+//! waits for that room. The freed room is reserved for the new task.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use crate::facts::Facts;
 /// Maximum number of nodes that are examined in one round: many waiting tasks in a full cluster must not delay
 /// everything else. (In tests it is small, so that a few nodes are enough to reach it.)
 const EXAMINED_MAX: usize = if cfg!(test) { 50 } else { 50_000 };
-/// The part of the limit that is spent in priority order. The rest is handed out randomly, so that a few tasks
-/// that can never get room do not block all others permanently.
+/// The part of [`EXAMINED_MAX`] that is spent in priority order. The rest is handed out randomly, so that a few
+/// tasks that can never get room do not block all other tasks permanently.
 const EXAMINED_IN_ORDER: usize = EXAMINED_MAX / 2;
 
 /// The result of a search for room.
@@ -194,8 +194,8 @@ fn is_nothing(resources: &Resources) -> bool {
     *resources == Resources::default()
 }
 
-/// The resources at `at` that become free without further changes. This includes the resources of an ending task
-/// in the slot of the task that needs room, however long that task takes to end.
+/// The resources on the node at `at` that become free without further changes. If the asking task's own slot has
+/// an ending task, its resources are included, however long it takes to end.
 fn coming(
     facts: Facts<'_>,
     nodes: &NodeSet<'_>,
@@ -244,8 +244,8 @@ fn may_make_room<'a>(
     filter::check_held(&place).is_ok()
 }
 
-/// Whether `task` already fits in the room that is reserved for it at `at`, without waiting for the tasks that are
-/// still ending there.
+/// Whether `task` already fits in its reserved room on the node at `at`, without waiting for the tasks that are
+/// still ending on that node.
 pub(super) fn fits_by_itself(
     nodes: &NodeSet<'_>,
     class: &Class<'_>,
@@ -278,7 +278,8 @@ fn victims<'a>(
         return Some(Vec::new());
     }
     let node = nodes.at(at).node.id;
-    // Whether the new task can start only if this one is stopped.
+    // Whether the new task's service depends on the service of `task`. Such a task is never preempted, because the
+    // new task could not start without it.
     let needed = |task: &Task| {
         let service = facts.view.services.get(&task.service);
         service.is_some_and(|it| class.service.spec.depends_on.contains(&it.spec.name))

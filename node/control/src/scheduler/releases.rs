@@ -1,4 +1,4 @@
-//! Resources of a node that become free because tasks there are being stopped.
+//! Resources of a node that become free because tasks on the node are being stopped.
 //!
 //! It only computes the sum; other modules assign the resources.
 

@@ -13,14 +13,14 @@ use super::preferences::Level;
 /// The rank of a node within its group; the lowest comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Whether the node is the last choice, because tasks of the service failed there repeatedly or a taint
-    /// discourages it.
+    /// Whether the node is the last choice, because tasks of the service failed on it repeatedly or because it has
+    /// a `PreferNoSchedule` taint.
     pub(super) shunned: bool,
-    /// Number of tasks of the service there; with `binpack`, how empty the node is.
+    /// Number of the service's tasks on the node; with `binpack`, how empty the node is.
     pub(super) first: u64,
-    /// Number of tasks there; inverted with `binpack`, so that more tasks rank first.
+    /// Number of all tasks on the node; inverted with `binpack`, so that a node with more tasks ranks first.
     pub(super) second: u64,
-    /// Its position among all nodes.
+    /// The node's position among all nodes.
     pub(super) at: usize,
 }
 
@@ -29,9 +29,9 @@ pub(super) struct Rank {
 pub(super) struct Entry {
     /// Its rank.
     pub(super) rank: Rank,
-    /// Number of tasks of the service there.
+    /// Number of the service's tasks on the node.
     pub(super) service_tasks: u32,
-    /// Number of all tasks there.
+    /// Number of all tasks on the node.
     pub(super) tasks: u32,
     /// Whether the node may be picked. Even if it may not, its tasks count towards its group.
     pub(super) fits: bool,
@@ -122,8 +122,8 @@ fn grouped<K: Ord + Copy>(entries: Vec<Entry>, key: impl Fn(&Entry) -> K) -> Vec
         .collect()
 }
 
-/// The load of a group, as a pair: its number of tasks of the service, and the average number of all tasks per
-/// node, multiplied by 1000.
+/// The load of a group, as a pair. The first value is the number of the service's tasks in the group. The second
+/// is the average number of all tasks per node, multiplied by 1000.
 fn load(entries: &[Entry]) -> (i64, u64) {
     let service_tasks = entries.iter().map(|entry| i64::from(entry.service_tasks)).sum();
     let tasks: u64 = entries.iter().map(|entry| u64::from(entry.tasks)).sum();

@@ -83,8 +83,8 @@ impl World {
     }
 }
 
-/// The number of tasks to which a service is scaled after one measurement, with a minimum of two tasks and a
-/// maximum of ten. `uses` has the CPU use of each task in percent, or `None` if it was not measured.
+/// The number of tasks that a service is scaled to after one measurement. The service has a minimum of two tasks
+/// and a maximum of ten. `uses` has the CPU use of each task in percent, or `None` if the task was not measured.
 fn follows(uses: &[Option<u64>], change: fn(&mut ServiceSpec)) -> Option<(u32, String)> {
     let replicas = u32::try_from(uses.len()).expect("few");
     let mut world = World::new(scale(2, 10, 0), replicas, change);

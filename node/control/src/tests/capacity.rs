@@ -56,8 +56,8 @@ fn task_that_takes_the_room_of_another_one_of_its_service_gives_up_its_own() {
     cluster.round();
     let victims = ended(&cluster.round());
     assert_eq!(victims.len(), 2);
-    // Waiting tasks are ordered by waiting time, then by id. The first of the two gets the room of the victim that
-    // ends later.
+    // Waiting tasks are ordered by waiting time, then by id. The victim that makes room for the first waiting task
+    // is the last to end.
     let first = cluster.view().waiting.iter().next().copied().expect("two wait");
     let is_hers = |victim: &&TaskId| {
         cluster.view().tasks[*victim].makes_room_for().is_some_and(|by| by != first)
@@ -112,7 +112,7 @@ fn successor_of_a_task_that_the_same_plan_preempts_preempts_no_others() {
     assert_eq!((cluster.running(mid).len(), cluster.running(low).len()), (0, 1));
 }
 
-/// Two nodes. On one of them a task is stopped for `web`, while `vital` waits for a node as well.
+/// A cluster of two nodes. On one node, a task is stopped to make room for `web`. `vital` also waits for a node.
 fn crowd_of_two() -> (Cluster, ServiceId, ServiceId) {
     let mut cluster = Cluster::new(2);
     cluster.create(service("low", 10, 2, 4));
@@ -279,7 +279,7 @@ fn task_that_was_preempted_during_its_update_preempts_no_others() {
     cluster.settle();
     let mid = cluster.create(service("mid", 50, 4, 1));
     cluster.settle();
-    // The update waits for its first task, whose place is still taken. The other tasks are outdated.
+    // The update waits for its first task, whose room is not free yet. The other tasks are outdated.
     cluster.update(mid, |spec| spec.task_template.force_update += 1);
     cluster.round();
     cluster.create(only(service("top", 90, 1, 3), "z0"));

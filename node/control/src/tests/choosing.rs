@@ -167,7 +167,7 @@ fn cluster(chance: &mut Chance) -> View {
     view
 }
 
-/// The simple model: only the tasks of each node.
+/// The simple model, which tracks only the tasks on each node.
 struct Model<'a> {
     view: &'a View,
     tasks: Vec<(NodeId, ServiceId)>,

@@ -30,7 +30,7 @@ use crate::forecast::{World, forecast};
 use crate::testing::{Cluster, OFFERED_MEMORY, job, port, spec, template, times};
 use crate::{Scope, explain};
 
-/// A copy of a cluster's state, as a node makes it for a forecast.
+/// A copy of a cluster's state, like the copy that a node makes for a forecast.
 struct Copy(Machine);
 
 impl World for Copy {
@@ -426,7 +426,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// A job with this number of completions and concurrent tasks, or one with a task on every node.
+/// A job with this number of completions and concurrent tasks. Without `size`, a job with a task on every node.
 fn batch(name: &str, size: Option<(u32, u32)>, template: TaskTemplate) -> ServiceSpec {
     let (completions, max_concurrent) = size.unwrap_or((1, 0));
     let mut spec = job(name, completions, max_concurrent, "");

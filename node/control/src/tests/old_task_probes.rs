@@ -1,4 +1,5 @@
-//! Tests of health commands that the old task can answer. A new version must prove healthy without the old task.
+//! Tests of health commands that may succeed only because the old task responds to them. A new version must prove
+//! healthy without the old task.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -206,7 +206,7 @@ fn update_of_a_service_lets_its_preempted_tasks_preempt_again() {
 struct Crowd {
     cluster: Cluster,
     created: usize,
-    /// Slots whose task was preempted and that have not had a node since.
+    /// Slots that have had no node since their task was preempted.
     displaced: BTreeSet<(ServiceId, Slot)>,
 }
 
@@ -388,7 +388,7 @@ fn check_victims(view: &View, plan: &Plan) {
 }
 
 /// Checks that a task preempts nothing if it would fit anyway, once the ending tasks are gone and all other
-/// reservations are met.
+/// waiting tasks have taken their reserved room.
 fn check_needed(before: &View, after: &View, plan: &Plan) {
     let by = plan.changes.iter().filter_map(|change| match change {
         Change::Preempt { by, .. } => Some(*by),
@@ -461,7 +461,7 @@ fn check_held(before: &View, after: &View) {
         let all_ended = made.iter().all(|task| task.status.state.is_terminal());
         let task = after.tasks.get(id).filter(|task| task.is_active());
         let open = after.nodes.get(&node).is_some_and(|node| node.takes_tasks());
-        // Free resources there may be reserved for another task.
+        // Free resources on that node may be reserved for another task.
         let kept = |(_, victim): &(TaskId, TaskId)| after.tasks[victim].node == Some(node);
         let open = open && !after.making_room.iter().any(kept);
         if let Some(task) = task

@@ -73,12 +73,12 @@ pub(super) fn shape() -> impl Strategy<Value = Shape> {
 }
 
 impl Shape {
-    /// The same without requirements that nodes could lack.
+    /// This shape without requirements that a node might not meet.
     pub(super) fn light(self) -> Self {
         Self { memory: 0, cpu: 0, counted: (0, 0), per_node: 0, port: None, ..self }
     }
 
-    /// The same with only the generic resources.
+    /// This shape with only its generic resources and its port.
     pub(super) fn counted_alone(self) -> Self {
         Self { counted: self.counted, port: self.port, ..self.light() }
     }
@@ -88,7 +88,7 @@ impl Shape {
         (self.memory, self.cpu, self.counted, self.per_node, self.port) == least
     }
 
-    /// The same with a program that runs.
+    /// This shape with a program that runs.
     pub(super) fn that_runs(self) -> Self {
         Self { program: "ok", ..self }
     }
@@ -166,7 +166,7 @@ pub(super) fn policy() -> impl Strategy<Value = UpdatePolicy> {
     )
 }
 
-/// The same with any canary.
+/// A random update policy with a random canary.
 pub(super) fn policy_with_canary() -> impl Strategy<Value = UpdatePolicy> {
     let share = prop_oneof![
         3 => Just(None), 1 => (1u32..9).prop_map(|count| Some(Share::Count(count))),
@@ -357,9 +357,10 @@ impl World {
         }
     }
 
-    /// Runs a round, and another one for the whole view right after it. The second round must have nothing left to
-    /// decide, except for the cases in `follows`. These are consequences of the first plan, which changes an object
-    /// only once and does not see its own placements. For example, a task that has just got its node may now start.
+    /// Runs a round, and right after it a second round for the whole view. The second round must have nothing left
+    /// to decide, except for the cases in `follows`. Those cases are consequences of the first plan, because a
+    /// plan changes an object only once and does not see its own placements. For example, a task that has just got
+    /// its node may now start.
     fn round(&mut self) {
         let before = self.cluster.view().clone();
         let plan = self.cluster.round();
@@ -503,7 +504,7 @@ impl World {
 }
 
 /// Whether a task is stopped on its drained node because its port is taken on all other nodes. That happens if
-/// `plan` created the task's replacement, and the replacement could not get room in any other way.
+/// `plan` created the task's replacement, and stopping the task is the only way to make room for the replacement.
 fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
     let task = match change {
         Change::SetDesired { task, desired: DesiredState::Shutdown, .. }
@@ -552,7 +553,8 @@ fn service_of(view: &View, change: &Change) -> Option<ServiceId> {
     }
 }
 
-/// Whether `plan` removes an unwanted slot, and with it the record that a node rejected the version of `service`.
+/// Whether `plan` removes an unwanted slot whose tasks hold the record that a node rejected the version of
+/// `service`.
 fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     plan.changes.iter().any(|change| match change {
         Change::RemoveTask { task, .. } => before.tasks.get(task).is_some_and(|task| {
@@ -562,8 +564,9 @@ fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     })
 }
 
-/// Whether `change` uses a permit that became free because the task to which `plan` gave the permit found no node.
-/// The change then retries a failed version in one more slot, or replaces an ended task there.
+/// Whether `change` uses a permit that `plan` had given to another task. The permit became free because that task
+/// found no node. The change then retries a failed version in one more slot, or replaces an ended task in that
+/// slot.
 fn has_anothers_permit(view: &View, plan: &Plan, change: &Change) -> bool {
     let service = match change {
         Change::CreateTask(new) if new.restart.failed_update.is_some() => new.service,

@@ -275,7 +275,8 @@ proptest! {
             if next.is_empty() {
                 return Ok(());
             }
-            // Expect no further moves only in this case. In any other, the freed room may justify more moves.
+            // Expect no further moves only if `last` and `roomy` are both true. Otherwise, the freed room may
+            // justify more moves.
             if last && roomy {
                 let again = moves(&cluster, most);
                 prop_assert!(again.is_empty(), "after {round}: {next:#?}, then {again:#?}");

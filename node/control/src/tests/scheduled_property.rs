@@ -146,7 +146,7 @@ proptest! {
         let World { mut cluster, job, .. } = world;
         cluster.lead_anew(cluster.now);
         cluster.settle_now();
-        // By then a new leader knows the state of the previous leader's runs.
+        // After three seconds, a new leader knows the state of the previous leader's runs.
         cluster.now = cluster.now.after(Duration::from_secs(3));
         cluster.settle_now();
         let now = cluster.now;

@@ -1,4 +1,5 @@
-//! Updates to versions that run at first and then end, either after their monitor time or without an error.
+//! Updates to versions whose tasks run at first and then exit, either after the monitor time or with a successful
+//! exit code.
 
 use std::time::Duration;
 

@@ -376,9 +376,9 @@ fn old_tasks_are_stopped_one_at_a_time_if_only_their_own_room_is_left() {
     takes_over_slot_by_slot(OFFERED_MEMORY.0 / 2, 2..=3);
 }
 
-/// Replaces three tasks that reserve `memory` by larger ones. At first, another service leaves only two thirds of
-/// the memory that they need. Once that service is removed, the number of tasks with a node must stay within the
-/// range `place`.
+/// Replaces three tasks that reserve `memory` with larger tasks. At first, another service leaves only two thirds
+/// of the memory that the new tasks need. Once that service is removed, the number of tasks with a node must stay
+/// within the range `place`.
 fn takes_over_slot_by_slot(memory: u64, place: RangeInclusive<usize>) {
     let needs = |spec: &mut ServiceSpec, memory| {
         spec.task_template.resources.reservations.memory.0 = memory;

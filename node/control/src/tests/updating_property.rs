@@ -212,8 +212,8 @@ impl World {
         (!plan.changes.is_empty(), plan.wake_at())
     }
 
-    /// Checks two limits: the number of slots that are being updated, and the number of slots that have no running
-    /// task although nothing failed in them.
+    /// Checks two limits. The first is on the number of slots that are being updated. The second is on the number
+    /// of slots that have no running task although none of their tasks failed.
     fn check(&self, view: &View) {
         let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
         for task in view.tasks_of(self.web) {
@@ -241,7 +241,7 @@ impl World {
             .iter()
             .any(|policy| policy.order == Some(Order::StopFirst));
         let idle = |tasks: &&Vec<&Task>| tasks.iter().find(serves).is_none();
-        // With start-first, a slot always keeps its running task, regardless of the new one.
+        // With start-first, a slot always keeps its running task, whatever happens to the new task.
         let (down, most) = if stops {
             (sound().filter(idle).count(), permits)
         } else {

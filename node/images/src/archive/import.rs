@@ -44,7 +44,7 @@ impl Images {
     /// has no date, so the same archive gives the same image on all nodes.
     ///
     /// # Errors
-    /// When it is not an archive, or the disk fails. No image is created in that case.
+    /// When `archive` is not a valid archive, or the disk fails. No image is created in that case.
     pub fn import(
         &self,
         archive: impl Read + Send,

@@ -5,9 +5,9 @@ use std::path::{Component, Path, PathBuf};
 use crate::Reference;
 use crate::manifest::Descriptor;
 
-/// The complete name, as written by containerd and Docker.
+/// The annotation in which containerd and Docker store the complete name.
 pub(super) const CONTAINERD: &str = "io.containerd.image.name";
-/// A tag or a name, depending on the program that wrote it.
+/// The annotation that holds either a tag or a complete name, depending on the program that wrote the archive.
 pub(super) const OCI: &str = "org.opencontainers.image.ref.name";
 
 /// The name of an entry of `index.json`, if it is a valid image name.
@@ -18,7 +18,7 @@ pub(super) fn of_entry(entry: &Descriptor) -> Option<Reference> {
     named.and_then(|name| name.parse().ok())
 }
 
-/// Removes `.` and `..` from a path in an archive, so that the path cannot lead out of the archive.
+/// Removes `.` and `..` from a path in an archive, so that the path cannot escape from the archive.
 pub(super) fn clean(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {

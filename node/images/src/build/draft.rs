@@ -31,7 +31,7 @@ impl Layer {
 pub struct StepResult {
     /// `None` if the step has changed nothing.
     pub layer: Option<Layer>,
-    /// When it was performed, in RFC 3339.
+    /// When the step ran, in RFC 3339.
     pub created: String,
 }
 
@@ -46,11 +46,12 @@ pub struct Draft {
     pub author: Option<String>,
     /// Its layers, the lowest one first.
     pub layers: Vec<Layer>,
-    /// The time of its newest step, which is used as the creation time so that a fully cached build produces the
-    /// same image again.
+    /// The time of the image's newest step. It is used as the creation time, so that a fully cached build produces
+    /// the same image again.
     created: Option<String>,
     pub(super) history: Vec<Value>,
-    /// The image of the container that it is created from, and the comment. Images built on it inherit neither.
+    /// For an image that is committed from a container: the container's image, and the commit comment. Images that
+    /// are built on top of this image inherit neither value.
     commit: Option<(Digest, String)>,
 }
 
@@ -119,7 +120,7 @@ impl Draft {
         self.layers.push(layer);
     }
 
-    /// Adds the changes of a container of the image `parent`, which has run `command`.
+    /// Adds the changes of a container that was created from the image `parent` and has run `command`.
     pub fn add_commit(
         &mut self,
         parent: Digest,

@@ -8,7 +8,7 @@ use crate::Digest;
 
 /// The first word of the history comment that holds a step's key and layer.
 pub(crate) const MARK: &str = "swarm-step ";
-/// How many digits of the key, and of the layer's digest, that comment contains.
+/// Number of digits of the key, and of the layer's digest, that a history comment contains.
 const KEY_DIGITS: usize = 32;
 const LAYER_DIGITS: usize = 12;
 /// Stands for the layer of a step that has changed no file.

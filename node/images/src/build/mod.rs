@@ -52,7 +52,7 @@ impl Workspace {
     /// The stored image `digest`. If `digest` is an index, returns its image for `platform`.
     ///
     /// # Errors
-    /// When a part of it is missing or damaged.
+    /// When a part of the image is missing or damaged.
     pub fn base(&self, digest: Digest, platform: &Platform) -> Result<Draft, Error> {
         self.lease().add(digest);
         let manifest = self.images.manifest_for(digest, platform)?;
@@ -75,7 +75,7 @@ impl Workspace {
     pub fn unpack(&self, layers: &[Layer]) -> Result<(Vec<PathBuf>, Root), Error> {
         let (blobs, diff_ids): (Vec<_>, Vec<_>) =
             layers.iter().map(|it| (it.blob.clone(), it.diff_id)).unzip();
-        // Use a separate lease, so that other stages do not wait for this one.
+        // Use a separate lease, so that other build stages do not have to wait while this stage unpacks.
         let mut lease = self.images.lease();
         let open = |blob: &Descriptor| self.images.blobs().reader("layer", blob.digest);
         let stack = self.images.stack(&blobs, &diff_ids, &mut lease, open)?;
@@ -114,7 +114,8 @@ impl Workspace {
     /// pulled.
     ///
     /// # Errors
-    /// When it has too many layers, a layer is missing, or the disk fails. No image is created in that case.
+    /// When the image has too many layers, a layer is missing, or the disk fails. No image is created in that
+    /// case.
     pub fn commit(&self, draft: &Draft, tags: &[Reference]) -> Result<Digest, Error> {
         let document = |kind: &str, bytes: &[u8]| {
             self.lease().add(Digest::of(bytes));

@@ -14,11 +14,12 @@ use super::tar::Member;
 /// The kernel's size limit for the list of attribute names, and for one value.
 const XATTR_MAX: usize = 64 << 10;
 
-/// The attribute with the checksum of a file's content. overlayfs hides it from containers, and does not copy it
-/// to their writable layers.
+/// The attribute with the checksum of a file's content. overlayfs hides the attribute from containers, and does
+/// not copy it to their writable layers.
 const SUM: &[u8] = b"trusted.overlay.swarm";
 
-/// Stores the CRC-32C of the file's content. On file systems that cannot store it, the file gets no checksum.
+/// Stores the CRC-32C of the file's content. If the file system cannot store the attribute, the file gets no
+/// checksum.
 pub(crate) fn set_sum(file: impl AsFd, sum: u32) {
     if let Err(error) = fsetxattr(file, SUM, &sum.to_le_bytes(), XattrFlags::empty()) {
         tracing::trace!(%error, "no checksum for a file");
@@ -42,7 +43,7 @@ pub struct Attributes {
     pub uid: u32,
     /// Group.
     pub gid: u32,
-    /// When it changed, in seconds since 1970.
+    /// The modification time, in seconds since 1970.
     pub mtime: i64,
     xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
@@ -122,7 +123,7 @@ impl Attributes {
     /// is created in it later.
     ///
     /// # Errors
-    /// When the system refuses one of them.
+    /// When the system refuses one of the attributes.
     pub(crate) fn set(&self, file: impl AsFd) -> Result<(), Errno> {
         let (uid, gid) = self.owner();
         fchown(&file, uid, gid)?;

@@ -1,7 +1,7 @@
 //! Finds the directories for the members of an archive: resolves links, and creates missing directories.
 //!
-//! A layer may omit directories that exist in the layers below it, or refer to files through links there. The
-//! unpacked content of such a layer depends on the layers below, so that content cannot be shared with other
+//! A layer may omit directories that exist in the lower layers, or refer to files through links in the lower
+//! layers. The unpacked content of such a layer depends on the lower layers, so it cannot be shared with other
 //! images.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -65,7 +65,7 @@ pub(super) struct Directories {
     pub(super) base: PathBuf,
     root: OwnedFd,
     below: LowerLayers,
-    /// Whether whiteouts delete files of the lower layers. If not, they are treated as ordinary devices.
+    /// Whether whiteouts delete files of the lower layers. If not, whiteouts are treated as ordinary devices.
     has_whiteouts: bool,
     /// The last lookup. Archives usually list their members directory by directory, so the result is often reused.
     last: Option<(PathBuf, Rc<Directory>)>,
@@ -109,7 +109,7 @@ impl Directories {
         &self.root
     }
 
-    /// Discards the cached lookup. Call it after any change that may make a path lead to a different directory.
+    /// Discards the cached lookup. Call it after any change that may make a path resolve to a different directory.
     pub(super) fn forget(&mut self) {
         self.last = None;
     }
@@ -121,7 +121,7 @@ impl Directories {
         {
             return Ok(place.clone());
         }
-        // This path may lead to the same directory as the cached lookup, so close the cached directory first.
+        // This path may resolve to the same directory as the cached lookup, so close the cached directory first.
         self.forget();
         let place = match Directory::open(&self.root, path) {
             Ok(place) => place,
@@ -139,7 +139,7 @@ impl Directories {
     /// Hides the content of the lower layers in a directory.
     ///
     /// # Errors
-    /// [`Errno::NOBUFS`] if the paths of all these directories take too much memory.
+    /// [`Errno::NOBUFS`] if the paths of all opaque directories take too much memory.
     pub(super) fn hide(&mut self, place: &Path) -> Result<(), Errno> {
         self.kept += place.as_os_str().len() + size_of::<PathBuf>();
         if self.kept > PATHS_MAX {
@@ -151,7 +151,7 @@ impl Directories {
         Ok(())
     }
 
-    /// The entry of the lower layers at `path`; only its last part may be a link.
+    /// The entry at `path` in the lower layers. Only the last component of `path` may be a link.
     pub(super) fn below(&mut self, path: &Path) -> Result<Option<Found>, Errno> {
         self.depends = true;
         if path.ancestors().any(|above| self.opaque.contains(above)) {

@@ -20,7 +20,7 @@ const BUFFER: usize = 64 << 10;
 /// Returns a reader that decompresses `input`, which may be gzip, zstd or uncompressed.
 ///
 /// # Errors
-/// When it cannot be read, or uses any other compression.
+/// When `input` cannot be read, or uses any other compression.
 pub fn inflate<'a>(mut input: impl Read + Send + 'a) -> io::Result<Box<dyn Read + Send + 'a>> {
     let mut head = Vec::with_capacity(HEAD);
     input.by_ref().take(HEAD as u64).read_to_end(&mut head)?;

@@ -70,7 +70,7 @@ pub fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno
 pub(crate) struct LowerLayers(pub(crate) Vec<PathBuf>);
 
 impl LowerLayers {
-    /// Finds `path` in them. Like [`Found::open`], it follows no link.
+    /// Finds `path` in these layers. Like [`Found::open`], it follows no link.
     pub(super) fn find(&self, path: &Path) -> Result<Option<Found>, Errno> {
         let mut layers = Vec::new();
         for layer in &self.0 {

@@ -99,15 +99,15 @@ pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Res
     if contents.members == 0 {
         return Err(damaged(io::Error::other("it is empty")));
     }
-    // Read to the end, because the compression format's checksums come last. In a complete archive, at least one
-    // more block follows.
+    // Read to the end, because the compression format's checksums come last. A complete archive has at least one
+    // more block at this point.
     match tree::drain(members.into_inner()).map_err(damaged)? {
         0 => Err(damaged(io::Error::other("it is truncated"))),
         _rest => Ok(()),
     }
 }
 
-/// Reads `blob` and passes its content to both threads.
+/// Reads `blob` and passes its content to the digest thread and the writer thread.
 fn spread(
     blob: impl Read + Send,
     one: &SyncSender<Part>,

@@ -1,8 +1,8 @@
 //! Reads the members of a tar stream in any format: ustar, GNU and PAX.
 //!
 //! The `tar` crate parses the fields of a header. This module reads the extensions between headers itself, for two
-//! reasons. First, the crate splits PAX records at line feeds, although a file capability may contain one. Second,
-//! it accepts names of any length.
+//! reasons. First, the crate splits PAX records at line feeds, although a file capability may contain a line feed.
+//! Second, the crate accepts names of any length.
 
 use std::io::{self, Read};
 
@@ -177,7 +177,7 @@ impl<R: Read> Members<R> {
         let old = header.as_old();
         let or_field = |told: Option<u64>, bytes, name| told.map_or_else(|| field(bytes, name), Ok);
         let size = or_field(more.size, &old.size, "size")?;
-        // The header of a link may have the size of its target, but only files have content.
+        // The header of a link may state the size of the link's target, but only regular files have content.
         let has_content =
             matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse);
         let extents = match kind {

@@ -100,7 +100,7 @@ fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
     let deep = "d/".repeat(48);
     let mut nested = Tar::new();
     for at in 0..6 {
-        // Each link leads to a path that begins with the previous link, and is as long as a header permits.
+        // The target of each link begins with the previous link, and is as long as a header permits.
         let below = if at == 0 { String::new() } else { format!("l{}/", at - 1) };
         nested = nested
             .dir(&format!("{below}{deep}"))
@@ -408,7 +408,7 @@ fn zstd_is_read_frame_by_frame() {
     assert!(cut.is_err());
 }
 
-/// Paths with up to four parts. One of the parts, `@`, leads to a directory that no layer may change.
+/// Paths with up to four components. The component `@` stands for a directory that no layer may change.
 fn paths() -> impl Strategy<Value = String> {
     // A refused entry ends the whole layer, so parts that cause a refusal are generated rarely.
     let parts = "a a a a a b b b b b c c c d d d @ @ . .. .wh.a .wh.b .wh..wh..opq";

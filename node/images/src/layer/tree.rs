@@ -1,7 +1,7 @@
 //! Writes the members of an archive into a directory, either as a layer in overlayfs form or as plain files.
 //!
-//! In a layer, a deleted file becomes a character device 0/0, and an emptied directory gets an attribute. The
-//! kernel confines every path lookup to the directory, so neither links nor names can lead outside.
+//! In a layer, a deleted file becomes a character device 0/0, and an emptied directory gets the opaque attribute.
+//! The kernel confines every path lookup to the target directory, so neither links nor names can escape from it.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -34,7 +34,7 @@ const PART: usize = 128 << 10;
 /// Maximum number of members in a layer.
 const MEMBERS_MAX: u64 = 10_000_000;
 
-/// What an archive is.
+/// The kind of an archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     /// The layer with this digest: some names and devices delete files of the layers below.
@@ -278,7 +278,7 @@ impl Tree {
         let dir = &spot.place.dir;
         match mknodat(dir, deleted, FileType::CharacterDevice, Mode::empty(), 0) {
             // The layer already has an entry with that name. If that entry is a directory, overlayfs would merge
-            // it with the deleted directory, so hide the lower layers.
+            // it with the deleted directory in the lower layers, so mark it as opaque.
             Err(Errno::EXIST) => match self.places.hide(&spot.place.path.join(deleted)) {
                 Err(Errno::NOTDIR | Errno::LOOP) => Ok(()),
                 hidden => hidden.map_err(|error| self.failed(spot.shown, error)),
@@ -380,8 +380,8 @@ impl Tree {
         attributes.set_node(dir, name).map_err(|error| self.failed(spot.shown, error))
     }
 
-    /// Creates a hard link to a file of this layer. If only a lower layer has the file, the link leads to a copy
-    /// of it.
+    /// Creates a hard link to a file of this layer. If only a lower layer has the file, the link points to a copy
+    /// of the file.
     fn hard_link(&mut self, spot: &Spot<'_>, target: &Path) -> Result<(), Error> {
         let target = self.inside(target)?;
         let old = target

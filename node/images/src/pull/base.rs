@@ -1,5 +1,5 @@
 //! Downloads the base image of a build. Unlike a container, a build needs the compressed layers, because they
-//! become layers of the new image. It may also need them for another platform.
+//! become layers of the new image. A build may also need the layers of another platform.
 
 use super::documents::Kind;
 use super::{Pull, blocking};

@@ -17,7 +17,7 @@ pub(super) enum Kind {
 }
 
 impl Job<'_> {
-    /// Asks all sources for a manifest. If all refuse, the registry's own answer is returned.
+    /// Asks all sources for a manifest. If all of them refuse, the registry's response is returned.
     pub(super) async fn ask_for_manifest(
         &self,
         reference: &str,

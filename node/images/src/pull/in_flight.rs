@@ -12,7 +12,7 @@ use crate::Digest;
 pub(crate) enum Step {
     /// It has not started.
     Waiting,
-    /// The size of its partial file.
+    /// The download is in progress. Contains the size of the partial file.
     Growing(u64),
     /// It is complete and stored.
     Whole,
@@ -28,7 +28,7 @@ pub(crate) struct Arrival {
     pub(crate) step: watch::Sender<Step>,
 }
 
-/// All blobs for which a pull waits.
+/// All blobs that pulls are waiting for.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals(Mutex<BTreeMap<Digest, Arc<Arrival>>>);
 

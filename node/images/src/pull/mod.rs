@@ -77,7 +77,7 @@ pub struct Resolved {
 /// A pulled image.
 #[derive(Debug)]
 pub struct Pulled {
-    /// The digest to which its name resolved.
+    /// The digest that the image's name resolved to.
     pub digest: Digest,
     /// Keeps the image on this node, for example until it is started.
     pub lease: Lease,
@@ -96,7 +96,7 @@ impl Images {
     /// Asks the registry for the current digest of `name`. Stores nothing.
     ///
     /// # Errors
-    /// Why the registry did not answer.
+    /// Why the registry did not return a digest.
     pub async fn resolve(&self, name: &Reference, how: &Pull) -> Result<Resolved, Error> {
         let job = self.job(name, how).await?;
         let (digest, bytes) = job.ask_for_manifest(&job.wanted()).await?;
@@ -108,7 +108,7 @@ impl Images {
     /// then the registry. Stores nothing.
     ///
     /// # Errors
-    /// Why there was no answer.
+    /// Why no source could provide the platforms.
     pub async fn platforms(&self, name: &Reference, how: &Pull) -> Result<Vec<Platform>, Error> {
         let job = self.job(name, how).await?;
         let unnamed = || Error::Unknown { image: name.familiar() };
@@ -122,7 +122,7 @@ impl Images {
     /// Stores nothing.
     ///
     /// # Errors
-    /// Why there was no answer.
+    /// Why no source could provide the defaults.
     pub async fn defaults(&self, name: &Reference, how: &Pull) -> Result<ImageConfig, Error> {
         let job = self.job(name, how).await?;
         job.defaults(name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?).await
@@ -169,7 +169,7 @@ impl Images {
             missing.iter().map(|layer| job.blob("layer", layer).boxed()).collect();
         let fetched = stream::iter(fetches).buffer_unordered(AT_ONCE);
         let fetched: Result<Vec<()>, Error> = fetched.try_collect().await;
-        // If a download failed, dropping these also stops the unpacking.
+        // If a download failed, dropping the arrivals also stops the unpacking.
         drop(arrivals);
         let unpacked = joined(unpacking).await;
         let (images, name) = (self.clone(), name.clone());

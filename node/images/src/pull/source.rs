@@ -1,8 +1,8 @@
 //! Other sources of blobs: nodes of the cluster, which are asked before a registry.
 //!
 //! For each blob, all nodes compute the same ranking of nodes. The first node in the ranking downloads the blob,
-//! and the others read it from that node while it arrives. As a result, one download serves many nodes, without
-//! any coordination.
+//! and the other nodes read the blob from the first node while it arrives. As a result, one download serves many
+//! nodes, without any coordination.
 
 use std::cmp::Reverse;
 use std::fmt::Debug;
@@ -38,7 +38,7 @@ pub enum Held {
 
 /// Another source of blobs. It need not be trusted, because its data is verified.
 pub trait Source: Debug + Send + Sync {
-    /// Its name: the id of its node. It must be the same on all nodes, and unique.
+    /// The source's name, which is the id of its node. The name must be unique, and the same on all nodes.
     fn name(&self) -> &str;
 
     /// Whether the source is about to pull the same image, as happens when a service starts on many nodes.

@@ -13,7 +13,8 @@ use crate::testing::registry::{Registry, Reply, Request};
 use crate::testing::{Layout, Tar, is_root, settings};
 use crate::{Credentials, Mirrors, Proxies};
 
-/// An image with a large and a small layer, both incompressible; returns the large one's blob.
+/// An image with a large and a small layer, both incompressible. Also returns the digest of the large layer's
+/// blob.
 fn layout() -> (Layout, Digest, Digest) {
     let mut layout = Layout::default();
     let mut noise = Digest::of(b"seed");
@@ -364,7 +365,7 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
         return;
     }
     let (mut layout, digest, _blob) = layout();
-    // No program listens there.
+    // No program listens on this address.
     let down = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     layout.list[0]["annotations"] = json!({"io.containerd.image.name": format!("{down}/app:1")});
     let ((_dir, one), (_other_dir, other)) = (node(), node());

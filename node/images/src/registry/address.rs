@@ -49,7 +49,7 @@ impl Address {
     }
 
     /// Whether this server may redirect a client to `next`. Redirects to the same host are allowed, except from
-    /// TLS to plain HTTP. A redirect to another host must use TLS, and must not lead to this machine.
+    /// TLS to plain HTTP. A redirect to another host must use TLS, and must not point to a loopback address.
     pub(super) fn may_lead_to(&self, next: &Self) -> bool {
         let same_host = self.host == next.host;
         same_host && (next.has_tls || !self.has_tls) || next.has_tls && !is_loopback(&next.host)

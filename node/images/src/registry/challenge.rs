@@ -9,7 +9,7 @@ pub(super) enum Challenge {
     Bearer(Realm),
 }
 
-/// The server for the token, and its scope.
+/// The server that issues the token, and the token's scope.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Realm {
     pub(super) url: String,

@@ -21,12 +21,12 @@ const DOCKER_HUB: (&str, &str) = ("docker.io", "https://index.docker.io/v1/");
 /// Which login is sent to a registry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Login {
-    /// The one that `docker login` has stored, if there is one.
+    /// The login that `docker login` has stored, if there is one.
     #[default]
     Stored,
     /// The given one.
     Given(Credentials),
-    /// None: only public images can be pulled.
+    /// No login: only public images can be pulled.
     Nobody,
 }
 
@@ -46,7 +46,7 @@ pub enum Credentials {
         /// The password.
         password: String,
     },
-    /// A token that is exchanged for short-lived ones.
+    /// An identity token, which is exchanged for short-lived access tokens.
     Identity(String),
 }
 
@@ -116,8 +116,8 @@ impl LoginLocation {
     /// # Errors
     /// A message for the user that says why the content cannot be used.
     pub(super) fn find(text: &str, registry: &str) -> Result<Option<Self>, String> {
-        // Strip the byte order mark with which files from Windows begin. The parser's error message is discarded,
-        // because it could contain a login.
+        // Files from Windows may begin with a byte order mark, so strip it. The parser's error message is
+        // discarded, because it could contain a login.
         let config: DockerConfig = serde_json::from_str(text.trim_start_matches('\u{feff}'))
             .map_err(|error| {
                 let (line, column) = (error.line(), error.column());

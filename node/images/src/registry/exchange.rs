@@ -1,7 +1,7 @@
-//! One HTTP request and its answer on a separate connection.
+//! One HTTP request and its response, on a connection of their own.
 //!
-//! The future that waits for the answer also drives the connection: dropping it cancels the request and closes the
-//! connection.
+//! The future that waits for the response also drives the connection. Dropping the future cancels the request and
+//! closes the connection.
 
 use std::fmt;
 use std::future::Future;
@@ -28,7 +28,7 @@ pub(super) type Sending = UnsyncBoxBody<Bytes, io::Error>;
 /// Drives a connection; `None` when it is closed.
 type Driver = Option<BoxFuture<'static, ()>>;
 
-/// The body of an answer, read as a stream.
+/// The body of a response, read as a stream.
 pub(crate) struct Body {
     incoming: Incoming,
     driver: Driver,

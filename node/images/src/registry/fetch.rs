@@ -8,7 +8,7 @@ use super::{Body, refusal};
 use crate::manifest::{DOCKER_INDEX, DOCKER_MANIFEST, DOCUMENT_MAX, OCI_INDEX, OCI_MANIFEST};
 use crate::{Digest, Error};
 
-/// The header with the digest of the answer, according to the registry.
+/// The header in which the registry states the digest of the response body.
 const CONTENT_DIGEST: &str = "docker-content-digest";
 
 impl Session {
@@ -37,7 +37,7 @@ impl Session {
         }
     }
 
-    /// A blob that is a document, verified.
+    /// Gets a blob that contains a document, and verifies its digest.
     pub(crate) async fn document(
         &self,
         what: &'static str,

@@ -26,7 +26,7 @@ struct Answer {
     secret: String,
 }
 
-/// Asks the helper `program` for the login for `server`. Returns `None` if it has none.
+/// Asks the helper `program` for the login for `server`. Returns `None` if the helper has no such login.
 ///
 /// # Errors
 /// A message for the user. It never contains a login.

@@ -27,7 +27,7 @@ fn header<'a>(request: &'a Request, name: &str) -> &'a str {
     request.headers.get(name).map_or("", String::as_str)
 }
 
-/// A registry that needs the password itself.
+/// A registry that requires the password with each request, instead of a token.
 fn with_password(layout: &Layout) -> Registry {
     Registry::new(layout, |request| match header(request, "authorization") {
         LOGIN if request.path == "/v2/" => Some(Reply::new(200, "{}")),

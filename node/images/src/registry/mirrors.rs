@@ -23,7 +23,7 @@ impl Mirrors {
     /// Checks the address of a mirror, and returns it in its shortest form.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A message that says what is wrong with the address.
     pub fn check(address: &str) -> Result<String, String> {
         read(address).map(|place| place.to_string())
     }

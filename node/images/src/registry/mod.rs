@@ -103,7 +103,7 @@ impl Registries {
         let mirrors = mirrors
             .map_err(|why| Error::Registry { registry: image.registry().to_owned(), why })?;
         for place in mirrors.into_iter().filter(|place| *place != own) {
-            // A given login is only for the registry itself, not for its mirrors.
+            // A login that the caller has given is sent only to the registry itself, not to its mirrors.
             let of_mirror = if *login == Login::Nobody { Login::Nobody } else { Login::Stored };
             let login = self.login(&place.authority(), of_mirror).await;
             places.push(self.session(Some(image), place, login, "pull").await?);

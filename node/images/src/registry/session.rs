@@ -23,10 +23,10 @@ use crate::Error;
 
 /// Maximum number of redirects.
 const REDIRECTS_MAX: u32 = 5;
-/// Maximum number of retries if a server is overloaded, and the maximum delay before each.
+/// Maximum number of retries if a server is overloaded, and the maximum delay before each retry.
 const WAITS_MAX: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// Size limit of an answer that is not a layer.
+/// Size limit of a response that is not a layer.
 pub(super) const ANSWER_MAX: u64 = 4 << 20;
 
 /// A request. The body is created again for each attempt.
@@ -102,7 +102,7 @@ impl Session {
         Error::Registry { registry: self.registry.clone(), why: why.into() }
     }
 
-    /// Sends a request, and repeats it until the answer is final: a success or an error.
+    /// Sends a request, and repeats it until the response is final: a success or an error.
     pub(super) async fn send(&self, asked: &Asked<'_>) -> Result<Response<Body>, Error> {
         let mut url = asked.url.clone();
         let (mut has_login, mut redirects, mut waits) = (false, 0, 0);

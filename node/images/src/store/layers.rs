@@ -1,8 +1,8 @@
 //! Unpacked layers: `layers/N/fs` has the files, `layers/N/id` identifies the layer.
 //!
 //! A layer gets its number as soon as it is complete, before it is synced to disk. Until [`Layers::settle`] syncs
-//! it, its record holds the id of the current boot. If a record holds the id of another boot, the layer is not
-//! trusted and is unpacked again.
+//! the layer, its record holds the id of the current boot. If a record holds the id of another boot, the layer is
+//! not trusted and is unpacked again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 pub(crate) struct Record {
     /// The digest of the uncompressed layer.
     pub(crate) diff_id: Digest,
-    /// The digest of the layers below it, if its content depends on them.
+    /// The digest of the layers below this layer, if its content depends on them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     on: Option<Digest>,
     /// Total size of its files.
@@ -55,7 +55,7 @@ pub(crate) struct Layer {
     pub(crate) record: Record,
 }
 
-/// The digest that replaces a damaged layer's real digest, so that no image finds the layer.
+/// The digest that replaces a damaged layer's real digest, so that lookups for images no longer find the layer.
 fn retired(number: u64) -> Digest {
     Digest::of(format!("retired {number}").as_bytes())
 }
@@ -93,7 +93,7 @@ pub(crate) struct Layers {
     records: Mutex<()>,
     /// Number of bytes that must stay free on the disk when layers are unpacked.
     reserve: u64,
-    /// The reason why the disk is not writable. `None` if it is.
+    /// The reason why the disk is not writable. `None` if the disk is writable.
     read_only: Option<String>,
     /// Whether some layers may not be durable yet.
     is_unsettled: AtomicBool,
@@ -106,8 +106,8 @@ fn key(diff_id: Digest, on: Option<Digest>) -> Vec<u8> {
 }
 
 impl Layers {
-    /// Opens the directories below `dir`. `read_only` is the reason why they are not writable, and `None` if they
-    /// are.
+    /// Opens the directories below `dir`. `read_only` is the reason why they are not writable, or `None` if they
+    /// are writable.
     pub(crate) fn open(dir: &Path, reserve: u64, read_only: Option<String>) -> Result<Self, Error> {
         let index = match &read_only {
             Some(_why) => Index::none(),
@@ -350,7 +350,7 @@ impl Layers {
         let id = self.record(number);
         let text = serde_json::to_vec(&record).expect("a record has no maps");
         swarm_file::write(&id, &text).map_err(Error::io("write", &id))?;
-        // An outdated index entry does no harm, because it is detected when it is used.
+        // An outdated index entry does no harm, because a lookup detects that the entry is outdated.
         let key = key(record.diff_id, record.on);
         drop(self.with_index(|index| index.put(&key, &number.to_le_bytes())));
         Ok(())

@@ -1,5 +1,5 @@
-//! Leases on data that must not be removed now: images of containers that are starting or running, and parts of
-//! images that are arriving.
+//! Leases protect data from removal: the images of starting or running containers, and the parts of images that
+//! are still arriving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -23,7 +23,7 @@ const PINS: &[u8] = b"p";
 /// The origin of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// Pulled from a registry, which resolved its name, or pushed to one.
+    /// Pulled from a registry that resolved the image's name, or pushed to a registry.
     Pulled,
     /// Fetched by digest from any source. An image that was loaded here earlier still counts as loaded.
     Copied,
@@ -42,7 +42,7 @@ struct Tag {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Known {
-    /// The name with which it was pulled or loaded, with its digest.
+    /// The name that the image was pulled or loaded under, including the digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<Reference>,
     /// Whether it came from a registry or another node, or was pushed after it was loaded here.
@@ -129,8 +129,9 @@ impl Names {
             let known = known.get(digest);
             let source = name.as_ref().map(|name| name.pinned(*digest));
             let before = known.and_then(|known| known.source.clone());
-            // A copy by digest says nothing about the registry that an image is in. A name like `nginx` only
-            // follows its registry while it is the source.
+            // An image that counts as pulled keeps its recorded source in two cases. First, a copy by digest does
+            // not show which registry has the image. Second, a short name like `nginx` follows its registry only
+            // while that name is the source, so a pull under a longer name must not replace it.
             let is_bare = |name: &Option<Reference>| name.as_ref().is_some_and(Reference::is_bare);
             let stays = known.is_some_and(|known| known.is_pulled)
                 && match way {

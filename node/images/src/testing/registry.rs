@@ -26,7 +26,7 @@ pub(crate) struct Reply {
     pub(crate) body: Vec<u8>,
     /// Number of body bytes that are sent before the connection ends.
     pub(crate) cut_at: Option<usize>,
-    /// Whether the connection stays open at that point instead of closing.
+    /// Whether the connection stays open after `cut_at` bytes instead of closing.
     pub(crate) hangs: bool,
 }
 
@@ -100,7 +100,7 @@ impl Registry {
         Self { address, state }
     }
 
-    /// The name of an image: `v0` is the first one of the layout.
+    /// The name of an image. The tag `v0` is the first image of the layout.
     pub(crate) fn name(&self, tag: &str) -> crate::Reference {
         format!("{}/app:{tag}", self.address).parse().unwrap()
     }

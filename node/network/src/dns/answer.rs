@@ -1,7 +1,8 @@
 //! Answers to DNS queries, and their encoding. Pure.
 //!
-//! Rules that resolvers need (glibc, musl, busybox, Go, Java): a name that exists has an empty answer for other
-//! types and is never reported as missing. A truncated answer has the TC flag, and is complete over TCP.
+//! The resolvers of glibc, musl, busybox, Go and Java depend on two rules. First, if a name exists but has no
+//! records of the requested type, the answer is empty and never NXDOMAIN. Second, a truncated answer has the TC
+//! flag, and the same query over TCP gets the complete answer.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -22,7 +23,7 @@ const ROOT: [u8; 1] = [0];
 /// The result of a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// The records of a name; empty if it has none of the wanted type.
+    /// The records of a name; empty if the name has no records of the requested type.
     Found(Vec<Record>),
     /// There is no such name.
     Missing,
@@ -49,7 +50,7 @@ impl Record {
             Self::Ipv6Address(address) => (TYPE_AAAA, address.octets().to_vec()),
             Self::Name(name) => (TYPE_POINTER, encoded(name)),
             Self::Service(port, host) => {
-                // All records are equal.
+                // All SRV records have the same priority and weight.
                 const PRIORITY_AND_WEIGHT: [u8; 4] = [0, 0, 0, 1];
                 let port = port.to_be_bytes();
                 (TYPE_SERVICE, [&PRIORITY_AND_WEIGHT, &port[..], &encoded(host)].concat())
@@ -67,7 +68,7 @@ impl Question {
         const ADDITIONAL: usize = 11;
         const TRUNCATED: u8 = 2;
         let mut message = self.asked.clone();
-        // A response from the authority; recursion is available if it was asked for.
+        // Mark the message as an authoritative response, and keep the query's "recursion desired" flag.
         message[2] = message[2] & 1 | 0x84;
         message[3] = match answer {
             Answer::Found(_) => 0x80,
@@ -122,7 +123,7 @@ fn write_authority(message: &mut Vec<u8>) {
     write(message, &ROOT, TYPE_AUTHORITY, NEGATIVE_TTL, &data);
 }
 
-/// The OPT record for EDNS clients, with the size of the queries that this server accepts.
+/// The OPT record for EDNS clients. It states the maximum query size that this server accepts.
 fn options() -> Vec<u8> {
     [&ROOT[..], &TYPE_OPTIONS.to_be_bytes(), &SIZE.to_be_bytes(), &[0; 6]].concat()
 }
@@ -132,7 +133,8 @@ mod tests {
     use super::super::message::{Transport, question};
     use super::*;
 
-    /// The answer with `count` addresses: its length, its code, whether it was cut, and the counts of its records.
+    /// Builds an answer with `count` addresses. Returns its length, its response code, whether it was truncated,
+    /// and its record counts.
     fn answered(size: Option<u16>, transport: Transport, count: u8) -> (usize, u8, bool, [u8; 3]) {
         let question = Question::read(&question("web", TYPE_A, size), transport).unwrap();
         let records = (0..count).map(|last| Record::Address([10, 0, 0, last].into())).collect();

@@ -15,7 +15,7 @@ pub(crate) const QUESTION: Target = Target::new("network.question", read, || {
     all.collect()
 });
 
-/// Answers of other servers, which may lie.
+/// Responses from upstream servers, which may be malicious.
 pub(crate) const ANSWER: Target = Target::new("network.answer", accept, || {
     let question = asked();
     let records = vec![Record::Address(Ipv4Addr::LOCALHOST), Record::Name("web".to_owned())];

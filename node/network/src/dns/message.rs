@@ -2,7 +2,7 @@
 
 /// Length of a message's header.
 pub(super) const HEADER: usize = 12;
-/// Size limits of answers over UDP: without EDNS, and the largest one that never needs fragments.
+/// Size limits of answers over UDP: the limit without EDNS, and the largest size that never needs fragmentation.
 const SHORT: usize = 512;
 const LONG: usize = 1232;
 /// The longest message over TCP.
@@ -17,7 +17,7 @@ pub(super) const TYPE_OPTIONS: u16 = 41;
 const TYPE_ANY: u16 = 255;
 pub(super) const CLASS_INTERNET: u16 = 1;
 
-/// The bits of the third byte: a response, and the kind of request.
+/// Flags in the third byte of the header: the response bit (QR), and the opcode.
 const RESPONSE: u8 = 0x80;
 const OPERATION: u8 = 0x78;
 
@@ -53,7 +53,7 @@ pub(super) struct Question {
     pub(super) asked: Vec<u8>,
     /// The longest answer that the client accepts.
     pub(super) longest: usize,
-    /// Whether the query has an OPT record (EDNS). Then the answer needs one, too.
+    /// Whether the query has an OPT record (EDNS). If so, the answer needs an OPT record too.
     pub(super) has_options: bool,
 }
 
@@ -74,7 +74,8 @@ impl Question {
         if class != CLASS_INTERNET {
             return None;
         }
-        // An OPT record begins with an empty name. Its class is the size that the client accepts.
+        // An OPT record begins with an empty name. Its class field holds the maximum answer size that the client
+        // accepts.
         let options = end + 4;
         let has_options = word(10)? > 0
             && message.get(options) == Some(&0)
@@ -94,7 +95,7 @@ impl Question {
         Some(Self { name, wanted, asked: message[..options].to_vec(), longest, has_options })
     }
 
-    /// Whether a message from another server is an answer to this question. Errors may leave the question out.
+    /// Whether a message from another server is an answer to this question. Error responses may omit the question.
     pub(super) fn is_answered_by(&self, answer: &[u8]) -> bool {
         let is_response = answer.get(2).is_some_and(|bits| bits & RESPONSE != 0);
         if !is_response || answer.get(..2) != self.asked.get(..2) {
@@ -145,7 +146,8 @@ fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
         if !name.is_empty() {
             name.push('.');
         }
-        // Names of the cluster are ASCII. Others are passed on as they are.
+        // Names of the cluster are ASCII, so a lossy conversion does no harm. Queries for other names are
+        // forwarded unchanged.
         name.push_str(&String::from_utf8_lossy(label));
         if at - HEADER > LONGEST {
             return None;
@@ -153,7 +155,7 @@ fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
     }
 }
 
-/// The answer to a request that is not a plain question; `None` if there must not be one.
+/// The answer to a request that is not a plain question; `None` if the request must not be answered.
 pub(super) fn refused(message: &[u8]) -> Option<Vec<u8>> {
     const NOT_IMPLEMENTED: u8 = 4;
     let mut answer = message.get(..HEADER)?.to_vec();
@@ -167,7 +169,7 @@ pub(super) fn refused(message: &[u8]) -> Option<Vec<u8>> {
     Some(answer)
 }
 
-/// A question as resolvers write it. `size`: what they accept over UDP.
+/// A question as resolvers write it. `size` is the maximum answer size that the resolver accepts over UDP.
 pub(super) fn question(name: &str, kind: u16, size: Option<u16>) -> Vec<u8> {
     let mut message = vec![0xab, 0xcd, 1, 0, 0, 1, 0, 0, 0, 0, 0, u8::from(size.is_some())];
     message.extend(encoded(name));

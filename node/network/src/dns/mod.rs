@@ -1,6 +1,7 @@
 //! DNS for containers: each node answers the queries of its own containers from its local state, without a leader.
 //!
-//! Names of services and tasks are answered here. All others go to the servers that the host uses.
+//! Queries for the names of services and tasks are answered here. All other queries are forwarded to the DNS
+//! servers that the host uses.
 
 mod answer;
 pub(crate) mod fuzz;

@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A fixed number of permits, and how many of them each client holds.
 ///
-/// A client can hold at most as many permits as stay free for others. So the first greedy client gets half of
-/// them, and the second a quarter: 256 permits last for nine such clients.
+/// A client can hold at most as many permits as stay free for other clients. The first greedy client therefore
+/// gets half of all permits, and the second gets a quarter. 256 permits are enough for nine greedy clients.
 #[derive(Debug)]
 pub(super) struct Quota {
     number: usize,
     taken: Mutex<BTreeMap<Ipv4Addr, usize>>,
 }
 
-/// One permit. Dropping it returns it to the quota.
+/// One permit. It returns to the quota when it is dropped.
 #[derive(Debug)]
 pub(super) struct Permit {
     of: Arc<Quota>,
@@ -67,7 +67,7 @@ mod tests {
         let one = take_all(1);
         let two = take_all(2);
         assert_eq!((one.len(), two.len()), (128, 64));
-        // Each of the next clients gets something.
+        // Each further client still gets at least one permit.
         let others: Vec<_> = (3..9).map(take_all).collect();
         assert!(others.iter().all(|taken| !taken.is_empty()), "{}", others.len());
         drop((one, two, others));

@@ -1,7 +1,7 @@
 //! The names of one network, and their records. Pure.
 //!
-//! Several services may have the same name or task. Each key ends with the position of its service in the
-//! network, so the entries of one service can be replaced.
+//! Several services may share a name or a task. Each key therefore ends with the position of its service in the
+//! network, so that the entries of one service can be replaced without affecting other services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -13,7 +13,7 @@ use super::message::Wanted;
 use crate::ipv6::Prefix;
 use crate::topology::{Network, Service, hostname as hostname_of};
 
-/// The domain of all names, which may be left out.
+/// The domain of all names. Queries may omit it.
 pub(super) const DOMAIN: &str = "swarm.internal";
 /// The prefix of the names that resolve to all tasks of a service.
 const TASKS: &str = "tasks.";
@@ -39,7 +39,7 @@ pub(super) struct Host {
     ports: Vec<(Protocol, u16)>,
 }
 
-/// The addresses that all services have for a name; `None` if none of them has the name.
+/// The addresses for `name`, collected from all services; `None` if no service has the name.
 fn find(all: &Addresses, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
     let mut found = all.range((name.to_owned(), 0)..=(name.to_owned(), usize::MAX)).peekable();
     found.peek()?;
@@ -47,7 +47,7 @@ fn find(all: &Addresses, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
 }
 
 impl Names {
-    /// The names of the services of `network`, which have these positions.
+    /// The names of the services of `network`. `positions` yields the position of each service.
     pub(super) fn new(network: &Network, positions: impl Iterator<Item = usize>) -> Self {
         let mut names = Self::default();
         let domain = format!("{}.{DOMAIN}", network.name.to_ascii_lowercase());
@@ -122,7 +122,8 @@ fn add(names: &mut Names, domain: &str, at: usize, service: &Service) {
     for task in &service.tasks {
         let slot = task.slot.to_ascii_lowercase();
         names.hosts.insert((task.address, at), host(&format!("{name}.{slot}")));
-        // While a task is replaced, its slot has two tasks.
+        // While a task is being replaced, its slot has two tasks. If one of them is ready, only that task gets the
+        // slot's names.
         if task.is_ready || !ready.contains(&*task.slot) {
             let hostname = task.hostname.as_ref().map(|it| it.to_ascii_lowercase());
             let hostname = hostname.unwrap_or_else(|| hostname_of(&name, &task.slot));

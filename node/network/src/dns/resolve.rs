@@ -29,7 +29,7 @@ pub(crate) struct Zone {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Member {
     networks: Vec<ObjectId>,
-    /// Whether it can connect to the outside, and so may use the upstream servers.
+    /// Whether the container can connect to the outside, and so may use the upstream servers.
     is_outward: bool,
     links: BTreeMap<String, String>,
 }
@@ -41,7 +41,7 @@ pub(super) enum Source {
     Own(Answer),
     /// The upstream servers.
     Upstream,
-    /// None yet: the container is not in the topology.
+    /// No answer is possible yet, because the container is not in the topology.
     Unknown,
 }
 
@@ -87,7 +87,7 @@ impl Zone {
             (Some(address), _) => self.reverse(member, address, question.wanted),
             (None, Some(address)) => Some(self.reverse_ipv6(member, address, question.wanted)),
             (None, None) => match member.links.get(&question.name) {
-                // An alias never means a host outside, even if its target is gone.
+                // An alias is never looked up upstream, even if its target is gone.
                 Some(name) => self.forward(member, name, question.wanted).or(Some(Answer::Missing)),
                 None => self.forward(member, &question.name, question.wanted),
             },
@@ -104,7 +104,7 @@ impl Zone {
         names.map(|(name, names)| (name.as_str(), names))
     }
 
-    /// The answer about a name; `None` if it does not belong to the cluster.
+    /// The answer to a forward lookup; `None` if the name does not belong to the cluster.
     fn forward(&self, member: &Member, name: &str, wanted: Wanted) -> Option<Answer> {
         let empty = || Some(Answer::Found(Vec::new()));
         let (name, is_in_domain) = match name.strip_suffix(DOMAIN).map(|it| it.strip_suffix('.')) {
@@ -122,9 +122,10 @@ impl Zone {
         if is_in_domain && self.networks_of(member).any(|(network, _)| network == name) {
             return empty();
         }
-        // No top-level domain is a number, so this is the name of a task that does not run.
+        // No top-level domain is a number, so a name that ends with a number can only be a task that is not
+        // running.
         let is_task = name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_ok());
-        // Other servers do not know the names below a network like `cluster.local`.
+        // If a network has a name like `cluster.local`, upstream servers cannot know the names below it.
         let is_below = |(network, _): (&str, &Names)| {
             network.ends_with(".local")
                 && name.strip_suffix(network).is_some_and(|it| it.ends_with('.'))
@@ -133,7 +134,7 @@ impl Zone {
             .then_some(Answer::Missing)
     }
 
-    /// The answer about the name of an address; `None` if it does not belong to the cluster.
+    /// The answer to a reverse lookup; `None` if `address` does not belong to the cluster.
     fn reverse(&self, member: &Member, address: Ipv4Addr, wanted: Wanted) -> Option<Answer> {
         let host = self.networks_of(member).find_map(|(_, names)| names.host(address));
         if let Some(host) = host {
@@ -145,7 +146,7 @@ impl Zone {
         is_own.then_some(Answer::Missing)
     }
 
-    /// The answer about the name of the IPv6 address that belongs to `address`.
+    /// The answer to a reverse lookup of the IPv6 form of `address`.
     fn reverse_ipv6(&self, member: &Member, address: Ipv4Addr, wanted: Wanted) -> Answer {
         let mut networks = self.networks_of(member).filter(|(_, names)| names.prefix.is_some());
         let host = networks.find_map(|(_, names)| names.host(address));
@@ -153,7 +154,7 @@ impl Zone {
     }
 }
 
-/// The answer about the name of an address that has an owner.
+/// The answer to a reverse lookup of an address that belongs to `host`.
 fn pointer(host: &Host, wanted: Wanted) -> Answer {
     let name = (wanted == Wanted::Pointer).then(|| Record::Name(host.name.clone()));
     Answer::Found(name.into_iter().collect())
@@ -180,7 +181,8 @@ fn reversed(name: &str) -> Option<Ipv4Addr> {
     Some(u32::from(address).swap_bytes().into())
 }
 
-/// The address in a name below `ip6.arpa`, which has a label for each of its 32 digits, the last one first.
+/// The address in a name below `ip6.arpa`. Such a name has one label for each of the address's 32 digits, in
+/// reverse order.
 fn reversed_ipv6(name: &str) -> Option<Ipv6Addr> {
     let digits = name.strip_suffix(".ip6.arpa").filter(|digits| digits.len() == 2 * 32 - 1)?;
     let add = |address: u128, label: &str| {
@@ -223,7 +225,8 @@ mod tests {
         }
     }
 
-    /// An internal network `back` with a container, and `Shop` with a container and three services.
+    /// Two networks: the internal network `back` with a container, and the network `Shop` with a container and
+    /// three services.
     fn topology() -> Topology {
         let mut topology = Topology::default();
         for (number, name, address) in [(1, "back", INSIDE), (2, "Shop", OUTSIDE)] {

@@ -20,7 +20,7 @@ use crate::time::now;
 const PORT: u16 = 53;
 /// Maximum number of forwarded queries and TCP connections at the same time.
 const PERMITS: usize = 256;
-/// Stack size of the threads for these, in bytes.
+/// Stack size in bytes of the threads that serve forwarded queries and TCP connections.
 const STACK: usize = 128 << 10;
 /// Time limit for the upstream servers. Clients wait for 5 s, and may ask again.
 const UPSTREAM_TIMEOUT: Duration = Duration::from_millis(1900);
@@ -41,7 +41,7 @@ pub(crate) struct Server {
 /// What to do with a message.
 enum Next {
     Answer(Vec<u8>),
-    /// The query goes to the upstream servers, or its container is not in the topology yet.
+    /// The answer takes time: the query goes to the upstream servers, or its container is not in the topology yet.
     Wait(Question),
     Ignore,
 }
@@ -70,7 +70,7 @@ impl Server {
     fn serve_datagrams(self: &Arc<Self>) {
         let mut buffer = vec![0; QUESTION_MAX];
         loop {
-            // Ignore errors: they report earlier answers to clients that are gone.
+            // Ignore errors: they only report that an earlier answer did not reach its client.
             let Ok((length, SocketAddr::V4(client))) = self.datagrams.recv_from(&mut buffer) else {
                 continue;
             };
@@ -107,7 +107,8 @@ impl Server {
         }
     }
 
-    /// Answers all questions of a connection: some resolvers ask several, and expect the answers on the same one.
+    /// Answers all questions on a connection. Some resolvers send several questions, and expect all answers on the
+    /// same connection.
     fn serve_connection(&self, mut stream: TcpStream, client: Ipv4Addr) -> io::Result<()> {
         loop {
             let message = stream::read(&mut stream, now() + IDLE)?;
@@ -138,8 +139,8 @@ impl Server {
         }
     }
 
-    /// Answers a question that needs other servers, or whose container is not known yet. There is always an
-    /// answer, because the client waits for one.
+    /// Answers a question that needs the upstream servers, or that comes from a container that is not known yet.
+    /// An answer is always produced, because the client is waiting for it.
     fn wait(
         &self,
         asker: Ipv4Addr,
@@ -165,7 +166,8 @@ impl Server {
         if let Answer::Found(records) = &mut answer
             && !matches!(records[..], [] | [Record::Name(_)])
         {
-            // Rotate the records, so that clients that take the first address spread over all of them.
+            // Rotate the records, so that clients that always take the first address are spread over all
+            // addresses.
             let first = self.shared.turn() % records.len();
             records.rotate_left(first);
         }

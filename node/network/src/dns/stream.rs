@@ -1,4 +1,4 @@
-//! Messages over TCP, where the length of each one comes first. The time limits are for whole messages.
+//! DNS messages over TCP, each prefixed with its length. The time limits apply to whole messages.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::message::STREAM;
 use crate::time::now;
 
-/// The remaining time; an error if there is none.
+/// The time that remains until `until`; an error if the deadline has passed.
 fn left(until: Instant) -> io::Result<Duration> {
     let left = until.saturating_duration_since(now());
     if left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(left) }
@@ -61,7 +61,7 @@ mod tests {
         let client = thread::spawn(move || {
             let mut stream = TcpStream::connect(address).unwrap();
             stream.write_all(&[0, 200]).unwrap();
-            // The server closes the connection.
+            // Keep writing until the server closes the connection.
             while stream.write_all(&[0]).is_ok() {
                 thread::park_timeout(Duration::from_millis(20));
             }

@@ -16,8 +16,8 @@ const PORT: u16 = 53;
 /// The host's list of servers, and how many of them the C library uses.
 const LIST: &str = "/etc/resolv.conf";
 const SERVERS_MAX: usize = 3;
-/// The next server is asked after this time, although the first one may still answer. A single server is asked
-/// again, because packets get lost.
+/// After this time the next server is asked, although the previous server may still answer. If there is only one
+/// server, it is asked again, because packets can get lost.
 const NEXT_AFTER: Duration = Duration::from_millis(450);
 
 /// The servers that this host uses.
@@ -30,7 +30,7 @@ fn servers(list: &str) -> Vec<IpAddr> {
         let mut words = line.split_whitespace();
         let address =
             words.next().filter(|word| *word == "nameserver").and_then(|_| words.next())?;
-        // An interface may follow a link-local address.
+        // A link-local address may be followed by `%` and an interface name.
         address.split('%').next()?.parse().ok()
     };
     list.lines().filter_map(server).collect()
@@ -55,7 +55,7 @@ pub(super) fn ask(
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Answer,
-    /// The server does not know whether the name exists. Another one may.
+    /// The server does not know whether the name exists. Another server may know.
     Failure,
     /// The message does not belong to the question.
     Noise,
@@ -151,7 +151,7 @@ fn by_udp(
     failure
 }
 
-/// Asks one server after the other. They share the time.
+/// Asks the servers over TCP, one after the other. The time until the deadline is divided among them.
 fn by_tcp(
     servers: &[SocketAddr],
     question: &Question,

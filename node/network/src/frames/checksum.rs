@@ -17,10 +17,10 @@ pub(super) fn fold(mut sum: u32) -> u16 {
     u16::try_from(sum).unwrap_or_default()
 }
 
-/// Writes the checksum of `bytes` to the two bytes at `at`. They must hold the initial value: 0, or the sum of the
-/// pseudo-header.
+/// Writes the checksum of `bytes` to the two bytes at `at`. Those two bytes must hold the initial value: 0, or the
+/// sum of the pseudo-header.
 pub(super) fn write(bytes: &mut [u8], at: usize) {
-    // 0 would mean that UDP has no checksum.
+    // In UDP, a checksum of 0 means that the packet has no checksum.
     let sum = match !fold(sum(bytes)) {
         0 => u16::MAX,
         sum => sum,

@@ -14,7 +14,8 @@ const START: Start = Start([1; 16]);
 /// Datagrams that anybody can send to the port for frames.
 pub(crate) const FRAME: Target = Target::new("network.frame", open, || vec![sealed()]);
 
-/// The contents of authentic frames, each after its length: a member may be compromised.
+/// The contents of authentic frames, each prefixed with its length. They are fuzzed because the sending node may
+/// be compromised.
 pub(crate) const CONTENTS: Target = Target::new("network.contents", join, || {
     let with_length =
         |content: &[u8]| [&[u8::try_from(content.len()).unwrap_or_default()][..], content].concat();
@@ -34,7 +35,8 @@ pub(crate) const PACKET: Target = Target::new("network.packet", split, || {
     all.map(|packet| [&[0; TUN_HEADER][..], &packet].concat()).collect()
 });
 
-/// An IPv4 packet, an IPv6 packet, and one with options. Each has the length of a TCP header in its place.
+/// An IPv4 packet, an IPv6 packet, and an IPv6 packet with options. In each packet, the length field of the TCP
+/// header is set.
 fn packets(protocol: u8, length: usize) -> [Vec<u8>; 3] {
     let [mut ipv4, mut ipv6, mut with_options] = [(); 3].map(|()| vec![0; length]);
     (ipv4[0], ipv4[9], ipv4[32]) = (0x45, protocol, 0x50);

@@ -6,7 +6,7 @@ use super::checksum;
 
 /// Length of the fixed header.
 pub(super) const HEADER: usize = 40;
-/// The MTU that every link has to provide. Senders ignore smaller ones.
+/// The MTU that every link has to provide. Senders ignore reports of a smaller MTU.
 pub(super) const MTU_MIN: usize = 1280;
 /// Offset of the first "next header" field, and values of such fields.
 const NEXT: usize = 6;
@@ -18,7 +18,7 @@ const ICMP: u8 = 58;
 const SHORT_HEADER: usize = 8;
 /// The flag beside the fragment offset.
 const MORE_FRAGMENTS: usize = 1;
-/// Smaller ICMPv6 types are errors, which are never answered.
+/// ICMPv6 types below this value are errors. An error is never answered with another error.
 const FIRST_INFORMATIONAL: u8 = 128;
 
 /// Whether a packet has the version number of IPv6.
@@ -32,7 +32,7 @@ pub(crate) fn ipv6_addresses(packet: &[u8]) -> Option<(Ipv6Addr, Ipv6Addr)> {
     at(8).zip(at(24)).filter(|_| is_ipv6(packet))
 }
 
-/// The offset of the first header after the options, and the offset of the field with its type.
+/// The offset of the first header after the options, and the offset of the field that holds that header's type.
 pub(super) fn after_options(packet: &[u8]) -> Option<(usize, usize)> {
     let (mut start, mut next) = (HEADER, NEXT);
     while matches!(*packet.get(next)?, HOP_OPTIONS | DESTINATION_OPTIONS) {
@@ -53,7 +53,8 @@ pub(super) fn pseudo_header(packet: &[u8], start: usize, protocol: u8) -> u16 {
     checksum::fold(checksum::sum(&packet[8..HEADER]) + u32::from(protocol) + length)
 }
 
-/// "Packet too big", as if the destination had sent it; `None` if the packet has to be fragmented instead.
+/// The ICMPv6 error "packet too big", as if the destination had sent it; `None` if the packet has to be fragmented
+/// instead.
 pub(super) fn too_big(packet: &[u8], most: usize) -> Option<Vec<u8>> {
     const KIND: [u8; 2] = [2, 0];
     let (start, next) = after_options(packet)?;
@@ -75,8 +76,8 @@ pub(super) fn too_big(packet: &[u8], most: usize) -> Option<Vec<u8>> {
     Some(answer)
 }
 
-/// Splits a packet, or a fragment of one, into fragments of at most `most` bytes. `id` identifies the fragments of
-/// a packet that was whole.
+/// Splits a packet into fragments of at most `most` bytes. The packet may itself be a fragment. If it is not, the
+/// new fragments get the identification `id`.
 pub(super) fn fragments(packet: &[u8], most: usize, id: u32) -> Option<Vec<Vec<u8>>> {
     let (start, next) = after_options(packet)?;
     let (repeated, rest) = packet.split_at(start);

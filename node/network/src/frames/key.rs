@@ -1,4 +1,4 @@
-//! The keys of a ticket. Each one protects a limited number of frames, however long the ticket is in use. Pure.
+//! The keys of a ticket. Each key protects a limited number of frames, however long the ticket is in use. Pure.
 
 use ring::aead::{Algorithm, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
@@ -22,8 +22,8 @@ impl Keys {
         Self { secret: Salt::new(HKDF_SHA256, salt).extract(secret), algorithm, newest: None }
     }
 
-    /// Calls `work` with the key for a counter. Only a success begins a new epoch, so forged frames change
-    /// nothing.
+    /// Calls `work` with the key for a counter. The key of a new epoch is remembered only if `work` succeeds, so
+    /// forged frames change nothing.
     pub(super) fn with<T>(
         &mut self,
         counter: u64,

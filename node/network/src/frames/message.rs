@@ -1,4 +1,4 @@
-//! Messages between data planes about the path between them. They travel as frames. Pure.
+//! Messages that two data planes exchange to measure the path between them. The messages are sent as frames. Pure.
 
 use super::packet::OFFLOAD_LENGTH;
 
@@ -13,7 +13,7 @@ const LENGTH: usize = OFFLOAD_LENGTH + 12;
 pub(crate) enum Message {
     /// A probe with its id. Padding may follow, to test the path MTU.
     Probe(u32),
-    /// The id of the probe, and the number of frames that have arrived with the same key.
+    /// The answer to a probe: the probe's id, and the number of frames that have arrived with the same key.
     Answer(u32, u64),
 }
 
@@ -30,7 +30,7 @@ impl Message {
         bytes
     }
 
-    /// Reads the content of a frame; `None` if it is a packet.
+    /// Reads the content of a frame; `None` if the content is a packet instead of a message.
     pub(crate) fn decode(content: &[u8]) -> Option<Self> {
         let (bytes, _padding) = content.split_first_chunk::<LENGTH>()?;
         let id = u32::from_be_bytes([bytes[4], bytes[5], bytes[6], bytes[7]]);

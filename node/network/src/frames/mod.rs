@@ -1,4 +1,4 @@
-//! Encrypted frames between the nodes: the packets of containers on their way through UDP.
+//! Encrypted frames, which carry the packets of containers between nodes over UDP.
 //!
 //! See docs/design/network.md for the format and its rules.
 

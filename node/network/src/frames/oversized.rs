@@ -1,6 +1,6 @@
 //! Handles packets above the path MTU as a router does: fragments or refuses them (RFC 791, RFC 1191). Pure.
 //!
-//! TCP data does not need this: it is cut to any size.
+//! TCP data does not need this module, because it can be segmented to any size.
 
 use super::packet::{NEEDS_SUM, TCP, transport, word};
 use super::{checksum, ipv6};
@@ -23,8 +23,8 @@ pub(crate) enum Oversized {
     Fragments(Vec<Vec<u8>>),
 }
 
-/// Decides about a packet of more than `most` bytes; `None` if it is TCP or invalid. `id` is for the fragments
-/// of an IPv6 packet, which has none of its own.
+/// Decides what to do with a packet of more than `most` bytes; `None` if the packet is TCP or invalid. `id` is the
+/// identification for IPv6 fragments, because an IPv6 packet has no identification of its own.
 pub(crate) fn oversized(
     header: [u8; TUN_HEADER],
     packet: &[u8],
@@ -33,7 +33,8 @@ pub(crate) fn oversized(
 ) -> Option<Oversized> {
     if ipv6::is_ipv6(packet) {
         transport(packet).filter(|(_, protocol)| *protocol != TCP)?;
-        // IPv6 routers do not fragment, but a link has to carry 1,280 bytes on any path.
+        // IPv6 routers do not fragment. However, every link has to carry packets of 1,280 bytes, so such packets
+        // are fragmented here if the path is narrower.
         let split =
             || ipv6::fragments(&summed(header, packet)?, most, id).map(Oversized::Fragments);
         return ipv6::too_big(packet, most).map(Oversized::Refusal).or_else(split);
@@ -51,7 +52,7 @@ pub(crate) fn oversized(
     }
 }
 
-/// "Fragmentation needed", as if the destination had sent it.
+/// The ICMP error "fragmentation needed", as if the destination had sent it.
 fn refusal(packet: &[u8], most: usize) -> Vec<u8> {
     const QUOTED: usize = 68;
     const KIND: [u8; 2] = [3, 4];
@@ -72,7 +73,7 @@ fn refusal(packet: &[u8], most: usize) -> Vec<u8> {
     answer
 }
 
-/// The packet with the checksum that the kernel has left to the device.
+/// The packet with its checksum filled in. The kernel offloads the checksum to the device.
 fn summed(header: [u8; TUN_HEADER], packet: &[u8]) -> Option<Vec<u8>> {
     let mut whole = packet.to_vec();
     if header[0] & NEEDS_SUM != 0 {
@@ -118,7 +119,7 @@ mod tests {
 
     const UDP: u8 = 17;
 
-    /// A packet with this protocol, place and content, with a valid header.
+    /// A packet with a valid header, and with this protocol, fragment offset and content.
     fn packet(protocol: u8, offset: u16, content: &[u8]) -> Vec<u8> {
         let mut packet = vec![0x45, 0, 0, 0, 1, 2, 0, 0, 64, protocol, 0, 0];
         packet.extend([10, 0, 0, 1, 10, 0, 0, 2]);
@@ -139,7 +140,7 @@ mod tests {
         fn fragments_are_small_and_have_everything(
             content in prop::collection::vec(any::<u8>(), 8..3000), most in 68..1500_usize, start in 0..100_u16,
         ) {
-            // The checksum of UDP is at byte 6 of its header. The kernel leaves it to the device.
+            // The UDP checksum is at byte 6 of the UDP header. The kernel offloads the checksum to the device.
             let mut header = [0; TUN_HEADER];
             (header[0], header[6], header[8]) = (NEEDS_SUM, 20, 6);
             let whole = packet(UDP, start, &content);
@@ -153,7 +154,7 @@ mod tests {
                 prop_assert_eq!(usize::from((offset & !MORE_FRAGMENTS) - start) * 8, joined.len());
                 joined.extend(&one[HEADER..]);
             }
-            // The kernel has written the sum of the addresses there.
+            // The kernel has written the sum of the addresses to the checksum field.
             let addresses = u32::from(u16::from_be_bytes([content[6], content[7]]));
             prop_assert_eq!(checksum::fold(checksum::sum(&joined) + addresses), u16::MAX);
             joined[6..8].copy_from_slice(&content[6..8]);

@@ -1,9 +1,9 @@
 //! Cuts large TCP segments into frames, and joins them again. Pure.
 //!
 //! The kernel passes TCP data of up to 64 KiB as one packet, without a checksum of the payload (segmentation
-//! offload). Each frame holds a whole packet, so a lost frame costs one segment. Four bytes before the packet tell
-//! the receiver how to join the frames, and where the checksum belongs. The checksum of the payload is never
-//! computed.
+//! offload). After cutting, each frame holds a complete IP packet, so a lost frame costs only one segment. Four
+//! bytes before the packet tell the receiver how to join the frames, and where the checksum belongs. The checksum
+//! of the payload is never computed.
 
 use std::net::Ipv4Addr;
 
@@ -14,7 +14,7 @@ use crate::kernel::TUN_HEADER;
 pub(crate) const OFFLOAD_LENGTH: usize = 4;
 /// The MTU of containers.
 const MTU: usize = 1420;
-/// The largest packet that is joined again.
+/// Maximum size of a packet that is joined from several frames.
 const JOINED_MAX: usize = 65_500;
 /// The shortest header of IPv4, and of TCP.
 const SHORTEST: usize = 20;
@@ -25,7 +25,7 @@ const TCP_SEGMENTS: u8 = 1;
 const IPV6_TCP_SEGMENTS: u8 = 4;
 /// In [`Offload::flags`]: this frame continues the packet of the frame before it.
 const CONTINUES: u8 = 0x80;
-/// TCP's flags, and those that only the last segment has: FIN and PSH.
+/// The offset of the TCP flags, and the flags that only the last segment has: FIN and PSH.
 const TCP_FLAGS: usize = 13;
 const LAST_ONLY: u8 = 0b1001;
 
@@ -69,7 +69,8 @@ impl Offload {
         [self.flags, self.headers, self.sum_start, self.sum_offset]
     }
 
-    /// Splits and checks the content of a frame: its sender may be compromised.
+    /// Splits the content of a frame into offload data and packet. Both are validated, because the sender may be
+    /// compromised.
     fn split(content: &[u8]) -> Option<(Self, &[u8])> {
         let (&[flags, headers, sum_start, sum_offset], packet) = content.split_first_chunk()?;
         let offload = Self { flags, headers, sum_start, sum_offset };
@@ -99,9 +100,9 @@ pub(super) fn word(header: &[u8; TUN_HEADER], at: usize) -> usize {
     usize::from(u16::from_le_bytes([header[at], header[at + 1]]))
 }
 
-/// Splits a packet of the TUN device into frames, and passes the content of each to `send` in two parts. All
-/// frames but the last have the same length. TCP data is cut into packets of at most `most` bytes. Large packets
-/// with invalid headers are dropped: a container can send any header.
+/// Splits a packet of the TUN device into frames, and passes the content of each frame to `send` in two parts. All
+/// frames but the last have the same length. TCP data is cut into packets of at most `most` bytes. A container can
+/// send any header, so large packets with invalid headers are dropped.
 pub(crate) fn cut(
     header: [u8; TUN_HEADER],
     packet: &[u8],
@@ -152,9 +153,9 @@ pub(crate) struct Joined {
     offload: Offload,
     /// Length of the segments.
     size: usize,
-    /// The frame that may continue it: its ticket and counter.
+    /// The ticket number and the counter that the next frame must have in order to continue this packet.
     next: (u32, u64),
-    /// A segment was shorter, so it was the last one.
+    /// Whether a shorter segment has arrived, which marks the end of the packet.
     is_complete: bool,
 }
 
@@ -200,7 +201,7 @@ impl Joined {
             (header[0], header[6], header[8]) = (NEEDS_SUM, sum_start, sum_offset);
         }
         if headers > 0 {
-            // The containers' network may carry smaller packets than the path between the nodes.
+            // The MTU of the containers' network may be smaller than the MTU of the path between the nodes.
             let size = self.size.min(MTU - usize::from(headers));
             if self.packet.len() > usize::from(headers) + size {
                 let size = u16::try_from(size).unwrap_or_default().to_le_bytes();
@@ -237,7 +238,8 @@ mod tests {
 
     use super::*;
 
-    /// A TCP packet with this payload, as the kernel gives it, with the header for segments of `size` bytes.
+    /// A TCP packet with this payload, as the kernel passes it to the TUN device. The TUN header requests segments
+    /// of `size` bytes.
     fn tcp(payload: &[u8], size: u16) -> ([u8; TUN_HEADER], Vec<u8>) {
         let mut packet = vec![0; 40];
         (packet[0], packet[9]) = (0x45, TCP);
@@ -280,7 +282,8 @@ mod tests {
             let arrived = joined(&numbered);
             prop_assert_eq!(arrived.len(), 1);
             prop_assert_eq!(&arrived[0].1, &packet);
-            // The kernel cuts it again, to packets that fit into the containers' network.
+            // The kernel segments the joined packet again, into packets that fit the MTU of the containers'
+            // network.
             let fits = usize::from(u16::from_le_bytes([arrived[0].0[4], arrived[0].0[5]])) + 40 <= MTU;
             prop_assert!(fits && (arrived[0].0[1] != 0 || packet.len() <= MTU));
         }
@@ -289,7 +292,7 @@ mod tests {
         fn any_content_is_joined_or_ignored(contents in prop::collection::vec(
             prop::collection::vec(any::<u8>(), 0..200), 1..9,
         )) {
-            // Headers that look right get further.
+            // A plausible IP header passes the first checks, so the test reaches more code.
             let forge = |mut content: Vec<u8>| {
                 if let Some(first) = content.get_mut(4) {
                     *first = 0x45;
@@ -310,7 +313,7 @@ mod tests {
             mut header: [u8; TUN_HEADER], packet in prop::collection::vec(any::<u8>(), 0..200),
             start in prop::sample::select(vec![0, 19, 20, 24, 60, 255]), length: u8,
         ) {
-            // Most of the header is as the kernel writes it.
+            // Set most fields of the header to the values that the kernel would write.
             (header[0], header[1]) = (header[0] & 1, TCP_SEGMENTS);
             (header[6], header[7], header[8], header[9]) = (start, 0, 16, 0);
             let mut forged = packet;

@@ -1,6 +1,7 @@
 //! Replay protection: a sliding window of frame counters. Pure.
 
-/// How far a frame may be behind the newest one. Several queues and paths change the order of frames.
+/// How far a frame's counter may be behind the newest counter. Frames are reordered when they take different
+/// queues or paths.
 const WINDOW: u64 = 2048;
 const BITS: u64 = 64;
 
@@ -36,7 +37,7 @@ impl Window {
             return false;
         }
         if counter >= self.next {
-            // Clear the bits of the skipped counters: they may still be set for older ones.
+            // Clear the bits of the skipped counters, because those bits may still be set for older counters.
             if counter - self.next >= WINDOW {
                 self.seen.fill(0);
             } else {

@@ -1,9 +1,9 @@
 //! Encryption of frames.
 //!
 //! A receiver issues a ticket to each sender: a secret, and a number that identifies the sender's frames. The
-//! ticket travels over the mesh. Both sides derive the key from the secret and the sender's [`Start`]. All frames
-//! to a node share one counter, whatever their ticket. So a counter is never used twice with a key, even if a
-//! ticket is delivered again or the sender restarts.
+//! ticket travels over the mesh. Both sides derive the key from the secret and the sender's [`Start`]. A counter
+//! is never used twice with the same key. If the sender restarts, its new `Start` changes the key. If a ticket is
+//! delivered again, counting continues, because all frames to a node share one counter.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::key::Keys;
 use super::replay::Window;
 
-/// The first byte of a frame. QUIC packets have the second highest bit set, so both can share a port.
+/// The first byte of a frame. QUIC packets have the second highest bit set and frames do not, so frames and QUIC
+/// can share a port.
 const KIND: u8 = 1;
 /// Length of the unencrypted header: kind, ticket number, counter.
 const HEAD: usize = 12;
@@ -24,7 +25,7 @@ const TAG: usize = 16;
 /// Length of everything in a frame besides its content.
 pub(crate) const OVERHEAD: usize = HEAD + TAG;
 
-/// The cipher of frames. The receiver chooses the faster one for its processor.
+/// The cipher of frames. The receiver chooses the cipher that is faster on its processor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cipher {
@@ -35,7 +36,7 @@ pub enum Cipher {
 }
 
 impl Cipher {
-    /// The faster one on this machine.
+    /// The cipher that is faster on this machine.
     pub(crate) fn here() -> Self {
         #[cfg(any(target_arch = "x86_64", target_arch = "x86"))]
         let has_aes = std::arch::is_x86_feature_detected!("aes");
@@ -54,7 +55,8 @@ impl Cipher {
     }
 }
 
-/// A random number that identifies one data plane process. It is the salt for the keys of its frames.
+/// A random number that identifies one data plane process. It is the salt for the keys of the frames that the
+/// process sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start(pub [u8; 16]);
 
@@ -98,7 +100,7 @@ pub(crate) struct Sealer {
 }
 
 impl Sealer {
-    /// `own` identifies this process. `counter` is shared by all its frames to the node.
+    /// `own` identifies this process. `counter` is shared by all frames that this process sends to the node.
     pub(crate) fn new(ticket: &Ticket, own: Start, counter: Arc<AtomicU64>) -> Self {
         let keys = Mutex::new(ticket.keys(own));
         Self { ticket: ticket.clone(), keys, counter, count: AtomicU64::new(0) }
@@ -114,7 +116,7 @@ impl Sealer {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Encrypts a frame and appends it to `out`. Its content is given in two parts.
+    /// Encrypts a frame and appends it to `out`. The frame's content is given in two parts.
     pub(crate) fn seal(&self, content: [&[u8]; 2], out: &mut Vec<u8>) {
         let counter = self.counter.fetch_add(1, Ordering::Relaxed);
         self.count.fetch_add(1, Ordering::Relaxed);
@@ -160,7 +162,7 @@ impl Opener {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// The ticket number of a frame; `None` if the datagram is no frame.
+    /// The ticket number of a frame; `None` if the datagram is not a frame.
     pub(crate) fn number(datagram: &[u8]) -> Option<u32> {
         let (head, _) = datagram.split_first_chunk::<HEAD>()?;
         let long_enough = datagram.len() > HEAD + TAG;
@@ -168,7 +170,7 @@ impl Opener {
         (head[0] == KIND && long_enough).then_some(number)
     }
 
-    /// The counter and the content of a frame. `None` if it is not authentic or arrives again.
+    /// The counter and the content of a frame. `None` if the frame is not authentic or is a replay.
     pub(crate) fn open<'a>(&self, datagram: &'a mut [u8]) -> Option<(u64, &'a [u8])> {
         let (head, body) = datagram.split_at_mut_checked(HEAD)?;
         let counter = u64::from_be_bytes(*head.last_chunk()?);

@@ -28,7 +28,7 @@ const NUMBER: u16 = 1;
 pub(crate) enum Flows {
     /// Those of UDP.
     Datagrams,
-    /// Those of any protocol that have not seen a reply.
+    /// Entries of any protocol that have not seen a reply.
     Unanswered,
 }
 
@@ -41,9 +41,9 @@ impl Connections {
         Ok(Self(Netlink::firewall()?, family))
     }
 
-    /// Deletes the entries of the given kind for which `is_stale` returns true. It is called with the source of
-    /// the reply direction. This takes milliseconds even without entries, because the kernel searches one hash
-    /// table for all network namespaces.
+    /// Deletes the entries of the given kind for which `is_stale` returns true. `is_stale` is called with the
+    /// source address of the entry's reply direction. The search takes milliseconds even if there are no entries,
+    /// because the kernel has one hash table for all network namespaces.
     pub(crate) fn forget(
         &mut self,
         flows: Flows,
@@ -57,7 +57,7 @@ impl Connections {
                 inner.raw(tuple);
             });
             match self.0.one(Request::new(DELETE, 0, &header, &attributes)) {
-                // It has just ended.
+                // The connection has just ended, so its entry is already gone.
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => {}
                 done => done?,
             }
@@ -66,7 +66,7 @@ impl Connections {
     }
 }
 
-/// Makes the kernel leave the entries of other protocols out of a list.
+/// A filter that makes the kernel omit the entries of other protocols from a dump.
 fn filter(flows: Flows) -> Attributes {
     const FILTER: u16 = 25;
     const BY_PROTOCOL: u32 = 1 << 3;

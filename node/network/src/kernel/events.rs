@@ -1,4 +1,4 @@
-//! Waits for changes by other programs in the kernel, and for wake-ups by other threads.
+//! Waits for network changes that other programs make in the kernel, and for wake-ups by other threads.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -47,7 +47,7 @@ impl Wake {
         Ok(Self(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
     }
 
-    /// Ends the present call of [`wait`], or the next one.
+    /// Makes the current call of [`wait`] return, or the next call if no thread is waiting.
     pub(crate) fn notify(&self) {
         write(&self.0, &1_u64.to_ne_bytes()).ok();
     }
@@ -57,7 +57,7 @@ impl Wake {
     }
 }
 
-/// Waits for an event, at most for `timeout`, and then until the events pause. Returns whether another program
+/// Waits up to `timeout` for an event, and then waits until no more events arrive. Returns whether another program
 /// may have changed one of the tables.
 pub(crate) fn wait(
     links: &[LinkEvents],
@@ -70,7 +70,8 @@ pub(crate) fn wait(
     let (mut timeout, mut is_changed) = (timeout, false);
     for _ in 0..SERIES_MAX {
         let timespec = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-        // An interrupted call is like an event: the caller looks at the present state.
+        // Treat an interrupted call as an event. That is harmless, because the caller checks the current state
+        // anyway.
         if poll(&mut sockets, timespec.as_ref()).is_ok_and(|count| count == 0) {
             break;
         }

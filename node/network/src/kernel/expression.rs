@@ -1,15 +1,15 @@
 //! The expressions of nftables rules. Each one loads or compares registers, or gives a verdict.
 //!
-//! Numbers are those of `include/uapi/linux/netfilter/nf_tables.h`. Registers have four bytes; a key of several
-//! fields is in neighbouring ones.
+//! The numbers come from `include/uapi/linux/netfilter/nf_tables.h`. Registers have four bytes. A key of several
+//! fields occupies consecutive registers.
 
 use std::net::Ipv4Addr;
 
 use super::family::Family;
 use super::netlink::Attributes;
 
-/// The first register of four bytes. The first four of them share their memory with register 1, which has 16
-/// bytes.
+/// The number of the first 4-byte register. The first four 4-byte registers share their memory with register 1,
+/// which has 16 bytes.
 const FIRST_REGISTER: u32 = 8;
 /// The verdict register.
 const VERDICT: u32 = 0;
@@ -28,7 +28,7 @@ pub(crate) enum Field {
     SourcePrefix,
     /// The first twelve bytes of the IPv6 destination address.
     DestinationPrefix,
-    /// The index of the input interface if the route to the source leads through it, and otherwise 0.
+    /// The index of the input interface if the route back to the source uses that interface; otherwise 0.
     ReversePath,
     /// The destination port of TCP and UDP.
     Port,
@@ -40,11 +40,11 @@ pub(crate) enum Field {
     OutputInterface,
     /// The conntrack state.
     State,
-    /// The type of its destination address: 2 is an address of this host.
+    /// The type of the packet's destination address: 2 is an address of this host.
     AddressType,
     /// The last four bytes of the source MAC address.
     SourceMac,
-    /// The mark of its connection.
+    /// The mark of the packet's connection.
     ConnectionMark,
     /// The conntrack status: 32 is `DST_NAT`.
     Status,
@@ -93,13 +93,14 @@ pub(crate) enum Expression {
     Find { map: String, at: u32 },
     /// Loads the value that a map has for the key at `at` into the registers from `to`.
     FindInto { map: String, at: u32, to: u32 },
-    /// Continues in the chain that a map has for the key at `at`, if it has one.
+    /// Looks up the key at `at` in a map. If the map has a chain for the key, processing continues in that chain.
     Goto { map: String, at: u32 },
     /// A random number below `below`.
     Random { below: u32, at: u32 },
-    /// A hash of `length` bytes at `from`, modulo `below`. It is the same on every node.
+    /// A hash of `length` bytes at `from`, modulo `below`. Every node computes the same hash.
     Hash { from: u32, length: u32, below: u32, at: u32 },
-    /// Sends the connection to the address at `at`, and to the port in the register after it if `has_port`.
+    /// Redirects the connection to the address in register `at`. With `has_port`, the next register holds the new
+    /// destination port.
     Dnat { at: u32, has_port: bool },
     /// Replaces the source address by that of the outgoing interface.
     Masquerade,

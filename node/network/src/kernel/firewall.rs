@@ -1,4 +1,5 @@
-//! One table of nftables. It is replaced as a whole, or changed element by element, each time in one transaction.
+//! One nftables table. The table is either replaced as a whole or changed element by element. Each update is one
+//! transaction.
 //!
 //! Tables of other programs are never touched.
 
@@ -39,7 +40,7 @@ pub(crate) enum Hook {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Chain {
     pub(crate) name: String,
-    /// `None` for a chain that a map leads to.
+    /// `None` for a chain that is reached only by a jump from a map.
     pub(crate) hook: Option<Hook>,
     pub(crate) rules: Vec<Vec<Expression>>,
 }
@@ -66,7 +67,8 @@ pub(crate) struct Map {
 }
 
 impl Map {
-    /// The size with which the map is created. A map without a size grows, and takes much longer to fill.
+    /// The size with which the map is created. A map without a declared size has to grow, and takes much longer to
+    /// fill.
     pub(super) fn capacity(&self) -> usize {
         (4 * self.elements.len()).max(1024)
     }
@@ -85,9 +87,10 @@ pub(crate) struct Table {
     netlink: Netlink,
     family: Family,
     name: String,
-    /// `None` until the table was written once: an earlier process may have left another one.
+    /// `None` until this process has written the table, because an earlier process may have left different
+    /// content.
     content: Option<Firewall>,
-    /// The capacity of each map. More elements need a new table.
+    /// The capacity of each map. If a map needs more elements, the table has to be replaced.
     capacities: Vec<usize>,
 }
 
@@ -129,8 +132,9 @@ impl Table {
         Ok(())
     }
 
-    /// Replaces the elements of `before` by those of `after`. Both are parts of the content, with all its maps.
-    /// Chains that are no longer used remain until the next [`Table::set`]. It fails if a map is full.
+    /// Replaces the elements in `before` with the elements in `after`. Each argument is a subset of the table's
+    /// content, and must list all of the table's maps. Chains that are no longer used remain until the next
+    /// [`Table::set`]. Fails if a map is full.
     pub(crate) fn patch(&mut self, before: &Firewall, after: &Firewall) -> io::Result<()> {
         let mut content = self.content.take().ok_or(io::ErrorKind::NotFound)?;
         let mut all = Transaction::new(self.family, &self.name);
@@ -156,7 +160,7 @@ impl Table {
         self.netlink.number()
     }
 
-    /// Makes the next [`Table::set`] replace the whole table, because somebody else has changed it.
+    /// Makes the next [`Table::set`] replace the whole table, because another program has changed the table.
     pub(crate) fn forget(&mut self) {
         self.content = None;
     }
@@ -176,7 +180,7 @@ impl Firewall {
         for (number, (name, map)) in (1..).zip(&self.maps) {
             all.map(name, map, number);
         }
-        // Maps lead to chains without a hook, and rules refer to maps.
+        // The order matters: rules refer to maps, and map elements jump to chains.
         self.chains.iter().for_each(|chain| all.chain(chain));
         self.chains.iter().for_each(|chain| all.rules(chain));
         for (name, map) in &self.maps {
@@ -184,8 +188,8 @@ impl Firewall {
         }
     }
 
-    /// Whether both differ only in elements, and in the chains to which these lead. The name of such a chain
-    /// determines its rules.
+    /// Whether the two tables differ only in their map elements and in the chains that those elements jump to. The
+    /// name of such a chain determines its rules.
     fn is_like(&self, other: &Self) -> bool {
         let shape = |(name, map): (&String, &Map)| (name.clone(), map.key, map.value);
         let has_hook = |chain: &&Chain| chain.hook.is_some();
@@ -197,14 +201,14 @@ impl Firewall {
         self.chains.iter().any(|own| own.name == chain.name)
     }
 
-    /// The elements of a map that `other` lacks, or has with another value.
+    /// The elements of a map that are missing from `other`, or that have a different value in `other`.
     fn beyond<'a>(
         &'a self,
         other: &'a Self,
         map: &str,
     ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Value)> + use<'a> {
         let elements = |of: &'a Self| of.maps.get(map).into_iter().flat_map(|map| &map.elements);
-        // Both are sorted, so one pass compares them.
+        // Both maps are sorted, so one pass compares them.
         let mut theirs = elements(other).peekable();
         elements(self).filter(move |own| {
             while theirs.next_if(|(key, _)| *key < own.0).is_some() {}
@@ -212,7 +216,7 @@ impl Firewall {
         })
     }
 
-    /// Adds the messages that replace a part of this content, or all of it. Chains are only added.
+    /// Adds the messages that replace part or all of this content. Chains are added but never deleted.
     fn exchange(&self, before: &Self, after: &Self, all: &mut Transaction<'_>) {
         for chain in after.chains.iter().filter(|chain| !self.has(chain)) {
             all.chain(chain);

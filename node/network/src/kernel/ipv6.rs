@@ -30,7 +30,7 @@ const FROM: u16 = 7;
 const TABLE: u16 = 15;
 /// The routing table for everything without a table of its own.
 const MAIN: u32 = 254;
-/// Marks routes as those of this program, like its routes for IPv4.
+/// The protocol number that marks routes as added by this program. Its IPv4 routes have the same number.
 const OWN_PROTOCOL: u8 = 83;
 
 /// A setting of an interface in the namespace of the calling thread; `None` if the kernel has no IPv6.
@@ -46,7 +46,7 @@ pub(crate) fn ipv6_interfaces() -> io::Result<Vec<String>> {
     Ok(names.filter(|name| !["all", "default", "lo"].contains(&name.as_str())).collect())
 }
 
-/// Changes such a setting, unless it has this value.
+/// Changes an IPv6 setting of an interface, unless the setting already has this value.
 pub(crate) fn set_ipv6(interface: &str, name: &str, value: &str) -> io::Result<()> {
     if ipv6_setting(interface, name).as_deref() == Some(value) {
         return Ok(());
@@ -59,8 +59,8 @@ pub(crate) fn set_ipv6(interface: &str, name: &str, value: &str) -> io::Result<(
 pub(crate) struct Ipv6Route<'a> {
     pub(crate) to: Ipv6Subnet,
     pub(crate) interface: &'a str,
-    /// The next hop, and the source address for packets of this namespace. The kernel chooses that address if it
-    /// is unspecified.
+    /// The next hop, and the source address for packets that originate in this namespace. If the source address is
+    /// unspecified, the kernel chooses it.
     pub(crate) via: Option<(Ipv6Addr, Ipv6Addr)>,
 }
 
@@ -119,7 +119,7 @@ impl Links {
         self.netlink.one(Request::new(kind, flags, &header, &attributes))
     }
 
-    /// Adds a route, or replaces the one to the same subnet.
+    /// Adds a route, or replaces the existing route to the same subnet.
     pub(crate) fn add_ipv6_route(&mut self, route: &Ipv6Route<'_>) -> io::Result<()> {
         self.change_ipv6_route((NEW_ROUTE, CREATE_OR_REPLACE), route, MAIN)
     }
@@ -138,7 +138,7 @@ impl Links {
         self.add_rule(Family::Ipv6, policy.mark)
     }
 
-    /// Removes the existing parts of such a route.
+    /// Removes the existing parts of an IPv6 policy route.
     pub(crate) fn remove_ipv6_policy_route(&mut self, policy: &PolicyRoute<'_>) -> io::Result<()> {
         let ((hop, route), PolicyRoute { mark, interface, ethernet, .. }) =
             (default_route(policy), *policy);
@@ -185,7 +185,7 @@ impl Links {
     }
 }
 
-/// The next hop and the only route of a policy route.
+/// The next hop of a policy route, and the only route in its routing table.
 fn default_route<'a>(policy: &PolicyRoute<'a>) -> (Ipv6Addr, Ipv6Route<'a>) {
     let hop = Ipv6Addr::from(0xfe80_u128 << 112 | u128::from(u32::from(policy.hop)));
     let via = Some((hop, Ipv6Addr::UNSPECIFIED));

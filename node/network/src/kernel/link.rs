@@ -38,7 +38,7 @@ pub(crate) struct VethPair<'a> {
 #[derive(Debug)]
 pub(crate) struct Links {
     pub(super) netlink: Netlink,
-    /// Any socket of this namespace: the kernel looks names up through it.
+    /// An arbitrary socket of this namespace. The ioctl that looks up an interface by name needs one.
     any: std::os::fd::OwnedFd,
 }
 
@@ -114,12 +114,12 @@ impl Links {
         self.netlink.one(Request::new(NEW_LINK, 0, &header, &attributes))
     }
 
-    /// Gives an interface an address, if it does not have it yet.
+    /// Adds an address to an interface, unless the interface already has it.
     pub(crate) fn add_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<()> {
         self.change_address(NEW_ADDRESS, CREATE | REPLACE, name, address)
     }
 
-    /// Takes an address from an interface, if it has it.
+    /// Removes an address from an interface, if the interface has it.
     pub(crate) fn remove_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<()> {
         match self.change_address(DELETE_ADDRESS, 0, name, address) {
             Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(()),
@@ -127,7 +127,7 @@ impl Links {
         }
     }
 
-    /// The index of the other end of a pair, in the namespace of that end.
+    /// The interface index of the other end of a veth pair. The index is valid in the namespace of that other end.
     pub(crate) fn peer(&mut self, name: &str) -> io::Result<Option<u32>> {
         const LINK: u16 = 5;
         let index = self.known_index(name)?.to_ne_bytes();
@@ -156,7 +156,7 @@ impl Links {
     }
 }
 
-/// Removing what does not exist is no error.
+/// Treats the removal of an object that does not exist as a success.
 pub(super) fn unless_missing(done: io::Result<()>) -> io::Result<()> {
     const MISSING: [i32; 3] = [libc::ESRCH, libc::ENODEV, libc::ENOENT];
     done.or_else(|error| match error.raw_os_error() {
@@ -165,7 +165,7 @@ pub(super) fn unless_missing(done: io::Result<()>) -> io::Result<()> {
     })
 }
 
-/// `struct ifinfomsg`. `flags` are those to set; others stay as they are.
+/// `struct ifinfomsg`. `flags` are the flags to set; all other flags stay unchanged.
 fn interface(index: u32, flags: u32) -> Vec<u8> {
     let words = [[0; 4], index.to_ne_bytes(), flags.to_ne_bytes(), flags.to_ne_bytes()];
     words.concat()

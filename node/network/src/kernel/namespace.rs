@@ -50,7 +50,7 @@ impl Namespace {
         Ok(files.filter(is_namespace).map(Self).collect())
     }
 
-    /// Removes a namespace with all its interfaces. Processes in it keep it alive.
+    /// Removes a namespace with all its interfaces. The namespace stays alive as long as processes run in it.
     pub(crate) fn remove(name: &str) -> io::Result<()> {
         let path = Path::new(NAMES).join(name);
         match File::open(&path) {
@@ -73,7 +73,7 @@ fn is_namespace(file: &File) -> bool {
     fstatfs(file).is_ok_and(|of| u32::try_from(of.f_type).is_ok_and(|it| it == NAMESPACES))
 }
 
-/// Runs `work` in a network namespace. Sockets that it opens stay there.
+/// Runs `work` in a network namespace. Sockets that `work` opens stay in that namespace.
 pub(crate) fn within<T: Send>(
     namespace: impl AsFd + Sync,
     work: impl FnOnce() -> io::Result<T> + Send,
@@ -84,7 +84,7 @@ pub(crate) fn within<T: Send>(
     })
 }
 
-/// Runs `work` in a new network namespace, which ends with it.
+/// Runs `work` in a new network namespace, which is destroyed when `work` returns.
 pub(crate) fn in_new_namespace<T: Send>(
     work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
@@ -94,7 +94,7 @@ pub(crate) fn in_new_namespace<T: Send>(
     })
 }
 
-/// Runs `work` on a thread that ends afterwards, so that its namespace changes no other code.
+/// Runs `work` on a temporary thread, so that switching the thread's namespace affects no other code.
 fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let thread =

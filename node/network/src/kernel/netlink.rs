@@ -38,7 +38,7 @@ impl Attributes {
         self
     }
 
-    /// A text that ends with a zero.
+    /// A NUL-terminated string.
     pub(super) fn text(&mut self, kind: u16, value: &str) -> &mut Self {
         self.bytes(kind, &[value.as_bytes(), &[0]].concat())
     }
@@ -125,14 +125,14 @@ impl Netlink {
         Ok(Self { socket, sequence: 0 })
     }
 
-    /// Its port id. Notifications use it to name the socket that made a change.
+    /// The socket's port id. Notifications use the port id to identify the socket that made a change.
     pub(super) fn number(&self) -> io::Result<u32> {
         let address = SocketAddrNetlink::try_from(getsockname(&self.socket)?)?;
         Ok(address.pid())
     }
 
-    /// Sends requests together, and returns when the kernel has performed them. `last` is the one that it has to
-    /// acknowledge.
+    /// Sends requests together, and returns when the kernel has performed them. `last` is the index of the request
+    /// that the kernel has to acknowledge.
     ///
     /// # Errors
     /// The first refusal.
@@ -152,7 +152,8 @@ impl Netlink {
         loop {
             let (length, _) = recv(&self.socket, &mut *answer, RecvFlags::empty())?;
             for message in messages(&answer[..length.min(answer.len())]) {
-                // Errors with earlier sequence numbers belong to a transaction that had several errors.
+                // Errors with earlier sequence numbers are left over from an earlier transaction that had several
+                // errors.
                 if message.kind == ERROR && message.sequence >= first {
                     match message.error() {
                         Some(error) => return Err(error),
@@ -164,7 +165,8 @@ impl Netlink {
         }
     }
 
-    /// Asks for all objects of a kind. Returns the bodies of the answers, which begin with the struct of the kind.
+    /// Dumps all objects of one kind. Returns the bodies of the response messages. Each body begins with the
+    /// header struct for that kind of object.
     pub(super) fn list(&mut self, mut request: Request) -> io::Result<Vec<Vec<u8>>> {
         self.sequence += 1;
         request.number(self.sequence);
@@ -175,7 +177,7 @@ impl Netlink {
             let (length, _) = recv(&self.socket, &mut *answer, RecvFlags::empty())?;
             for message in messages(&answer[..length.min(answer.len())]) {
                 match message.kind {
-                    // It belongs to an earlier request.
+                    // The message belongs to an earlier request.
                     _ if message.sequence != self.sequence => {}
                     DONE => return Ok(all),
                     ERROR => {
@@ -212,8 +214,8 @@ impl Message<'_> {
     }
 }
 
-/// Splits an answer. Incomplete messages are ignored, except errors: an error repeats the refused request, which
-/// can be longer than the buffer for answers.
+/// Splits a response into messages. Incomplete messages are ignored, unless they are errors. An error repeats the
+/// refused request, so it can be longer than the receive buffer.
 pub(super) fn messages(mut answer: &[u8]) -> Vec<Message<'_>> {
     let mut messages = Vec::new();
     while let Some((header, _)) = answer.split_first_chunk::<HEADER>() {
@@ -231,7 +233,7 @@ pub(super) fn messages(mut answer: &[u8]) -> Vec<Message<'_>> {
     messages
 }
 
-/// The value of an attribute among those in `all`.
+/// Finds the attribute `wanted` in the attribute list `all`, and returns its value.
 pub(super) fn attribute(mut all: &[u8], wanted: u16) -> Option<&[u8]> {
     while let Some((&[low, high, kind, more], _)) = all.split_first_chunk() {
         let length = usize::from(u16::from_ne_bytes([low, high]));
@@ -243,7 +245,7 @@ pub(super) fn attribute(mut all: &[u8], wanted: u16) -> Option<&[u8]> {
     None
 }
 
-/// The same for a number in the machine's byte order.
+/// Like [`attribute`], for a number in the machine's byte order.
 pub(super) fn number(all: &[u8], wanted: u16) -> Option<u32> {
     attribute(all, wanted)?.try_into().ok().map(u32::from_ne_bytes)
 }

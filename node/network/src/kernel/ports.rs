@@ -12,7 +12,7 @@ use swarm_model::port::Protocol;
 
 use super::family::Family;
 
-/// A port that no program can take while this value exists. Nothing listens there.
+/// A port that no program can bind while this value exists. Nothing listens on the port.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     _socket: OwnedFd,
@@ -22,7 +22,7 @@ impl Reservation {
     /// Reserves a port on all addresses of a family.
     ///
     /// # Errors
-    /// [`io::ErrorKind::AddrInUse`] if a program has it.
+    /// [`io::ErrorKind::AddrInUse`] if a program already uses the port.
     pub(crate) fn new(family: Family, protocol: Protocol, port: u16) -> io::Result<Self> {
         let kind = match protocol {
             Protocol::Tcp => SocketType::STREAM,
@@ -36,18 +36,18 @@ impl Reservation {
         if family == Family::Ipv6 {
             set_ipv6_v6only(&socket, true)?;
         }
-        // `SO_REUSEADDR` ignores connections in TIME_WAIT. It is turned off again so that nobody can share the
-        // port.
+        // With `SO_REUSEADDR`, connections in TIME_WAIT do not prevent the bind. The option is turned off
+        // afterwards, so that no other program can share the port.
         set_socket_reuseaddr(&socket, protocol == Protocol::Tcp)?;
         bind(&socket, &SocketAddr::new(any, port))?;
         set_socket_reuseaddr(&socket, false)?;
-        // Nobody reads from it.
+        // The socket is never read, so keep its receive buffer minimal.
         set_socket_recv_buffer_size(&socket, 0)?;
         Ok(Self { _socket: socket })
     }
 }
 
-/// The name and the id of the process that has a port; `None` if it cannot be found.
+/// The name and the id of the process that uses a port; `None` if the process cannot be found.
 pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(String, u32)> {
     let tables = match protocol {
         Protocol::Tcp => ["tcp", "tcp6"],
@@ -70,7 +70,8 @@ pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(S
     Some((name.trim_end().to_owned(), id))
 }
 
-/// The sockets on a port in a table of `/proc/net`, in the form of the links in `/proc/PID/fd`.
+/// Finds the sockets on a port in a table from `/proc/net`. Each socket is formatted like the target of a link in
+/// `/proc/PID/fd`.
 fn sockets(table: &str, protocol: Protocol, port: u16) -> Vec<String> {
     const LISTENS: &str = "0A";
     let socket = |line: &str| {

@@ -26,15 +26,16 @@ const IPV4: u8 = 2;
 const MAIN: u32 = 254;
 /// The table with this namespace's own addresses, which the kernel searches first.
 const OWN: u32 = 255;
-/// Marks routes and rules as those of this program: 83 is free in `/etc/iproute2/rt_protos`.
+/// The protocol number that marks routes and rules as added by this program. 83 is free in
+/// `/etc/iproute2/rt_protos`.
 const OWN_PROTOCOL: u8 = 83;
 const UNICAST: u8 = 1;
-/// The next hop is reachable although no route says so.
+/// The flag that makes the kernel treat the next hop as directly connected, even if no route covers it.
 const ON_LINK: u32 = 4;
 /// The scopes of routes.
 const EVERYWHERE: u8 = 0;
 const DIRECT: u8 = 253;
-/// Priorities of rules. The rule for unmarked packets comes first, so they skip all others.
+/// Priorities of rules. The rule for unmarked packets comes first, so unmarked packets skip all other rules.
 const FIRST: u32 = 100;
 const OTHERS: u32 = 200;
 
@@ -54,7 +55,7 @@ impl<'a> Route<'a> {
         Self { to, interface, via: None, from: None, table: MAIN }
     }
 
-    /// Through this next hop.
+    /// Sets the next hop.
     pub(crate) fn via(self, hop: Ipv4Addr) -> Self {
         Self { via: Some(hop), ..self }
     }
@@ -64,13 +65,13 @@ impl<'a> Route<'a> {
         Self { table: OWN, ..self }
     }
 
-    /// With this source address for packets of the host itself.
+    /// Sets the source address for packets of the host itself.
     pub(crate) fn from(self, address: Ipv4Addr) -> Self {
         Self { from: Some(address), ..self }
     }
 }
 
-/// A route of this program that the kernel has.
+/// An existing kernel route that this program has added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Known {
     pub(crate) to: Subnet,
@@ -85,13 +86,13 @@ pub(crate) struct PolicyRoute<'a> {
     /// The mark, which is also the number of its routing table.
     pub(crate) mark: u32,
     pub(crate) interface: &'a str,
-    /// Any address that has no other use.
+    /// The address of the next hop. It can be any address that has no other use.
     pub(crate) hop: Ipv4Addr,
     pub(crate) ethernet: Ethernet,
 }
 
 impl Links {
-    /// Adds a route, or replaces the one to the same subnet.
+    /// Adds a route, or replaces the existing route to the same subnet.
     pub(crate) fn add_route(&mut self, route: &Route<'_>) -> io::Result<()> {
         self.change_route(NEW_ROUTE, CREATE | REPLACE, route)
     }
@@ -170,7 +171,7 @@ impl Links {
         unless_existing(self.change_rule(NEW_RULE, (family, OTHERS), mark, mark))
     }
 
-    /// Removes such a rule, if it exists.
+    /// Removes the rule of a policy route, if the rule exists.
     pub(super) fn remove_rule(&mut self, family: Family, mark: u32) -> io::Result<()> {
         unless_missing(self.change_rule(DELETE_RULE, (family, OTHERS), mark, mark))
     }
@@ -217,7 +218,8 @@ impl Links {
     }
 }
 
-/// A request about a route or a rule. Both begin with a struct of eight bytes and a number.
+/// A request about a route or a rule. Both kinds of request begin with a header of eight bytes, followed by a
+/// 32-bit number.
 fn request(
     kind: u16,
     flags: u16,

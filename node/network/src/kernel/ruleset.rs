@@ -1,4 +1,4 @@
-//! Reads the tables of nftables of a network namespace, also those of other programs. Changes nothing.
+//! Reads the nftables tables of a network namespace, including the tables of other programs. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,8 +26,8 @@ pub(crate) struct Contents {
     pub(crate) names_interface: bool,
 }
 
-/// The tables of the namespace of the calling thread, by address family and name. `names` recognizes the interface
-/// in the bytes of a rule.
+/// The tables in the calling thread's namespace, by address family and name. `names` checks whether the bytes of a
+/// rule mention the interface.
 pub(crate) fn tables(
     names: impl Fn(&[u8]) -> bool,
 ) -> io::Result<BTreeMap<(u8, String), Contents>> {

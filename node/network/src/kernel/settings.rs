@@ -1,4 +1,4 @@
-//! The kernel's network settings (sysctl) of the namespace in which the calling thread is.
+//! The kernel's network settings (sysctl) in the calling thread's namespace.
 
 use std::fs;
 use std::io;
@@ -15,7 +15,7 @@ pub(crate) fn set(name: &str, value: &str) -> io::Result<()> {
     fs::write(path, value)
 }
 
-/// Turns IPv6 off on an interface of the namespace in which the calling thread is, or on `all`.
+/// Turns IPv6 off on an interface in the calling thread's namespace, or on `all`.
 pub(crate) fn disable_ipv6(interface: &str) -> io::Result<()> {
     match fs::write(format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6"), "1") {
         // The kernel has no IPv6.

@@ -1,8 +1,8 @@
 //! TUN and TAP devices: interfaces whose packets a program reads and writes.
 //!
-//! The device gives whole TCP segments of up to 64 KiB with a header that says how to cut them, and accepts them
-//! in the same form. This saves most of the cost of small packets. Packets of TAP devices also have an Ethernet
-//! header, whose destination identifies the next hop.
+//! The device delivers whole TCP segments of up to 64 KiB, with a header that says how to cut them. It accepts
+//! segments in the same form. This avoids most of the per-packet cost of small packets. Packets of TAP devices
+//! also have an Ethernet header, whose destination identifies the next hop.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Read as _, Write as _};
@@ -56,8 +56,8 @@ impl Tap {
         Ok(Self(file))
     }
 
-    /// Waits for a packet. Returns the address of its next hop, the virtio header in the form that a TUN device
-    /// uses, and the packet; `None` if it is not IP.
+    /// Waits for a packet. Returns the MAC address of its next hop, the virtio header in the form that a TUN
+    /// device uses, and the packet. Returns `None` if the packet is not an IP packet.
     pub(crate) fn read<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<TapPacket<'a>>> {
         let length = (&self.0).read(buffer)?;
         Ok(without_link(&buffer[..length]))
@@ -90,7 +90,8 @@ fn without_link(frame: &[u8]) -> Option<TapPacket<'_>> {
 /// Shifts the offsets in a virtio header by the length of the Ethernet header.
 fn moved(mut header: [u8; HEADER], by: impl Fn(u16, u16) -> u16) -> [u8; HEADER] {
     const LENGTH: u16 = 14;
-    // The length of all headers, and the beginning of the summed part; 0 without them.
+    // These fields hold the length of all headers and the start of the checksummed part. A field that is unused is
+    // 0.
     for at in [2, 6] {
         let place = u16::from_le_bytes([header[at], header[at + 1]]);
         if place > 0 {
@@ -114,7 +115,8 @@ fn set_up(file: &File, name: &str, kind: libc::c_int) -> io::Result<()> {
     request.ifr_ifru.ifru_flags = i16::try_from(kind).unwrap_or_default();
     let offloads = libc::TUN_F_CSUM | libc::TUN_F_TSO4 | libc::TUN_F_TSO6;
     let device = file.as_raw_fd();
-    // SAFETY: the request lives through the calls and has the expected type; the others take a number.
+    // SAFETY: the request lives through the calls and has the type that the first ioctl expects. The other two
+    // ioctls take a number.
     unsafe {
         checked(libc::ioctl(device, libc::TUNSETIFF as _, &raw const request))?;
         checked(libc::ioctl(device, libc::TUNSETOFFLOAD as _, libc::c_ulong::from(offloads)))?;

@@ -35,18 +35,19 @@ impl Watch {
     }
 
     /// Pauses or resumes the subscription. While any subscriber exists on the machine, the kernel writes a
-    /// notification for each changed element in any namespace. That takes three times as long as the change.
+    /// notification for each changed element in any namespace. Writing the notifications takes three times as long
+    /// as the change itself.
     pub(crate) fn listen(&self, is_on: bool) -> io::Result<()> {
         let own = SocketAddrNetlink::try_from(getsockname(&self.socket)?)?.pid();
         Ok(bind(&self.socket, &SocketAddrNetlink::new(own, if is_on { GROUP } else { 0 }))?)
     }
 
-    /// The socket that can be read after a change.
+    /// The socket that becomes readable after a change.
     pub(super) fn socket(&self) -> &OwnedFd {
         &self.socket
     }
 
-    /// Whether somebody else may have changed one of the tables since the last call.
+    /// Whether another program may have changed one of the tables since the last call.
     pub(super) fn is_changed(&self) -> bool {
         let (mut buffer, mut is_changed) = (vec![0; 32 << 10], false);
         loop {

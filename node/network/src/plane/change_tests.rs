@@ -1,4 +1,4 @@
-//! Tests that a change leads to the same state as the whole topology.
+//! Tests that applying a change gives the same state as applying the whole new topology.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -20,7 +20,8 @@ fn prefix() -> Prefix {
     Prefix::of(ClusterId::from_raw(1))
 }
 
-/// Each task has a node (0: this one; 3: it does not exist), a bit for each service that it serves, and readiness.
+/// Builds a topology from tasks. Each task is a tuple of its node, a bit mask of the services that it serves, and
+/// its readiness. Node 0 is this node, and node 3 means that the task does not exist.
 fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
     let mut topology = Topology::default();
     let existing = || (1..).zip(tasks).filter(|(_, task)| task.0 < 3);

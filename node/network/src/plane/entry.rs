@@ -1,8 +1,9 @@
 //! The return path of connections from the outside to a container on another node. The packets keep the client's
 //! address, so replies have to return through the entry node.
 //!
-//! Each node has a number, which is part of the source MAC address of its packets. The kernel stores the number as
-//! the connection mark, and routes replies by that mark. So this process keeps no state for connections.
+//! Each node has a number, which is part of the source MAC address of the packets from that node. The kernel
+//! stores the number as the connection mark, and routes replies by that mark. As a result, this process keeps no
+//! state for connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -11,22 +12,24 @@ use swarm_model::id::NodeId;
 
 use crate::kernel::{Ethernet, PolicyRoute};
 
-/// The interface for such packets.
+/// The interface for the packets of connections that entered through another node.
 pub(super) const INTERFACE: &str = "ingress";
 /// Its own address.
 pub(super) const OWN: Ethernet = [2, 0, 0, 0, 0, 1];
-/// A number is also the address of a next hop, so it lies in the reserved range 240.0.0.0/5.
+/// A node's number also serves as the IPv4 address of a next hop, so the numbers lie in the reserved range
+/// 240.0.0.0/5.
 const FIRST: u32 = u32::from_be_bytes([240, 0, 0, 0]);
 const BITS: u32 = 27;
 
-/// These bits of a number are the conntrack zone of its connections. Zone 0 is that of all other connections.
+/// These bits of a node's number are the conntrack zone of the connections that entered through the node. All
+/// other connections are in zone 0.
 const ZONE: u32 = 0xffff;
 
-/// The numbers of the other nodes, each with a zone of its own. Only this node uses them.
+/// The numbers of the other nodes. Each number has a different conntrack zone. Only this node uses the numbers.
 ///
 /// Open connections depend on these numbers. The numbers are therefore derived from the node ids alone, and
-/// survive a restart. If several nodes prefer one zone, the smallest id gets it, and the others get zones that no
-/// node prefers.
+/// survive a restart. If several nodes prefer the same zone, the node with the smallest id gets it, and the other
+/// nodes get zones that no node prefers.
 pub(super) fn numbers<T>(nodes: &BTreeMap<NodeId, T>) -> BTreeMap<NodeId, u32> {
     let mut zones = BTreeSet::from([0]);
     let all = nodes.keys().map(|node| (*node, preferred(*node)));
@@ -47,13 +50,14 @@ fn preferred(node: NodeId) -> u32 {
     FIRST | u32::try_from(mixed & all).unwrap_or_default()
 }
 
-/// The Ethernet address of a node. The kernel reads the number from it as it is.
+/// The Ethernet address of the node with this number. The kernel copies the number from the address without
+/// conversion, so the bytes are in native order.
 pub(super) fn ethernet(number: u32) -> Ethernet {
     let [a, b, c, d] = number.to_ne_bytes();
     [2, 0, a, b, c, d]
 }
 
-/// The number in such an address.
+/// The node number in an address that [`ethernet`] has built.
 pub(super) fn number_in([_, _, a, b, c, d]: Ethernet) -> u32 {
     u32::from_ne_bytes([a, b, c, d])
 }
@@ -81,7 +85,8 @@ mod tests {
 
     #[test]
     fn nodes_that_prefer_one_zone_get_different_ones_and_displace_nobody() {
-        // The same number, the same zone, the next zone, the default zone, and the last zone twice.
+        // These ids prefer, in order: the same number twice, the same zone, the next zone, the default zone, and
+        // the last zone twice.
         let ids = [5, 5 << 32, 0x1_0005, 6 << 64, 0x2_0000, 0xffff, 0xffff << 32];
         let all = numbers(&ids.map(|id| (NodeId::from_raw(id), ())).into());
         let found = ids.map(|id| all[&NodeId::from_raw(id)] - FIRST);

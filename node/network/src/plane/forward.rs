@@ -42,19 +42,21 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    /// Opens the port for frames in the host's network. The devices are in that of the containers.
+    /// Opens the port for frames in the host's network namespace. The devices are in the namespace of the
+    /// containers' network.
     pub(super) fn new(
         devices: Devices,
         listen: SocketAddr,
         peers: Arc<Peers>,
         paths: Arc<Paths>,
     ) -> io::Result<Arc<Self>> {
-        // If the port is taken, any other one will do: the other nodes learn it from the frames that they receive.
+        // If the port is taken, any other port will do: the other nodes learn the port from the frames that they
+        // receive.
         let any = SocketAddr::new(listen.ip(), 0);
         let socket = UdpSocket::bind(listen).or_else(|_taken| UdpSocket::bind(any))?;
         let state = UdpSocketState::new((&socket).into())?;
-        // Frames to a dead neighbour stay in the send buffer until ARP gives up. A buffer that is limited to
-        // `wmem_max` could fill up with them, and stop the frames to all other nodes.
+        // Frames to a dead neighbour stay in the send buffer until ARP gives up. If the buffer were limited to
+        // `wmem_max`, such frames could fill it and block the frames to all other nodes.
         if set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
             state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
         }
@@ -88,7 +90,7 @@ impl Forwarder {
     fn send_all(&self) {
         let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
         loop {
-            // An interrupted call, or a device that is down for a moment.
+            // Retry after an error: the call was interrupted, or the device is down for a moment.
             let Ok(length) = self.devices.overlay.read(&mut buffer) else { continue };
             let packet = buffer[..length].split_first_chunk::<TUN_HEADER>();
             let routes = self.peers.routes();
@@ -104,7 +106,7 @@ impl Forwarder {
         }
     }
 
-    /// Sends the answers to clients that have connected through other nodes.
+    /// Sends the reply packets for clients that have connected through other nodes.
     fn answer_all(&self) {
         let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
         loop {
@@ -187,7 +189,8 @@ impl Forwarder {
 
     /// Sends a probe with "don't fragment". Returns whether this host can send a datagram of that size.
     fn ask(&self, peer: &Peer, probe: Probe) -> bool {
-        // Other threads may send at the same time. This changes nothing for frames that fit.
+        // Other threads may send on the socket while the flag is set. The flag has no effect on frames that fit
+        // the MTU.
         forbid_fragments(&self.socket).ok();
         let sent = self.tell(peer, Message::Probe(probe.id), probe.size);
         allow_fragments(&self.socket).ok();
@@ -233,8 +236,8 @@ impl Forwarder {
             }
         };
         if send(frames, Some(each).filter(|each| *each < frames.len())).is_err() {
-            // The frames exceed the MTU of the link. Sent one by one, they can be fragmented. The containers
-            // retransmit what is lost.
+            // The frames exceed the MTU of the link. Send them one by one, so that the kernel can fragment them.
+            // The containers retransmit any lost data.
             frames.chunks(each).for_each(|frame| drop(send(frame, None)));
         }
     }
@@ -252,7 +255,8 @@ impl Forwarder {
                         self.receive(&mut buffer[..meta.len], meta, &mut joined);
                     }
                 }
-                // Other errors belong to frames that were sent to a node that is gone.
+                // Wait for more datagrams. Other errors are ignored, because they only report that an earlier
+                // frame was sent to a node that is gone.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], None).ok();
                 }
@@ -263,7 +267,7 @@ impl Forwarder {
 
     fn receive(&self, frames: &mut [u8], meta: &RecvMeta, joined: &mut Joined) {
         let routes = self.peers.routes();
-        // The destination of the packet in `joined`. All its segments have the same one.
+        // The destination of the packet in `joined`. All its segments have the same destination.
         let mut place = Destination::Containers;
         for frame in frames.chunks_mut(meta.stride.max(1)) {
             let Some(ticket) = Opener::number(frame) else { continue };
@@ -272,8 +276,8 @@ impl Forwarder {
             let opened = opener.open(frame);
             if let Some((counter, content)) = opened {
                 let place = SocketAddr::new(meta.addr.ip().to_canonical(), meta.addr.port());
-                // A node may change its address. Only the newest frame counts: an older one may have been held
-                // back.
+                // A node may change its address. Only the newest frame updates the address, because an older frame
+                // may have been delayed.
                 if peer.place() != place && opener.is_newest(counter) {
                     peer.move_to(place);
                 }
@@ -315,7 +319,7 @@ impl Forwarder {
 
     fn hear(&self, peer: &Peer, message: Message, opener: &Opener) {
         match message {
-            // A lost answer has the same effect as a lost probe.
+            // Ignore a failure to send the answer: a lost answer has the same effect as a lost probe.
             Message::Probe(id) => {
                 drop(self.tell(peer, Message::Answer(id, opener.count()), 0));
                 // The first probe with a new key retires the old keys.

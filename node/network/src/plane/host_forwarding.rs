@@ -1,8 +1,9 @@
-//! Lets the host forward packets to and from containers, and no others.
+//! Lets the host forward packets to and from containers, but no other packets.
 //!
-//! The host's own switch (`net.ipv4.ip_forward`) stays as it is. Interfaces on which forwarding is off get the
-//! value [`OWN`], which the kernel treats like 1. A rule drops their packets, unless they are for containers.
-//! Another program that turns forwarding on writes 1, and then the rule no longer applies.
+//! The host's global setting (`net.ipv4.ip_forward`) stays unchanged. If forwarding is off on an interface, the
+//! interface's setting gets the value [`OWN`], which the kernel treats like 1. A rule drops the packets that are
+//! forwarded from such interfaces, unless the packets are for containers. If another program turns forwarding on,
+//! it overwrites the value with 1, and the rule no longer applies to that interface.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fs, io};
@@ -21,14 +22,14 @@ const OFF: &str = "0";
 pub(super) struct HostForwarding {
     links: Links,
     table: Table,
-    /// `None` until the first topology: an earlier process may have turned it on.
+    /// `None` until the first topology arrives, because an earlier process may have turned forwarding on.
     is_needed: Option<bool>,
     /// Whether the last change was complete.
     is_done: bool,
 }
 
 impl HostForwarding {
-    /// For the network namespace of the calling thread. `name` is that of the table of nftables.
+    /// For the network namespace of the calling thread. `name` is the name of the nftables table.
     pub(super) fn here(name: String) -> io::Result<Self> {
         let (links, table) = (Links::here()?, Table::here(name)?);
         Ok(Self { links, table, is_needed: None, is_done: false })
@@ -60,12 +61,12 @@ impl HostForwarding {
         let (mut own, mut links, mut changes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for entry in fs::read_dir(format!("{SETTINGS}/conf"))? {
             let Ok(name) = entry?.file_name().into_string() else { continue };
-            // `all` and `default` are no interfaces, and others may disappear.
+            // Skip names without an interface: `all`, `default`, and interfaces that have just disappeared.
             let Some(index) = self.links.index(&name).filter(|_| name != "lo") else { continue };
             let setting = format!("conf/{name}/forwarding");
             let value = fs::read_to_string(format!("{SETTINGS}/{setting}")).unwrap_or_default();
             match value.trim() {
-                // The links to containers' networks, also those of other nodes on this machine.
+                // A link to a containers' network. The network may belong to another node on this machine.
                 _ if name.starts_with(PREFIX) => {
                     links.insert(index);
                     changes.push((setting, "1"));
@@ -79,7 +80,7 @@ impl HostForwarding {
                 _ => {}
             }
         }
-        // Nothing may pass before the rule exists, or after it is gone.
+        // Forwarding must be on only while the rule exists: add the rule first, and remove it last.
         if is_needed {
             self.table.set(guard(&own, &links))?;
         }
@@ -105,7 +106,8 @@ pub(super) fn guard(own: &BTreeSet<u32>, links: &BTreeSet<u32>) -> Firewall {
     };
     let bytes = |index: &u32| index.to_ne_bytes().to_vec();
     let all = |of: &BTreeSet<u32>| of.iter().map(bytes).collect();
-    // Bridges show packets between their ports to the firewall, too. They are not forwarded.
+    // A bridge also passes the packets between its own ports through the firewall. Such packets are bridged rather
+    // than routed, so they must not be dropped.
     let bridged = own.iter().map(|index| [bytes(index), bytes(index)].concat()).collect();
     let maps = BTreeMap::from([
         ("own".to_owned(), set(4, all(own))),

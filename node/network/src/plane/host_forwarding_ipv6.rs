@@ -1,9 +1,9 @@
 //! The settings with which the host forwards IPv6 packets to and from containers.
 //!
-//! The host's own switch (`net.ipv6.conf.all.forwarding`) stays as it is: turning it on would remove the routes
-//! that the host has learned from router advertisements. Linux 6.17 has `force_forwarding` for single interfaces
-//! instead. That setting can only be 0 or 1, so it cannot show who turned it on. This program records its own
-//! changes in the interface's `tag` setting.
+//! The host's global setting (`net.ipv6.conf.all.forwarding`) stays unchanged: turning it on would remove the
+//! routes that the host has learned from router advertisements. This module uses the per-interface setting
+//! `force_forwarding` of Linux 6.17 instead. `force_forwarding` can only be 0 or 1, so it cannot show which
+//! program turned it on. This program therefore records its own changes in the interface's `tag` setting.
 
 use std::collections::BTreeSet;
 use std::{fs, io};
@@ -13,7 +13,7 @@ use crate::device::PREFIX;
 use crate::kernel::{Firewall, Links, SETTINGS, ipv6_interfaces, ipv6_setting, set, set_ipv6};
 
 const FORCE: &str = "force_forwarding";
-/// The values of `net.ipv4.conf.*.tag`, which the kernel does not use.
+/// The values that this program writes to `net.ipv4.conf.*.tag`. The kernel does not use that setting.
 const OWN: &str = "83";
 const FREE: &str = "0";
 
@@ -55,8 +55,8 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The guard rule. If this program has turned forwarding on for an interface, the rule drops the packets
-    /// forwarded from it, except those for containers.
+    /// The guard rule. It covers the interfaces on which this program has turned forwarding on, and drops the
+    /// packets that are forwarded from them, unless the packets are for containers.
     pub(super) fn guard(&self) -> Firewall {
         guard(&self.own, &self.links)
     }
@@ -69,7 +69,7 @@ impl Settings {
         })
     }
 
-    /// Turns forwarding on. Call it when the kernel has the rule.
+    /// Turns forwarding on. Call it after the guard rule is installed.
     pub(super) fn force(&self) -> io::Result<()> {
         self.to_force.iter().try_for_each(|name| {
             let tagged = set(&format!("conf/{name}/tag"), OWN);

@@ -29,11 +29,11 @@ type Port = (Protocol, u16);
 pub(super) struct HostLink<'a> {
     /// The interfaces of the containers' network, and the name of this link's end in that network.
     pub(super) inside: (&'a mut Links, &'a str),
-    /// The IPv4 address of that end.
+    /// The IPv4 address of the link's end in the containers' network.
     pub(super) behind: Ipv4Addr,
 }
 
-/// The ports of this host that answer over IPv6.
+/// The ports of this host that are published over IPv6.
 #[derive(Debug)]
 pub(super) struct HostIpv6 {
     links: Links,
@@ -41,13 +41,14 @@ pub(super) struct HostIpv6 {
     connections: Connections,
     /// The name of the host's end of the link.
     device: String,
-    /// The ports that should answer. The value says whether to reserve the port against other programs.
+    /// The ports that should be published over IPv6. The value says whether to reserve the port against other
+    /// programs.
     wanted: BTreeMap<Port, bool>,
-    /// The ports that were free. Those that other programs may take have no reservation.
+    /// The wanted ports that were free. The reservation is `None` if other programs are allowed to take the port.
     reserved: BTreeMap<Port, Option<Reservation>>,
     /// The ports that other programs use, with the names of these programs.
     taken: BTreeMap<Port, String>,
-    /// The UDP ports for which the conntrack entries are right.
+    /// The published UDP ports at the time when the conntrack entries were last cleaned up.
     datagrams: BTreeSet<u16>,
     /// Whether this process or an earlier one may have changed the host.
     is_on: bool,
@@ -75,8 +76,8 @@ impl HostIpv6 {
         })
     }
 
-    /// Whether a port of `topology` should answer over IPv6. A port that has no tasks stays as it is, so that the
-    /// connections to its last task are reset.
+    /// Whether a port of `topology` should be published over IPv6. A port that has lost all its tasks stays
+    /// published, so that the connections to its last task are reset.
     fn wants(&self, topology: &Topology, port: &PublishedPort) -> bool {
         let stays = port.targets.is_empty() && port.addresses.is_empty();
         topology.leads_to_ipv6(port) || stays && self.wanted.contains_key(&key(port))
@@ -87,7 +88,8 @@ impl HostIpv6 {
         self.wants(topology, port) == self.wanted.contains_key(&key(port))
     }
 
-    /// Selects which of the host's published IPv4 ports also answer over IPv6. Call [`Self::update`] afterwards.
+    /// Selects which of the host's published IPv4 ports are also published over IPv6. Call [`Self::update`]
+    /// afterwards.
     pub(super) fn choose<'a>(
         &mut self,
         topology: &Topology,
@@ -97,8 +99,8 @@ impl HostIpv6 {
         self.wanted = wanted.map(|port| (key(port), port.is_reserved)).collect();
     }
 
-    /// Adapts the host to the ports, and to its present interfaces and settings. `prefix` is `None` unless the
-    /// containers' network has its IPv6 rules.
+    /// Configures the host for the chosen ports, given its current interfaces and settings. `prefix` is `None`
+    /// unless the containers' network has its IPv6 rules.
     pub(super) fn update(&mut self, prefix: Option<Prefix>, link: HostLink<'_>) -> io::Result<()> {
         let prefix = prefix.filter(|_prefix| !self.wanted.is_empty());
         self.cannot_forward = prefix.is_some() && !is_possible();
@@ -144,8 +146,8 @@ impl HostIpv6 {
         Ok(())
     }
 
-    /// Reserves the wanted ports that are free, and releases all others. A port whose number the node chose is
-    /// only tested here, not reserved. The node itself has tested it only for IPv4.
+    /// Reserves the wanted ports that are free, and releases all other ports. If the node chose a port's number,
+    /// the port is not reserved. It is still tested here, because the node has tested it only for IPv4.
     fn reserve(&mut self) {
         self.reserved.retain(|port, held| self.wanted.get(port) == Some(&held.is_some()));
         let mut before = std::mem::take(&mut self.taken);
@@ -178,7 +180,7 @@ impl HostIpv6 {
                 match (self.datagrams.contains(&from.port()), now.contains(&from.port())) {
                     (true, false) => matches!(from, SocketAddr::V6(from)
                         if self.prefix.is_some_and(|prefix| prefix.ipv4(*from.ip()).is_some())),
-                    // Only addresses of this host can be bound.
+                    // The bind succeeds only if the address belongs to this host.
                     (false, true) => UdpSocket::bind((from.ip(), 0)).is_ok(),
                     (true, true) | (false, false) => false,
                 }
@@ -198,7 +200,8 @@ impl HostIpv6 {
             self.table.remove()?;
             self.redirect(BTreeSet::new())?;
             self.prefix = None;
-            // This comes last, because it tells the next process that nothing is left.
+            // Turn IPv6 off on the link last, because the next process takes that as the sign that nothing is left
+            // to undo.
             disable_ipv6(&self.device)?;
             self.is_on = false;
         }
@@ -225,7 +228,7 @@ impl HostIpv6 {
         !self.taken.is_empty()
     }
 
-    /// The reasons why some ports answer only over IPv4, although their tasks have IPv6.
+    /// The reasons why some ports are published only over IPv4, although their tasks have IPv6.
     pub(super) fn obstacles(&self) -> impl Iterator<Item = String> {
         let taken = self.taken.iter().map(|((protocol, number), program)| {
             format!("publish port {number}/{protocol} over IPv6: {program} uses it")

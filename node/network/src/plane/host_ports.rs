@@ -16,11 +16,12 @@ fn runs(taken: &TakenPort) -> bool {
     name.is_some_and(|name| Some(name.trim_end()) == taken.program.as_deref())
 }
 
-/// The addresses at which each published UDP port answers. The unspecified address stands for all of them.
+/// The addresses that each published UDP port is bound to. The unspecified address stands for all addresses.
 type Bindings = BTreeMap<u16, BTreeSet<Ipv4Addr>>;
 
-/// Whether a conntrack entry with the reply source `from` may contradict the new bindings of its port. Entries
-/// that lead to containers have the source `behind`; the next packet restores those that are still valid.
+/// Whether a conntrack entry with the reply source `from` may contradict the new bindings of its port. All entries
+/// that forward to containers have the reply source `behind`, so valid entries may be reported too. The next
+/// packet recreates such an entry.
 fn is_stale(
     [before, now]: [&Bindings; 2],
     from: SocketAddrV4,
@@ -55,8 +56,9 @@ impl HostPorts {
         Ok(Self { connections: Connections::of(Family::Ipv4)?, datagrams, reserved, taken })
     }
 
-    /// Reserves those of `ports` that are free, and releases all others. The node's own UDP ports `of_node` are
-    /// never published, even while the daemon is down: a container would get the packets of the other nodes.
+    /// Reserves those of `ports` that are free, and releases all other ports. `of_node` lists the node's own UDP
+    /// ports. They are never published, even while the daemon is down, because a container would then receive the
+    /// packets from other nodes.
     pub(super) fn set(&mut self, ports: &[PublishedPort], of_node: &BTreeSet<u16>) {
         let is_of_node = |port: &&PublishedPort| {
             port.protocol == Protocol::Udp && of_node.contains(&port.published)
@@ -93,15 +95,16 @@ impl HostPorts {
                         self.taken.push(TakenPort { protocol, port, program, process });
                     }
                 }
-                // The kernel has no such protocol, for example.
+                // Another error, for example because the kernel does not support the protocol. The port is
+                // published without a reservation.
                 Err(_other) => {}
             }
         }
     }
 
     /// Deletes the conntrack entries of UDP ports that were published, unpublished or bound to other addresses, so
-    /// that the change also applies to active clients. The rules for `ports` must exist already. They lead to
-    /// `behind`.
+    /// that the change also applies to active clients. The rules that forward `ports` to `behind` must exist
+    /// already.
     pub(super) fn redirect(&mut self, ports: &[PublishedPort], behind: Ipv4Addr) -> io::Result<()> {
         let published =
             ports.iter().filter(|it| it.protocol == Protocol::Udp && !self.is_taken(it));
@@ -115,7 +118,7 @@ impl HostPorts {
             return Ok(());
         }
         let before = &self.datagrams;
-        // Only addresses of this host can be bound.
+        // The bind succeeds only if the address belongs to this host.
         let is_local = |address: Ipv4Addr| UdpSocket::bind((address, 0)).is_ok();
         self.connections.forget(Flows::Datagrams, &|from| {
             matches!(from, SocketAddr::V4(from) if is_stale([before, &now], from, behind, is_local))
@@ -124,12 +127,12 @@ impl HostPorts {
         Ok(())
     }
 
-    /// The ports that programs of this host have.
+    /// The ports that other programs on this host use.
     pub(super) fn taken(&self) -> &[TakenPort] {
         &self.taken
     }
 
-    /// Whether a port is not published, because a program has it.
+    /// Whether a port is left unpublished because another program uses it.
     pub(super) fn is_taken(&self, port: &PublishedPort) -> bool {
         self.taken.iter().any(|it| (it.protocol, it.port) == (port.protocol, port.published))
     }

@@ -1,7 +1,7 @@
 //! The addresses and routes of a container's interface.
 //!
-//! The data plane sets them when a container starts. The daemon changes them while it runs, because only the
-//! daemon knows the container's process.
+//! The data plane sets the addresses and routes when a container starts. The daemon changes them while the
+//! container runs, because only the daemon knows the container's process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -25,8 +25,9 @@ pub(super) const INSIDE: &str = "eth0";
 
 /// Sets the routes of a container that has `addresses`. Call it in the container's namespace.
 ///
-/// Published ports lead to the first address in `with_ipv6`, or to the first of `addresses` if there is none. A
-/// UDP server has to reply from that address, so it is the source of the default route.
+/// Published ports are forwarded to the first address in `with_ipv6`, or to the first of `addresses` if
+/// `with_ipv6` is empty. A UDP server has to reply from that address, so the default route uses it as the source
+/// address.
 pub(super) fn set_routes_inside(
     links: &mut Links,
     addresses: &BTreeMap<ObjectId, Ipv4Addr>,
@@ -51,9 +52,10 @@ pub(super) fn route_to(address: Ipv4Addr, device: &str) -> Route<'_> {
     Route::new(Subnet::one(address), device).from(GATEWAY)
 }
 
-/// Gives a running container exactly these `addresses`, and their IPv6 addresses in the networks of `ipv6`. Its
-/// connections at the remaining addresses continue. `namespace` is the name of the containers' network, and `pid`
-/// a process of the container. A container without an interface stays as it is. Blocks, and is safe to repeat.
+/// Gives a running container exactly these `addresses`, plus their IPv6 forms in the networks of `ipv6`.
+/// Connections on the addresses that remain are not interrupted. `namespace` is the name of the containers'
+/// network, and `pid` is a process of the container. A container without an interface stays unchanged. Blocks, and
+/// is safe to repeat.
 ///
 /// # Errors
 /// When the process is not in the container, the node has no IPv6, or the kernel refuses. The container loses
@@ -68,7 +70,7 @@ pub fn readdress(
     let namespace = Namespace::named(namespace)?;
     let (mut outside, device) = (within(&namespace, Links::here)?, task_device(task));
     let Some(index) = outside.index(&device) else { return Ok(()) };
-    // The routes to the container are added last, so they tell which addresses it has.
+    // The routes to the container are added last, so the existing routes show which addresses are fully set up.
     let routes = outside.routes()?.into_iter().filter(|route| route.interface == index);
     let before: BTreeSet<Ipv4Addr> = routes.map(|route| route.to.first()).collect();
     let after: BTreeSet<Ipv4Addr> = addresses.values().copied().collect();
@@ -80,8 +82,9 @@ pub fn readdress(
     if before == after && ipv6_before == ipv6_after {
         return Ok(());
     }
-    // Without its route, an address fails the reverse path check. This comes first, because a container can make
-    // the later steps fail, for example by renaming its interface.
+    // Removing an address's route cuts the address off, because its packets then fail the reverse path check.
+    // Remove the routes first, because a container can make the later steps fail, for example by renaming its
+    // interface.
     before.difference(&after).try_for_each(|old| outside.remove_route(&route_to(*old, &device)))?;
     for old in ipv6_before.difference(&ipv6_after) {
         outside.remove_ipv6_route(&Ipv6Route { to: *old, interface: &device, via: None })?;

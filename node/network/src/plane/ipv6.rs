@@ -1,7 +1,7 @@
 //! IPv6 in the containers' network on this node: its rules, its routes, and the addresses of containers.
 //!
-//! IPv6 is off on every interface until a network has it. It stays off on the links to containers in other
-//! networks. No interface of this namespace has a link-local address.
+//! IPv6 is off on every interface until some network has IPv6. Even then, IPv6 stays off on the links to
+//! containers that are not in such a network. No interface of this namespace has a link-local address.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -30,7 +30,7 @@ pub(super) struct Ipv6Network {
     table: Table,
     /// The name of the overlay device.
     overlay: &'static str,
-    /// With the prefix, this is the source of ICMPv6 errors and of hairpin NAT.
+    /// The IPv6 form of this address is the source address of ICMPv6 errors and of hairpin NAT.
     gateway: Ipv4Addr,
     /// The numbers of the nodes for which this process has added policy routes.
     policy_routes: BTreeSet<u32>,
@@ -45,7 +45,7 @@ pub(super) struct Ipv6Network {
 pub(super) struct Link<'a> {
     /// The network namespace of the container, and the name of the interface there.
     pub(super) inside: (&'a File, &'a str),
-    /// The same for the containers' network.
+    /// The namespace of the containers' network, and the name of the interface there.
     pub(super) outside: (&'a Namespace, &'a str),
 }
 
@@ -70,8 +70,8 @@ impl Ipv6Network {
         })
     }
 
-    /// Applies a topology. IPv6 is only on while the kernel has rules for it. `host` is the name of the
-    /// interface to the host, and `behind` its IPv4 address.
+    /// Applies a topology. IPv6 is on only while the kernel has IPv6 rules. `host` is the name of the interface to
+    /// the host, and `behind` is the IPv4 address of that interface.
     pub(super) fn set(
         &mut self,
         namespace: &Namespace,
@@ -99,8 +99,8 @@ impl Ipv6Network {
             })?;
             self.links.add_ipv6_address("lo", prefix.address(self.gateway))?;
             self.links.add_ipv6_address(host, prefix.address(behind))?;
-            // Only replies to clients use this route. All other packets need the route too, in order to reach the
-            // rule that refuses them.
+            // Only replies to clients actually leave through this route. Other packets to the outside also need a
+            // route, or they would never reach the rule that refuses them.
             let via = Some((HOP, Ipv6Addr::UNSPECIFIED));
             self.links.add_ipv6_route(&Ipv6Route { to: Ipv6Subnet::ALL, interface: host, via })?;
         }
@@ -116,7 +116,8 @@ impl Ipv6Network {
 
     /// Routes replies to outside clients through the nodes with these numbers. Call it while IPv6 is ready.
     pub(super) fn set_policy_routes(&mut self, wanted: &BTreeSet<u32>) -> io::Result<()> {
-        // A kernel without policy routing for IPv6 cannot have any policy routes, so an error counts as none.
+        // A kernel without policy routing for IPv6 cannot have any policy routes, so an error is treated as an
+        // empty list.
         let there = self.links.policy_routes(Family::Ipv6).unwrap_or_default();
         for old in there.iter().filter(|number| !wanted.contains(number)) {
             self.links.remove_ipv6_policy_route(&entry::policy_route(*old))?;
@@ -172,9 +173,8 @@ impl Ipv6Network {
 }
 
 impl Link<'_> {
-    /// Adds the IPv6 addresses that belong to these IPv4 addresses, and their routes. `router` has the links of
-    /// the containers' network. The default route is for replies to the clients of published ports. Safe to
-    /// repeat.
+    /// Adds the IPv6 forms of these IPv4 addresses, and their routes. `router` has the links of the containers'
+    /// network. The default route is for replies to the clients of published ports. Safe to repeat.
     pub(super) fn add_ipv6(
         &self,
         router: &mut Links,

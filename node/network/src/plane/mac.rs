@@ -10,7 +10,7 @@ use crate::kernel::{Links, set};
 /// Parses the MAC address of an interface, like `02:42:ac:11:00:02`.
 ///
 /// # Errors
-/// When it is malformed, zero, or a multicast address. The message is for users.
+/// When the address is malformed, zero, or a multicast address. The message is for users.
 pub fn parse_mac(text: &str) -> Result<[u8; 6], String> {
     let byte = |part: &str| {
         let is_hex = part.len() == 2 && part.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -33,7 +33,8 @@ pub fn parse_mac(text: &str) -> Result<[u8; 6], String> {
 pub fn set_mac(text: &str) -> io::Result<()> {
     let (address, mut links) = (parse_mac(text).map_err(io::Error::other)?, Links::here()?);
     let index = links.index(INSIDE).ok_or(io::ErrorKind::NotFound)?;
-    // IPv6 has permanent neighbour entries for the address that the data plane has set.
+    // With IPv6, permanent neighbour entries hold the MAC address that the data plane has set, so the address must
+    // not change.
     if !links.ipv6_routes(index)?.is_empty() {
         return Err(io::Error::other("a container in a network with IPv6 cannot choose its MAC"));
     }

@@ -1,5 +1,5 @@
 //! The data plane: a process beside the daemon that carries the packets of containers and answers their DNS
-//! queries. It continues while the daemon restarts, and needs no leader.
+//! queries. The data plane keeps running while the daemon restarts, and needs no leader.
 
 #[cfg(test)]
 mod change_tests;
@@ -57,8 +57,8 @@ use crate::dns::Server;
 use crate::kernel::ignore_termination_signals;
 use crate::shared::Shared;
 
-/// The first argument with which the program becomes a data plane. The others are its directory, the node's id and
-/// the address for frames.
+/// If this is the first argument, the program runs as a data plane. The other arguments are the data plane's
+/// directory, the node's id and the address for frames.
 pub const ARGUMENT: &str = "data-plane";
 const NAME: &std::ffi::CStr = c"data-plane";
 /// The file that a running data plane locks.
@@ -77,7 +77,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
     Some(match run(Path::new(dir), node, listen) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // The daemon reads this.
+            // The daemon reads the reason from this file.
             fs::write(Path::new(dir).join(crate::FAILURE), error.to_string()).ok();
             ExitCode::FAILURE
         }
@@ -89,7 +89,7 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     rustix::thread::set_name(NAME).ok();
     ignore_termination_signals();
     fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
-    // Each published port and each open question of a container has a descriptor.
+    // Each published port and each pending DNS query needs a file descriptor.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
@@ -100,7 +100,7 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
         .mode(0o600)
         .open(dir.join(LOCK))?;
     exit_on_panic(&dir.join(crate::FAILURE));
-    // The former data plane may be ending.
+    // Wait for the lock, because the previous data plane may still be exiting.
     flock(&lock, FlockOperation::LockExclusive)?;
     let about = |what: &str| {
         let what = what.to_owned();

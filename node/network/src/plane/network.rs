@@ -26,8 +26,8 @@ use crate::kernel::{
 };
 use crate::topology::Topology;
 
-/// The first address for the veth pairs between a host and its containers' network. The interface index selects a
-/// pair of addresses.
+/// The start of the address range for the veth pairs between a host and its containers' network. The interface
+/// index selects two addresses from this range.
 const LINKS: u32 = u32::from_be_bytes([169, 254, 64, 0]);
 const LINKS_MAX: u32 = 8192;
 /// The MTU of containers. With the overhead of a frame, a packet fits into an MTU of 1500.
@@ -37,8 +37,8 @@ const LINK_MTU: u32 = 1500;
 /// Names of interfaces.
 pub(super) const OVERLAY: &str = "overlay";
 const HOST: &str = "host";
-/// Settings that are off in the containers' network. Containers must not change its routes or choose the route of
-/// a packet. All of them must get an answer to their ARP requests for the gateway.
+/// Settings that are off in the containers' network. Containers must not be able to change the network's routes or
+/// to choose the route of a packet. Every container must get a reply to its ARP requests for the gateway.
 const OFF: [&str; 9] = [
     "accept_local",
     "accept_redirects",
@@ -53,7 +53,7 @@ const OFF: [&str; 9] = [
 /// The table of nftables in the containers' network.
 const TABLE: &str = "swarm";
 
-/// Takes the description and the result of a step.
+/// A callback that takes the description and the result of a step.
 type Note<'a> = &'a mut dyn FnMut(&str, io::Result<()>);
 
 /// The containers' network on this node.
@@ -76,33 +76,36 @@ pub(super) struct ContainerNetwork {
     behind: Ipv4Addr,
 }
 
-/// The devices for packets to and from other nodes: those between containers, and those of clients outside.
+/// The devices for packets to and from other nodes: one for traffic between containers, and one for the traffic of
+/// outside clients.
 #[derive(Debug)]
 pub(super) struct Devices {
     pub(super) overlay: Tun,
     pub(super) ingress: Tap,
 }
 
-/// The name of a node's interface on the host. Its namespace and its nftables table have the same name.
+/// The name of a node's interface on the host. The node's namespace and nftables table have the same name.
 pub fn interface(node: &str) -> String {
     format!("{PREFIX}{}", node.chars().take(8).collect::<String>())
 }
 
-/// Makes this namespace a router. It sets every relevant value, because a new namespace inherits the host's.
+/// Makes this namespace a router. Every relevant setting is written, because a new namespace inherits the host's
+/// settings.
 fn set_up_forwarding() -> io::Result<()> {
-    // This setting resets others, so it comes first.
+    // Writing this setting resets other settings, so it comes first.
     set("ip_forward", "1")?;
     for setting in OFF {
         set(&format!("conf/all/{setting}"), "0")?;
         set(&format!("conf/default/{setting}"), "0")?;
     }
-    // The reverse path of each packet must lead back to its interface, so no container can use the address of
-    // another one. The setting applies to interfaces that are created later.
+    // The route back to a packet's source must use the interface that the packet arrived on, so no container can
+    // use another container's address. The setting applies to interfaces that are created later.
     set("conf/all/rp_filter", "0")?;
     set("conf/default/rp_filter", "1")?;
-    // The DNS server has a loopback address. Nothing else listens there.
+    // The DNS server has a loopback address. Nothing else listens on a loopback address in this namespace.
     set("conf/default/route_localnet", "1")?;
-    // IPv6 is turned on for single interfaces. Writing this setting again would turn it off for them.
+    // IPv6 is later turned on for individual interfaces. Write the `all` setting only once, because writing it
+    // again would turn IPv6 off on those interfaces.
     if ipv6_setting("all", "disable_ipv6").as_deref() != Some("1") {
         disable_ipv6("all")?;
     }
@@ -122,7 +125,8 @@ impl ContainerNetwork {
             links.set_up("lo")?;
             links.add_address("lo", GATEWAY)?;
             links.set_ethernet(entry::INTERFACE, entry::OWN)?;
-            // Clients can have any address. The other nodes' data planes have checked the packets.
+            // Outside clients can have any address, so turn the reverse path filter off. The other nodes' data
+            // planes have checked the packets.
             set(&format!("conf/{}/rp_filter", entry::INTERFACE), "0")?;
             for device in [OVERLAY, entry::INTERFACE] {
                 links.set_mtu(device, MTU)?;
@@ -168,7 +172,7 @@ impl ContainerNetwork {
         self.host_links.add_address(&self.device, swarm_model::container::NODE_ADDRESS)?;
         self.host_links.set_up(&self.device)?;
         self.host_links.add_route(&Route::new(to(behind), &self.device))?;
-        // Connections from this host's loopback addresses to published ports go through here.
+        // Connections from this host's loopback addresses to published ports pass through this link.
         set(&format!("conf/{}/route_localnet", self.device), "1")?;
         self.links.add_address(HOST, behind)?;
         self.links.set_up(HOST)?;
@@ -181,7 +185,7 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Changes the routes and rules of containers for a topology, which may be the same as before. Call
+    /// Updates the routes and rules in the containers' network for a topology. The topology may be unchanged. Call
     /// [`Self::set_host`] afterwards.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
@@ -218,7 +222,7 @@ impl ContainerNetwork {
         self.host_ipv6.update(self.ipv6.prefix(), link)
     }
 
-    /// The ports of this host that answer over IPv6.
+    /// The ports of this host that are published over IPv6.
     pub(super) fn host_ipv6(&self) -> &HostIpv6 {
         &self.host_ipv6
     }
@@ -236,7 +240,7 @@ impl ContainerNetwork {
         self.table.patch(&before, &after)
     }
 
-    /// Whether the kernel has the rules that keep containers apart, and away from the ports of nodes.
+    /// Whether the kernel has the rules that isolate containers from each other and from the ports of nodes.
     pub(super) fn has_rules(&self) -> bool {
         self.table.is_known() && self.host_table.is_known()
     }
@@ -251,7 +255,7 @@ impl ContainerNetwork {
         self.ipv6.prefix().is_some()
     }
 
-    /// The published ports that other programs of this host have.
+    /// The published ports that other programs on this host use.
     pub(super) fn taken(&self) -> &[TakenPort] {
         self.host_ports.taken()
     }
@@ -289,7 +293,8 @@ impl ContainerNetwork {
         for old in there.difference(&wanted) {
             self.links.remove_policy_route(&entry::policy_route(*old))?;
         }
-        // Routes of an earlier process lost their next hops when the interface got its MAC address again.
+        // Add the routes of an earlier process again. They lost their next hops when this process set the
+        // interface's MAC address.
         let is_missing =
             |number: &&u32| !there.contains(number) || !self.policy_routes.contains(number);
         for new in wanted.iter().filter(is_missing) {
@@ -309,7 +314,7 @@ impl ContainerNetwork {
         inside: &File,
     ) -> io::Result<()> {
         let (name, peer_in) = (task_device(task), self.namespace.as_fd());
-        // An earlier start may have failed after this step.
+        // An earlier start of the task may have failed after it created the interface.
         self.links.remove(&name)?;
         within(inside, || {
             let mut links = Links::here()?;
@@ -345,7 +350,7 @@ impl ContainerNetwork {
         self.links.remove(&task_device(task))
     }
 
-    /// The name of its interface, namespace and table on the host.
+    /// The name of this network's interface, namespace and table on the host.
     pub(super) fn name(&self) -> &str {
         &self.device
     }

@@ -14,13 +14,13 @@ use super::peers::Peers;
 use super::signal::Signal;
 use crate::time::now;
 
-/// How long all nodes together may take for a measurement.
+/// Time limit for measuring the paths to all nodes.
 const MEASURED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The signals between this thread and the others.
 #[derive(Debug, Default)]
 pub(super) struct Paths {
-    /// The thread sleeps until the next packet.
+    /// Whether the thread sleeps until the next packet.
     rests: AtomicBool,
     news: Signal,
     answers: Signal,
@@ -61,7 +61,8 @@ impl Paths {
                     silent = now_silent;
                     change();
                 }
-                // The long pauses for a silent node must not delay the checks of the others.
+                // The pauses between probes to a silent node are long. They must not delay the checks of other
+                // nodes, so a packet has to wake the thread during such a pause.
                 let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
                 let has_rested = self.rests.swap(rests, Ordering::Relaxed);
                 // Check once more before sleeping. A packet that was sent during these checks was not counted, and

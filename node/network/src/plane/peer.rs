@@ -1,4 +1,4 @@
-//! One of the other nodes: its address, the keys for frames to it, and the path there.
+//! One of the other nodes: its address, the keys for frames to the node, and the state of the path to the node.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ const NEARLY: usize = 64;
 #[derive(Debug, Default)]
 struct Sealers {
     current: Option<Arc<Sealer>>,
-    /// Used when the node has confirmed that it has the same key.
+    /// The next key. It is used once the node has confirmed that it has the same key.
     next: Option<Arc<Sealer>>,
     since: Option<Instant>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Peer {
     /// The address that the cluster knows.
     expected: Mutex<SocketAddr>,
     sealers: Mutex<Sealers>,
-    /// The counter of the next frame to it, with any key.
+    /// The counter of the next frame to the node. All keys share this counter.
     pub(super) counter: Arc<AtomicU64>,
     /// The first frame that arrives with this ticket number confirms the next key; 0 if no key awaits
     /// confirmation.
@@ -41,7 +41,7 @@ pub(super) struct Peer {
     /// The present result of `path`, for the threads that forward packets.
     limit: AtomicUsize,
     is_measured: AtomicBool,
-    /// Milliseconds from `born` to its last frame; 0 before the first one.
+    /// Milliseconds from `born` to the node's last frame; 0 before its first frame.
     heard: AtomicU64,
     born: Instant,
     sent: AtomicU64,
@@ -89,8 +89,8 @@ impl Peer {
         *lock(&self.place)
     }
 
-    /// Sets the address that the cluster knows. An unchanged address is ignored while the node answers at another
-    /// one: the node has moved, and the cluster learns that later.
+    /// Sets the node's address from the cluster state. If that address is unchanged but the node answers at a
+    /// different address, the call has no effect: the node has moved, and the cluster state is not updated yet.
     pub(super) fn expect_at(&self, place: SocketAddr) {
         let is_new = std::mem::replace(&mut *lock(&self.expected), place) != place;
         if is_new || self.is_silent() {
@@ -119,7 +119,7 @@ impl Peer {
         }
     }
 
-    /// Records frames to the node, which have up to `each` bytes.
+    /// Records frames that were sent to the node. `each` is the maximum size of one frame.
     pub(super) fn record_sent(&self, bytes: usize, each: usize) {
         self.sent.fetch_add(u64::try_from(bytes).unwrap_or_default(), Ordering::Relaxed);
         if each > path::LEAST || each + NEARLY >= self.limit.load(Ordering::Relaxed) {
@@ -139,8 +139,8 @@ impl Peer {
         [&sealers.current, &sealers.next].into_iter().flatten().any(|it| it.is_for(ticket))
     }
 
-    /// Installs a new key. Without `confirms`, it is used at once. Otherwise it is used after the node's first
-    /// frame with that ticket number, which proves that the node has the key.
+    /// Installs a new key. Without `confirms`, the key is used at once. Otherwise the key is used after the node
+    /// has sent a frame with the ticket number `confirms`, because that frame proves that the node has the key.
     pub(super) fn install(&self, sealer: Sealer, confirms: Option<u32>) {
         let mut sealers = lock(&self.sealers);
         sealers.since = Some(now());

@@ -33,7 +33,7 @@ struct Issued {
     opener: Option<Arc<Opener>>,
 }
 
-/// An immutable state of all peers, for the threads that forward packets.
+/// An immutable snapshot of all peers, for the threads that forward packets.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Routes {
     peers: BTreeMap<NodeId, Arc<Peer>>,
@@ -64,19 +64,20 @@ impl Routes {
         self.peers.values()
     }
 
-    /// The node of the container to which a packet goes.
+    /// The node that hosts the destination container of a packet.
     pub(super) fn to(&self, packet: &[u8]) -> Option<&Arc<Peer>> {
         let ipv6 = || self.ipv4_of(packet)?[1];
         self.remote.get(&addresses(packet).map(|(_, to)| to).or_else(ipv6)?)
     }
 
-    /// The IPv4 addresses of the source and destination of an IPv6 packet. Outside addresses have none.
+    /// The IPv4 forms of the source and destination addresses of an IPv6 packet. An address outside the cluster
+    /// has no IPv4 form.
     fn ipv4_of(&self, packet: &[u8]) -> Option<[Option<Ipv4Addr>; 2]> {
         let (prefix, (from, to)) = (self.prefix?, ipv6_addresses(packet)?);
         Some([prefix.ipv4(from), prefix.ipv4(to)])
     }
 
-    /// The node with this number, through which clients have connected.
+    /// The entry node with this number.
     pub(super) fn entered(&self, number: u32) -> Option<&Arc<Peer>> {
         self.entries.get(&number)
     }
@@ -87,7 +88,7 @@ impl Routes {
         Some((&issued.peer, issued.opener.as_ref()?))
     }
 
-    /// The destination of a packet from `peer`; `None` if the peer may not use its addresses.
+    /// The destination of a packet from `peer`; `None` if the peer is not allowed to use the packet's addresses.
     pub(super) fn admit(&self, peer: &Peer, packet: &[u8]) -> Option<Destination> {
         if let Some(both) = addresses(packet) {
             return self.place(peer, both);
@@ -105,7 +106,7 @@ impl Routes {
         }
     }
 
-    /// The same for the addresses of an IPv4 packet.
+    /// Like [`Self::admit`], for the source and destination addresses of an IPv4 packet.
     fn place(&self, peer: &Peer, (from, to): (Ipv4Addr, Ipv4Addr)) -> Option<Destination> {
         let is_container =
             |address| self.local.contains(&address) || self.remote.contains_key(&address);
@@ -119,7 +120,8 @@ impl Routes {
     }
 
     /// Whether an outside client can have this address. An unknown address inside a network is either forged, or
-    /// belongs to a task that this node does not know yet. Such a task sends its packet again.
+    /// belongs to a task that this node does not know yet. Dropping its packet is safe, because such a task
+    /// retransmits.
     fn may_be_outside(&self, address: Ipv4Addr) -> bool {
         let is_in_network = self.subnets.iter().any(|subnet| subnet.contains(address));
         !is_in_network && !address.is_loopback() && !self.local.contains(&address)
@@ -182,8 +184,8 @@ impl Peers {
         });
     }
 
-    /// Replaces the addresses of one part of the topology by those of another. `places` are the addresses of all
-    /// nodes.
+    /// Replaces the task addresses in one part of the topology with the addresses in its new version. `places` are
+    /// the addresses of all nodes.
     pub(super) fn change_tasks(
         &self,
         [before, after]: [&Topology; 2],
@@ -200,7 +202,7 @@ impl Peers {
         });
     }
 
-    /// Issues a ticket to a node. Its key is known when the node has answered.
+    /// Issues a ticket to a node. The ticket's key can be derived only after the node has answered.
     pub(super) fn offer(&self, node: NodeId) -> Result<Hello, String> {
         self.issue(node, None)
     }
@@ -238,7 +240,8 @@ impl Peers {
             let opener = sender.map(|start| Arc::new(Opener::new(&ticket, start)));
             let Routes { issued, order, .. } = routes;
             if sender.is_none() {
-                // The last offer was not answered. It must not displace keys that the node still uses.
+                // Drop earlier offers that were never answered, so that they do not displace keys that the node
+                // still uses.
                 issued.retain(|_, it| it.peer.node != node || it.opener.is_some());
                 order.retain(|number| issued.contains_key(number));
             }
@@ -369,7 +372,7 @@ mod tests {
 
     #[test]
     fn packets_of_other_nodes_have_their_places() {
-        // Both prefer the same number.
+        // Both nodes prefer the same number.
         let [a, b] = [1, 1 << 32].map(NodeId::from_raw);
         let [local, of_a, of_b, outside, other] =
             [1, 2, 3, 4, 5].map(|last| Ipv4Addr::new(10, 0, 0, last));

@@ -1,5 +1,5 @@
-//! Reconciles the kernel's state with the newest topology. It retries failed steps, restores what other programs
-//! remove, and avoids silent nodes.
+//! Reconciles the kernel's state with the newest topology. The reconciler retries failed steps, restores rules and
+//! settings that other programs remove, and steers traffic away from silent nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -37,7 +37,8 @@ const MANY: usize = 1000;
 struct State {
     network: ContainerNetwork,
     forwarding: HostForwarding,
-    /// `None` until the daemon has sent it. Until then, the kernel keeps what an earlier process has set.
+    /// `None` until the daemon has sent a topology. Until then, the kernel keeps the state that an earlier process
+    /// has set.
     wanted: Option<Topology>,
     /// The silent nodes that the rules avoid.
     avoided: BTreeSet<NodeId>,
@@ -128,7 +129,7 @@ impl Reconciler {
                 state.network.forget_rules();
                 state.forwarding.forget_rules();
             }
-            // The next event or topology tries again.
+            // Ignore a failure: the update is retried on the next event or topology.
             state.forwarding.update().ok();
             let has_failed = state.wanted.is_some() && state.network.update_host_ipv6().is_err();
             if is_changed || has_failed || state.has_problems() {

@@ -35,12 +35,12 @@ pub(super) struct Plane {
     pub(super) shared: Arc<Shared>,
     pub(super) paths: Arc<Paths>,
     pub(super) watcher: Arc<Watcher>,
-    /// Whether a request has ended this process.
+    /// Whether a request has told this process to exit.
     pub(super) ends: AtomicBool,
 }
 
 impl Plane {
-    /// Serves until a request ends this process.
+    /// Serves until a request tells this process to exit.
     pub(super) fn serve(self: &Arc<Self>, listener: &UnixListener) {
         while !self.ends.load(Ordering::Relaxed) {
             let Ok((mut stream, _)) = listener.accept() else {
@@ -56,7 +56,7 @@ impl Plane {
                 let response = plane.answer(request, &stream).unwrap_or_else(Response::Failed);
                 write(&mut stream, &response)?;
                 if plane.ends.load(Ordering::Relaxed) {
-                    // Wakes the thread that accepts.
+                    // Wakes the thread that is blocked in `accept`.
                     drop(UnixStream::connect_addr(&stream.local_addr()?)?);
                 }
                 if is_watcher {
@@ -97,7 +97,7 @@ impl Plane {
                 self.status().map(Response::Status).map_err(why)
             }
             Request::Set(mut topology) => {
-                // The actual port differs from the configured one if that was in use.
+                // The actual port differs from the configured port if the configured port was in use.
                 topology.closed.own.extend(self.forwarder.port().ok());
                 self.peers.set(&topology);
                 let problems = self.reconciler.set(*topology);
@@ -144,8 +144,8 @@ impl Plane {
     }
 }
 
-/// The network namespace of the client. It must differ from that of this process, or attaching would replace the
-/// host's routes.
+/// The network namespace of the client. It must differ from the namespace of this process, or attaching would
+/// replace the host's routes.
 fn namespace_of(client: Pid, stream: &UnixStream) -> io::Result<File> {
     let namespace = File::open(format!("/proc/{}/ns/net", client.as_raw_nonzero()))?;
     // While the connection is open, the pid still belongs to the client.

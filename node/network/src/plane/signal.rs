@@ -24,7 +24,8 @@ impl Signal {
         self.changed.notify_all();
     }
 
-    /// Waits until there were more than `known` notifications, or until the time `until`. Returns their number.
+    /// Waits until the number of notifications exceeds `known`, or until the time `until`. Returns the number of
+    /// notifications.
     pub(super) fn wait(&self, known: u64, until: Option<Instant>) -> u64 {
         let count = self.count.lock().unwrap_or_else(PoisonError::into_inner);
         let is_known = |count: &mut u64| *count == known;

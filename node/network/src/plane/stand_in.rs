@@ -14,14 +14,16 @@ use super::network::MTU;
 use crate::device::task_device;
 use crate::kernel::{Links, Namespace, VethPair, disable_ipv6, in_new_namespace, within};
 
-/// A namespace that is connected like a container, but has no process and no IPv6. The kernel removes it with its
-/// interface and routes when this value and all its sockets are closed.
+/// A namespace that is connected like a container, but has no process and no IPv6. The kernel removes the
+/// namespace, with its interface and routes, once this value is dropped and all sockets in the namespace are
+/// closed.
 #[derive(Debug)]
 pub struct StandIn(File);
 
 impl StandIn {
-    /// Creates the namespace, and replaces an earlier one of `task`. `namespace` is the name of the containers'
-    /// network. The data plane must be running, and its topology has to list the task as local. Blocks.
+    /// Creates the namespace. An earlier stand-in for `task` is replaced. `namespace` is the name of the
+    /// containers' network. The data plane must be running, and its topology has to list the task as local.
+    /// Blocks.
     ///
     /// # Errors
     /// When the kernel refuses.

@@ -1,4 +1,4 @@
-//! A thread that deletes the conntrack entries which keep clients from reaching a running task.
+//! A thread that deletes stale conntrack entries. Such entries keep clients from reaching a running task.
 //!
 //! Each search takes milliseconds, so changes of the topology do not wait for it. One search can cover several
 //! changes.
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed search.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// The addresses that the rules in the kernel know, and the searches that are due.
+/// The task addresses in the kernel's current rules, and the searches that are due.
 #[derive(Debug, Default)]
 struct State {
     /// `None` until the first topology: an earlier process may have left entries.
@@ -32,7 +32,7 @@ struct State {
     prefix: Option<Prefix>,
     /// Whether a task has ended since the last search.
     has_ended: bool,
-    /// The tasks on silent nodes for the next search.
+    /// The tasks on silent nodes that the next search has to cover.
     silent: BTreeSet<Ipv4Addr>,
     problem: Option<String>,
 }
@@ -108,9 +108,9 @@ impl Sweeper {
         });
     }
 
-    /// Deletes the entries of unanswered connection attempts to tasks on `nodes`. The client sends its first
-    /// packet again, which then reaches another task. If the entry stayed, even a later connection from the same
-    /// source port would lead to the silent node.
+    /// Deletes the entries of unanswered connection attempts to tasks on `nodes`. The client retransmits its first
+    /// packet, which then reaches another task. If the entry stayed, even a later connection from the same source
+    /// port would be forwarded to the silent node.
     pub(super) fn avoid(&self, topology: &Topology, nodes: &BTreeSet<NodeId>) {
         let there = topology.remote.iter().filter(|(_, node)| nodes.contains(node));
         self.update(|state| state.silent.extend(there.map(|(address, _)| *address)));

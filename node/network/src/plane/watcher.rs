@@ -1,4 +1,5 @@
-//! The connection that the daemon keeps open. It ends with this process, so the daemon notices that at once.
+//! The connection that the daemon keeps open. It closes when this process exits, so the daemon notices the exit at
+//! once.
 
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
@@ -9,7 +10,8 @@ use std::sync::{Mutex, PoisonError};
 pub(super) struct Watcher(Mutex<Option<UnixStream>>);
 
 impl Watcher {
-    /// Replaces the connection. There is only one daemon, so the previous one has exited.
+    /// Replaces the connection. Only one daemon runs at a time, so the daemon that opened the previous connection
+    /// has exited.
     pub(super) fn set(&self, stream: UnixStream) {
         stream.set_nonblocking(true).ok();
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(stream);

@@ -24,7 +24,7 @@ pub enum HostFirewall {
     Nftables(String),
 }
 
-/// The firewalls that drop what passes through `interface`, which leads to the containers.
+/// The firewalls that drop packets on `interface`, the host's link to the containers' network.
 ///
 /// # Errors
 /// When the kernel has no nftables, or this process is not root.
@@ -43,7 +43,7 @@ pub fn closed_firewalls(interface: &str) -> io::Result<Vec<HostFirewall>> {
 
 /// Whether a rule names this interface, or matches `swarm-*`. Pure.
 fn names(rule: &[u8], interface: &str) -> bool {
-    /// The value for `swarm-*`. Values are filled up with zeros.
+    /// The value that a rule contains for `swarm-*`. Values are padded with zeros.
     const ALL: &[u8] = b"swarm-\0";
     let has = |text: &[u8]| rule.windows(text.len()).any(|part| part == text);
     has(ALL) || has(interface.as_bytes())
@@ -63,7 +63,7 @@ fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
         return None;
     }
     if name == "firewalld" && has("filter_FORWARD") {
-        // Its last rule refuses packets of other interfaces.
+        // The last rule of firewalld refuses packets from all other interfaces.
         return Some(HostFirewall::Firewalld);
     }
     let chain = table.dropping.as_ref()?;
@@ -90,7 +90,7 @@ impl HostFirewall {
         }
     }
 
-    /// The command that lets it accept packets from and to containers.
+    /// The command that makes this firewall accept packets from and to containers.
     pub fn remedy(&self, interface: &str) -> String {
         let both = |from: String, to: String| format!("{from} && {to}");
         let iptables = |program: &str, chain: &str| {

@@ -22,7 +22,7 @@ pub struct Missing {
     pub why: io::Error,
 }
 
-/// Tries all features that networks need, in a network namespace that ends with this call.
+/// Tries all features that networks need, in a temporary network namespace.
 ///
 /// # Errors
 /// When this process cannot have a network namespace, for example without root.

@@ -1,4 +1,5 @@
-//! What networks of containers need from their machine, for `swarm doctor`. Nothing is changed on it.
+//! Checks whether this machine meets the requirements of container networks, for `swarm doctor`. The checks change
+//! nothing on the machine.
 
 mod firewall;
 mod kernel;

@@ -1,4 +1,4 @@
-//! Firewalls of the host that drop the packets of containers, and the commands that let them pass.
+//! Host firewalls that drop the packets of containers, and the commands that let those packets pass.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -13,11 +13,11 @@ use super::host::{Host, has, is_able};
 use super::machine::{Machine, OTHER};
 
 const NFT: &str = "/usr/sbin/nft";
-/// Nobody answers a dropped packet.
+/// A dropped packet gets no reply, so a packet counts as dropped after this timeout.
 const DROPPED_AFTER: Duration = Duration::from_millis(300);
 const PORT: u16 = 80;
 
-/// Two firewalls. The second one lets containers pass in one of its rules.
+/// Two firewalls. The second firewall has a rule that lets the packets of containers pass.
 const RULES: &str = r#"
 table inet strict {
   chain forward { type filter hook forward priority 0; policy drop; }

@@ -101,12 +101,12 @@ impl Host {
         within(&File::open(Path::new("/run/netns").join(&self.name)).unwrap(), work)
     }
 
-    /// Starts a container whose questions for other names go to `servers`.
+    /// Starts a container whose queries for names outside the cluster go to `servers`.
     pub(super) fn container(&self, servers: &[&str]) -> Container {
         self.container_in(SHOP, servers)
     }
 
-    /// Starts a container in a network without a way to the outside.
+    /// Starts a container in an internal network, which has no access to the outside.
     pub(super) fn internal_container(&self) -> Container {
         self.container_in(BACK, &[])
     }
@@ -149,7 +149,8 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         if self.client.ask(&Request::Remove, PATIENCE).is_err() {
-            // The data plane is stuck or has ended. Waiting for a stuck one would hide the test's failure.
+            // The data plane is stuck or has exited. Kill it, because waiting for a stuck process would hide the
+            // test's failure.
             self.plane.kill().ok();
         }
         self.plane.wait().ok();
@@ -181,7 +182,7 @@ impl Drop for Container {
     }
 }
 
-/// The networks by the second number of their addresses. `BACK` is internal.
+/// Each network is identified by the second byte of its addresses. `BACK` is internal.
 const SHOP: u8 = 77;
 const BACK: u8 = 78;
 
@@ -189,7 +190,7 @@ fn id(network: u8) -> ObjectId {
     ObjectId::from_raw(network.into())
 }
 
-/// The network `shop` with `web`, whose tasks are 1 and 2, and `many` without a virtual address.
+/// The network `shop` with two services: `web`, which has tasks 1 and 2, and `many`, which has no virtual address.
 fn topology() -> Topology {
     let service = |name: &str, address, place, count| {
         let endpoint = |slot: u8| Endpoint {

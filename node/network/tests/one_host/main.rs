@@ -1,4 +1,5 @@
-//! Containers of one host: the answers of their DNS server, and whom they reach outside of their networks.
+//! Tests of containers on one host: the answers of their DNS server, and what they can reach outside their
+//! networks.
 #![expect(
     clippy::disallowed_methods,
     clippy::panic,

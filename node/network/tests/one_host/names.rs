@@ -20,7 +20,7 @@ fn question(number: u8, name: &str) -> Vec<u8> {
     message
 }
 
-/// The code of the answer to a question over UDP, and its last byte.
+/// Sends a question over UDP. Returns the response code and the last byte of the answer.
 fn ask(container: &Container, name: &str) -> (u8, u8) {
     container.within(|| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
@@ -57,7 +57,7 @@ fn a_question_is_always_answered_whatever_other_servers_do() {
         let container = host.container(servers);
         let (answered, last) = ask(&container, "example.test");
         assert_eq!((answered, last), (code, if code == 0 { 9 } else { last }), "{servers:?}");
-        // Names of the cluster never wait for others.
+        // Queries for names of the cluster never wait behind forwarded queries.
         assert_eq!(ask(&container, "web").0, 0);
     }
 }
@@ -82,7 +82,7 @@ fn one_container_does_not_take_the_answers_of_others() {
         (socket, (0..200).map(connect).collect::<Vec<_>>())
     });
     assert_eq!((ask(&modest, "example.test").0, ask(&greedy, "web").0), (0, 0));
-    // The excessive questions have failed at once, and the others fail, too.
+    // The queries above the limit have failed at once, and the remaining queries fail too.
     let (socket, connections) = open;
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut answer = [0; 1500];
@@ -113,7 +113,7 @@ fn a_connection_serves_several_questions_and_no_endless_one() {
         stream.read_exact(&mut answer).unwrap();
         assert_eq!((answer[0], answer.last()), (number, Some(&last)), "{name}");
     }
-    // A response is no question, and gets no answer.
+    // A response is not a query, so the server does not answer it.
     stream.write_all(&[0, 12, 0, 0, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
     assert_eq!(stream.read(&mut [0]).unwrap(), 0);
 }

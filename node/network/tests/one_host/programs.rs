@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::host::{Host, MANY, is_able};
 use super::servers::{Behaviour, Upstream};
 
-/// Sources of programs that print the addresses of the name in their argument, each on a line.
+/// The sources of programs that resolve the name in their argument, and print one address per line.
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/one_host");
 
 /// A program that resolves a name.

@@ -14,7 +14,7 @@ use super::machine::{HOST, Machine, OTHER, UNKNOWN};
 const ANY: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 /// The port of a program that is not in a container.
 const PROGRAM: u16 = 99;
-/// After this time, a datagram is sent again: the kernel does not report each refused one.
+/// After this time, a datagram is sent again, because the kernel does not report every refused datagram.
 const AGAIN: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 
 /// A socket that receives datagrams.
@@ -28,8 +28,8 @@ fn client() -> UdpSocket {
     UdpSocket::bind((ANY, 0)).unwrap()
 }
 
-/// Whether a datagram arrives. Otherwise, its sender must learn that it was refused. `client` is bound to the
-/// network of the sender.
+/// Whether a datagram arrives. If it does not arrive, the sender must get an error. `client` is a socket in the
+/// sender's network namespace.
 fn arrives(client: &UdpSocket, to: (Ipv4Addr, u16), server: &UdpSocket, number: u8) -> bool {
     client.connect(to).unwrap();
     let began = Instant::now();
@@ -48,7 +48,7 @@ fn arrives(client: &UdpSocket, to: (Ipv4Addr, u16), server: &UdpSocket, number: 
             assert_eq!(error.kind(), ErrorKind::HostUnreachable, "{to:?}");
             return false;
         }
-        // Repeated datagrams of earlier questions may still be there.
+        // Repeated datagrams from earlier checks may still be queued.
         while let Ok(length) = server.recv(&mut received) {
             if received[..length] == [number] {
                 return true;
@@ -83,7 +83,7 @@ fn only_nodes_reach_the_ports_of_nodes() {
     }
     let host = Host::new("n");
     let machine = Machine::beside(&host);
-    // The data plane has the port for frames at another address.
+    // The data plane has bound the port for frames on a different address, so the test can bind the port here.
     let [mesh, frames] = host.within(|| [server(ANY, MESH), server(HOST, FRAMES)]);
     let [other_mesh, other_frames] = machine.within(|| [MESH, FRAMES].map(|it| server(ANY, it)));
     let container = host.container(&[]);

@@ -1,4 +1,4 @@
-//! Name servers for other names, each at a loopback address of the host.
+//! Upstream DNS servers for names outside the cluster. Each server has a loopback address of the host.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, UdpSocket};
@@ -15,7 +15,7 @@ pub(super) enum Behaviour {
     Silent,
     /// Says that it cannot help.
     Failing,
-    /// Sends messages that are no answers, before the right one.
+    /// Sends messages that are not valid answers, and then the correct answer.
     Lying,
 }
 

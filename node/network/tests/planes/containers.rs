@@ -13,7 +13,8 @@ use crate::hosts::{
 use crate::ipv6::prints;
 use crate::sockets::Place;
 
-/// A program in the host's own network gets no interface, which would replace the host's routes.
+/// Checks that a program in the host's own network namespace cannot get an interface. The interface would replace
+/// the host's routes.
 fn refuses_interface(host: &Host, client: (TaskId, Ipv4Addr)) {
     let mut misplaced = on(&host.name, &program());
     misplaced.arg("run").arg(&host.dir).arg(client.0.to_string());
@@ -36,14 +37,14 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     let [client, local, remote, far_client] = plan.tasks[..] else { panic!() };
     a.serves(local, "one");
     b.serves(remote, "two");
-    // Servers start, and the virtual address leads to each of them in turn.
+    // Servers start, and the virtual address forwards to each of them in turn.
     let expect = |host: &Host, task, server, expected: &str| {
         eventually(&format!("{server}: {expected}"), || match host.gets(task, server) {
             answer if answer == expected => Ok(()),
             answer => Err(answer),
         });
     };
-    // By address: on the same host, and on the other one, in both directions.
+    // Connect by task address: on the same host, and between the hosts in both directions.
     expect(&a, client, local.1, "one for 10.77.0.1");
     expect(&a, client, remote.1, "two for 10.77.0.1");
     expect(&b, far_client, local.1, "one for 10.77.0.4");
@@ -70,7 +71,7 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     assert!(outside(&b, "127.0.0.1:8080").starts_with("two for 169.254."));
     // The containers' own addresses are unknown outside.
     assert_eq!(outside(&a, "10.77.0.3:80"), "");
-    // Containers reach the outside, under the address of their host.
+    // Containers reach the outside, with their host's address as the source.
     let server = on(&b.name, &program()).args(["serve", "99", "host"]).spawn();
     b.children.push(server.unwrap());
     let ask = [&*program().display().to_string(), "ask", "10.99.0.2:99"].map(str::to_owned);

@@ -25,7 +25,7 @@ fn containers_reach_no_loopback_address_of_their_host_and_no_closed_port_by_broa
     let (mesh, program) = (host.socket("0.0.0.0:2377"), host.socket("0.0.0.0:99"));
     let client = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:0");
     client.send_to(b"to all", "10.99.0.255:2377").unwrap();
-    // Containers cannot add this route. So the host has a second line of defence.
+    // Containers cannot add this route. The test adds it in order to check the host's second line of defence.
     ip(&a.inside(), "route add 127.0.0.5 via 169.254.1.2 dev host onlink table local");
     let router = Place::named(&a.inside()).socket("0.0.0.0:0");
     router.send_to(b"to loopback", "127.0.0.5:99").unwrap();
@@ -45,7 +45,7 @@ fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_th
     let plan = Plan::new();
     let outsider = Outsider::new(&a);
     let client = outsider.socket(5000);
-    // The port is not reserved, so a program of the host can have it all the time.
+    // The port is not reserved, so a program on the host can keep it bound during the whole test.
     let program = Place::named(&a.name).socket("0.0.0.0:81");
     let mut open = plan.topology(&a, &b, &[0]);
     open.ports.iter_mut().for_each(|port| port.is_reserved = false);
@@ -53,7 +53,7 @@ fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_th
     closed.ports.clear();
     a.set(closed.clone());
     let server = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:80");
-    // The host remembers where the datagrams of this client go.
+    // The host's conntrack entry remembers the destination of this client's datagrams.
     let to_program = |text: &str| {
         client.send_to(text.as_bytes(), "10.98.0.1:81").unwrap();
         receives(&program, text);

@@ -19,7 +19,7 @@ use crate::sockets::ip;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const BUSYBOX: &str = "/bin/busybox";
 
-/// Repeats an attempt until it succeeds. Servers start at any speed.
+/// Repeats an attempt until it succeeds, because servers may take any time to start.
 pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
     const LONGEST: Duration = Duration::from_secs(120);
     let began = Instant::now();
@@ -96,7 +96,7 @@ impl Host {
         status
     }
 
-    /// The name of its containers' network, and of the interface to it.
+    /// The name of the host's containers' network, which is also the name of the interface to that network.
     pub(crate) fn inside(&self) -> String {
         swarm_network::interface(&self.node.to_string())
     }
@@ -109,7 +109,7 @@ impl Host {
         }
     }
 
-    /// Runs a program as a container with this address. Its second byte is the id of the network.
+    /// Runs a program as a container with this address. The second byte of the address is the id of the network.
     pub(crate) fn container(&self, task: TaskId, address: Ipv4Addr, program: &[&str]) -> Command {
         let mut command = on(&self.name, Path::new("unshare"));
         command
@@ -151,7 +151,8 @@ impl Drop for Host {
             child.kill().and_then(|()| child.wait()).ok();
         }
         if self.client.ask(&Request::Remove, PATIENCE).is_err() {
-            // The data plane is stuck or has ended. Waiting for a stuck one would hide the test's failure.
+            // The data plane is stuck or has exited. Kill it, because waiting for a stuck process would hide the
+            // test's failure.
             self.plane.kill().ok();
             Command::new("ip").args(["netns", "del", &self.inside()]).output().ok();
         }
@@ -167,7 +168,7 @@ pub(crate) fn network() -> ObjectId {
 /// The number of hosts so far.
 static HOSTS: AtomicU8 = AtomicU8::new(0);
 
-/// Another host like the first one, with a wire of its own to the second one.
+/// A third host that is set up like the first host, with its own link to the second host.
 pub(crate) fn third_host(second: &Host, home: &Path) -> Host {
     let number = HOSTS.fetch_add(1, Ordering::Relaxed);
     let name = format!("swt{}-{number}", std::process::id());
@@ -273,7 +274,8 @@ impl Plan {
             is_isolated: false,
             services: vec![web],
         };
-        // All tasks that serve have port 81 of both hosts, and the third task has port 8080 of its own one.
+        // Both hosts forward port 81 to all serving tasks. The host of the third task also forwards port 8080 to
+        // that task.
         let port = |protocol, published, to: &[usize]| PublishedPort {
             protocol,
             published,

@@ -23,7 +23,7 @@ use crate::sockets::{Place, ip, receives};
 pub(crate) const SHOP: u8 = 77;
 const OTHER: u8 = 78;
 pub(crate) const PLAIN: u8 = 79;
-/// The virtual addresses of the service in `SHOP`, and of a balancer whose port 81 leads to the same tasks.
+/// The virtual addresses of the service in `SHOP`, and of a balancer that forwards port 81 to the same tasks.
 const WEB: u8 = 200;
 const BALANCER: u8 = 201;
 
@@ -214,7 +214,8 @@ fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
     }
     // A task cannot use the address of a neighbour in its own network either.
     with_address(&near, a_task).send_to(b"a neighbour", (address(SHOP, 3), 54)).unwrap();
-    // The rules of the first host do not apply to programs in its containers' network, as on a compromised node.
+    // Programs that run directly in the first host's containers' network bypass that host's rules. This simulates
+    // a compromised node.
     for from in [address(SHOP, 4), address(SHOP, WEB), address(OTHER, 1)] {
         ip(&a.inside(), &format!("address add {from}/128 dev lo nodad"));
         let socket = router.socket(&format!("[{from}]:0"));
@@ -363,7 +364,8 @@ fn a_kernel_without_ipv6_only_affects_the_networks_that_need_it() {
     let [mut a, b] = two_hosts(home.path());
     a.client.ask(&Request::End, PATIENCE).unwrap();
     a.plane.wait().unwrap();
-    // Such a kernel lacks these settings. The mount is only visible to the data plane.
+    // A kernel without IPv6 lacks these settings, so a mount hides them. The mount is visible only to the data
+    // plane.
     let script =
         r#"nsenter --net="/run/netns/$0" mount -t tmpfs none /proc/sys/net/ipv6 && exec "$@""#;
     let mut plane = on(&a.name, Path::new("unshare"));
@@ -380,7 +382,8 @@ fn a_kernel_without_ipv6_only_affects_the_networks_that_need_it() {
     let refusal = a.asks(task(SHOP, 1), &["echo", "runs"]);
     assert!(refusal.contains("the kernel has no IPv6"), "{refusal}");
     assert_eq!(a.asks(task(PLAIN, 1), &["echo", "runs"]), "runs\n");
-    // This process cannot remove the namespace from the mounts of the test.
+    // The data plane has its own mounts, so it cannot remove the network namespace from the mounts of the test.
+    // Replace it with a normal data plane.
     a.client.ask(&Request::End, PATIENCE).unwrap();
     a.plane.wait().unwrap();
     a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);

@@ -135,7 +135,7 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
     for (host, last) in [(&*a, 1), (&*b, 2)] {
         ip(&host.name, &format!("address add fd00:99::{last}/64 dev wire nodad"));
     }
-    // Port 82 is bound to an IPv4 address, and port 83 leads to a network without IPv6.
+    // Port 82 is bound to an IPv4 address, and port 83 forwards to a network without IPv6.
     let mut all = topology(&Plan::new(), a, b, &[1]);
     let (mut bound, mut plain) = (all.ports[1].clone(), all.ports[1].clone());
     (bound.published, bound.addresses) = (82, vec![[10, 98, 0, 1].into()]);
@@ -173,7 +173,7 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
             .send_to(from.to_string().as_bytes(), (DOOR, 81))
             .unwrap();
     }
-    // A task only replies.
+    // A task may send only replies to the outside.
     server.send_to(b"unasked", (CLIENT, 80)).unwrap();
     asking.send_to(b"last", (DOOR, 81)).unwrap();
     server.send_to(b"reply", receives(&server, "last")).unwrap();

@@ -1,4 +1,4 @@
-//! What other members can send, and the connections that enter through them.
+//! Tests of the packets that other nodes can send, and of the connections that enter through other nodes.
 
 use swarm_network::control::Request;
 
@@ -51,7 +51,7 @@ fn a_client_can_use_one_port_for_two_nodes() {
     let home = tempfile::tempdir().unwrap();
     let [a, mut b] = two_hosts(home.path());
     let c = third_host(&b, home.path());
-    // Both have the same address.
+    // Both outside clients have the same address.
     let outsiders = [&a, &c].map(Outsider::new);
     let plan = Plan::new();
     let mut of_b = plan.topology(&b, &a, &[2]);

@@ -40,7 +40,7 @@ impl Outsider {
 
     pub(crate) fn asks(&self, how: &str, server: &str) -> String {
         let mut client = self.client(how, server);
-        // A refused client has ended already.
+        // Ignore errors: a client whose connection was refused has already exited.
         client.stdin.take().unwrap().write_all(b"\n").ok();
         let output = client.wait_with_output().unwrap();
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()

@@ -20,7 +20,8 @@ fn path(from: &Host, to: &Host) -> PeerStatus {
     }
 }
 
-/// Sets the largest packet that a host takes from its wire. The other host does not learn that.
+/// Sets the size of the largest packet that a host accepts on its link. The other host is not told about the
+/// limit.
 fn narrow(host: &Host, mtu: &str) {
     run("ip", &["-n", &host.name, "link", "set", "wire", "mtu", mtu]);
 }
@@ -32,7 +33,8 @@ fn large_packets_pass_a_path_that_only_takes_smaller_ones() {
     }
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
-    // Otherwise, packets of the same connection pass the wire as one.
+    // Without this setting, offloading would merge the packets of one connection into one large packet on the
+    // link.
     for host in [&a, &b] {
         run("ip", &["-n", &host.name, "link", "set", "wire", "gso_max_segs", "1"]);
     }
@@ -53,14 +55,15 @@ fn large_packets_pass_a_path_that_only_takes_smaller_ones() {
         both => Err(format!("{both:?}")),
     });
 
-    // The wire still takes what the mesh needs, and drops the rest silently.
+    // The link still carries packets of the size that the mesh needs, and silently drops larger packets.
     narrow(&b, "1310");
     eventually("a smaller path", passes);
     eventually("its size", || match path(&a, &b).mtu {
         Some(1300) => Ok(()),
         mtu => Err(format!("{mtu:?}")),
     });
-    // Datagrams that must not be cut are refused, so their sender learns the size; others travel in fragments.
+    // Large datagrams with "don't fragment" are refused, so their sender learns the path MTU. Other large
+    // datagrams are fragmented.
     b.serves(client, "");
     let ping = [BUSYBOX, "ping", "-c", "5", "-A", "-W", "1", "-s", "1380", &client.1.to_string()];
     eventually("large datagrams", || {

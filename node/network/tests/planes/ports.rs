@@ -83,7 +83,7 @@ fn each_way_of_balancing_chooses_its_task() {
         }
     }
 
-    // A client that goes on sending datagrams gets another task when its own one has ended.
+    // A client that keeps sending datagrams is moved to another task after its current task has ended.
     plan.balance = Balance::Random;
     plan.set([&a, &b], &[2]);
     let mut asking = outsider.client("ask-udp", "10.98.0.1:81");
@@ -122,7 +122,8 @@ fn a_change_that_overfills_a_map_replaces_the_table() {
     a.serves(plan.tasks[1], "one");
     outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
 
-    // This port alone has as many buckets as the map can hold, and the map is not empty.
+    // The buckets of this port alone fill the map's capacity. The map already has other elements, so the change
+    // overflows it.
     let mut after = before.clone();
     let balance = Balance::Client;
     *after.ports.last_mut().unwrap() = PublishedPort { published: 82, balance, ..port };

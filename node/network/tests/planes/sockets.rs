@@ -1,7 +1,7 @@
 //! Sockets of the test in the networks of hosts and containers.
 //!
-//! To show that a datagram does not arrive, a test sends another one after it, which has to be the first to
-//! arrive.
+//! To show that a datagram does not arrive, a test sends a second datagram after it. The second datagram must then
+//! be the first to arrive.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -33,7 +33,7 @@ impl Place {
         Self(network)
     }
 
-    /// Runs `work` in this network. Sockets and processes that it creates stay there.
+    /// Runs `work` in this network namespace. Sockets and processes that `work` creates stay in the namespace.
     pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         let inside = || {
             move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();

@@ -9,7 +9,8 @@ const SECRET: &str = "the password of the database is swordfish";
 /// The bytes of a frame besides the data of a datagram.
 const HEADERS: usize = 32 + 28;
 
-/// Waits for the frame with a datagram of this text. Frames about the path have other lengths.
+/// Waits for the frame that carries a datagram with this text. The frame is recognized by its length, which
+/// differs from the length of path probes.
 fn capture(wire: &UdpSocket, text: &str) -> Vec<u8> {
     let mut frame = [0; 9000];
     loop {
@@ -30,7 +31,7 @@ fn frames_show_nothing_and_changed_or_repeated_ones_have_no_effect() {
     let home = tempfile::tempdir().unwrap();
     let [mut a, mut b] = two_hosts(home.path());
     let plan = Plan::new();
-    // The test carries the frames of the first host. Those of the second one are lost.
+    // The test relays the frames of the first host. The frames of the second host are lost.
     let wire = Place::named(&b.name).socket("10.99.0.2:7000");
     let mut of_a = plan.topology(&a, &b, &[]);
     of_a.peers.insert(b.node, wire.local_addr().unwrap());
@@ -74,7 +75,7 @@ fn packets_of_a_network_without_its_route_do_not_leave_through_the_host() {
     let plan = Plan::new();
     plan.set([&a, &b], &[]);
     let client = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:0");
-    // The router of the first host gets everything that it cannot deliver.
+    // With this default route, the first host sends all packets that it cannot deliver to its router.
     ip(&a.name, "route add default via 10.99.0.2");
     ip(&b.name, "address add 10.77.0.3/32 dev lo");
     let router = Place::named(&b.name).socket("0.0.0.0:80");

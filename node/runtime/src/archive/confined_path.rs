@@ -30,7 +30,7 @@ pub(super) fn open(root: impl AsFd, path: &Path, flags: OFlags) -> Result<OwnedF
 /// Opens a directory as a root for later calls. It need not be readable.
 ///
 /// # Errors
-/// When it does not exist, or is not a directory.
+/// When `path` does not exist, or is not a directory.
 pub fn enter(path: &Path) -> Result<OwnedFd, ArchiveError> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     rustix::fs::open(path, flags, Mode::empty())
@@ -42,7 +42,7 @@ pub(super) fn open_dir(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
     open(root, path, OFlags::PATH | OFlags::DIRECTORY)
 }
 
-/// The same, and creates missing directories.
+/// Like [`open_dir`], but creates missing directories.
 pub(super) fn make_dirs(root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, Errno> {
     match open_dir(root, path) {
         Err(Errno::NOENT) => {}

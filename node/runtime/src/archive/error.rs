@@ -6,7 +6,7 @@ use std::path::Path;
 /// An error during a copy. Everything before the error was copied, and nothing after it.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The path leads out of the directory, through `..` or a link.
+    /// The path escapes from the directory, through `..` or a link.
     #[error("{path} leads out of the accessible directory")]
     Outside {
         /// The path.

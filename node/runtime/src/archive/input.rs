@@ -16,7 +16,7 @@ const HEADS_MAX: u64 = 1 << 20;
 /// Calls `each` with every entry of the tar stream `input`.
 ///
 /// # Errors
-/// The first error of `each`, and if the archive is damaged or its end is missing.
+/// The first error that `each` returns. Also fails if the archive is damaged or its end is missing.
 pub(super) fn entries<R: Read>(
     input: R,
     mut each: impl FnMut(Entry<'_, Watched<'_, R>>) -> Result<(), ArchiveError>,

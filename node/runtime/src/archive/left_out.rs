@@ -7,7 +7,7 @@ use super::error::plain;
 /// Maximum number of files that are named; the others are only counted.
 const NAMED_MAX: usize = 100;
 
-/// The skipped files: sockets, whose copies would be useless, and links that could lead out of the directory.
+/// The skipped files: sockets, whose copies would be useless, and links that could point outside the directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeftOut {
     named: Vec<String>,

@@ -29,12 +29,12 @@ pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<Path
     Ok(target)
 }
 
-/// Refuses a link at `path` whose target is not allowed, regardless of which files exist along the target path now
-/// or later.
+/// Refuses a link at `path` if its target is not allowed. The check does not depend on which files exist along the
+/// target path, now or later.
 ///
 /// # Errors
-/// When the link leads out of the directory, or when its target cannot be determined. For example, the meaning of
-/// `b/..` depends on whether `b` is a link.
+/// When the link points outside the directory, or when its target cannot be determined. For example, the meaning
+/// of `b/..` depends on whether `b` is a link.
 pub(super) fn check(path: &Path, target: &Path, shown: &Path) -> Result<(), ArchiveError> {
     let mut above = path.components().count().saturating_sub(1);
     let mut is_down = false;
@@ -52,7 +52,7 @@ pub(super) fn check(path: &Path, target: &Path, shown: &Path) -> Result<(), Arch
     Ok(())
 }
 
-/// The error for a link that leads out.
+/// The error for a link that points outside the directory.
 pub(super) fn outside(shown: &Path, target: &Path) -> ArchiveError {
     refused(shown, target, ", outside")
 }

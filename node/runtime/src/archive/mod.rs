@@ -1,8 +1,9 @@
 //! Copies files from and to one directory as a tar stream, for `swarm cp`. Files outside of the directory are
 //! never accessed. For [`Transfer::Restore`], that directory is the root of a container.
 //!
-//! The kernel confines every path lookup to the directory (`openat2`), so no link can lead outside, even if links
-//! change during the copy. The error names the first refused entry, and nothing after it is read or written.
+//! The kernel confines every path lookup to the directory (`openat2`), so no link can escape from it, even if
+//! links change during the copy. The error names the first refused entry, and nothing after that entry is read or
+//! written.
 
 mod confined_path;
 mod error;

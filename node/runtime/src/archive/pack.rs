@@ -36,7 +36,7 @@ pub fn pack(root: impl AsFd, path: &str, out: impl Write) -> Result<LeftOut, Arc
     pack_as(root, &inside, &name, out)
 }
 
-/// The same, but the names begin with `name`.
+/// Like [`pack`], but the names in the archive begin with `name`.
 ///
 /// # Errors
 /// At the first file that cannot be read or packed.

@@ -63,7 +63,8 @@ impl<'a> Part<'a> {
 
 impl Drop for Part<'_> {
     fn drop(&mut self) {
-        // This is needed even after a rename: if both names are links to the same file, a rename keeps both.
+        // Unlink the temporary name even after a rename. If the temporary and the final name are hard links to the
+        // same file, a rename keeps both names.
         unlinkat(self.dir, &self.name, AtFlags::empty()).ok();
     }
 }

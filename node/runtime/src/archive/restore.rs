@@ -1,8 +1,8 @@
 //! Unpacks a tar stream into a container as Docker does: with owners, modes, and links to any target.
 //!
-//! Unlike [`unpack`](super::unpack), this is confined to the container's root directory, not to the destination.
-//! `walk` opens all directories. The last component of a path is never followed, and owners and modes are only
-//! changed through descriptors.
+//! Unlike [`unpack`](super::unpack), a restore is confined to the container's root directory, not to the
+//! destination. `walk` opens all directories. The last component of a path is never followed, and owners and modes
+//! are only changed through descriptors.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -40,7 +40,7 @@ pub enum Owners {
 /// [`Owners`] with the ids of the user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ownership {
-    /// The user and the group of all files; `None` for those in the archive.
+    /// The user and the group of all files; `None` keeps the owners in the archive.
     pub(crate) ids: Option<(u32, u32)>,
     /// Whether it is an error if a file cannot get its owner.
     pub(crate) is_required: bool,
@@ -74,7 +74,7 @@ struct Rights {
 }
 
 impl Rights {
-    /// Sets the owner. Returns whether the file has it now.
+    /// Sets the owner. Returns whether the file now has the requested owner.
     fn give(&self, file: impl AsFd, path: &Path) -> Result<bool, ArchiveError> {
         match chownat(file, "", Some(self.uid), Some(self.gid), AtFlags::EMPTY_PATH) {
             Ok(()) => Ok(true),
@@ -88,8 +88,8 @@ impl Rights {
         }
     }
 
-    /// Sets the mode and the owner of a file or a directory. The mode is first, because only `FOWNER` allows
-    /// changing it afterwards.
+    /// Sets the mode and the owner of a file or a directory. The mode is set first, because once another user owns
+    /// the file, changing its mode needs the capability `FOWNER`.
     fn apply(&self, file: impl AsFd, path: &Path) -> Result<(), ArchiveError> {
         let set_mode = |mode| match fchmod(&file, Mode::from_raw_mode(mode)) {
             // The file belongs to another user, or its file system has no modes.
@@ -97,7 +97,7 @@ impl Rights {
             Err(error) => Err(ArchiveError::at("set the mode of", path, error)),
         };
         set_mode(self.mode & !SET_ID)?;
-        // A file must not become set-user-ID root because it could not get its owner.
+        // Add the set-ID bits only if the file got its owner. Otherwise the file would become set-user-ID root.
         if self.give(&file, path)? && self.mode & SET_ID != 0 {
             set_mode(self.mode)?;
         }
@@ -110,8 +110,8 @@ struct Restorer<Root> {
     /// The absolute path of the destination.
     base: PathBuf,
     owners: Ownership,
-    /// The directories that contain the current entry, the outermost first. They get their rights when they are
-    /// complete, because root may lack the capability to write to directories of other users.
+    /// The directories that contain the current entry, the outermost first. A directory gets its owner and mode
+    /// only when it is complete, because root may lack the capability to write to directories of other users.
     open: Vec<(PathBuf, OwnedFd, Rights)>,
 }
 
@@ -163,7 +163,7 @@ impl<Root: AsFd> Restorer<Root> {
         })
     }
 
-    /// Gives their rights to the open directories that do not contain `next`.
+    /// Sets the owner and mode of the open directories that do not contain `next`.
     fn close_directories(&mut self, next: &Path) -> Result<(), ArchiveError> {
         let above = next.parent().unwrap_or(next);
         while let Some((path, dir, rights)) = self.open.pop_if(|it| !above.starts_with(&it.0)) {
@@ -194,7 +194,8 @@ impl<Root: AsFd> Restorer<Root> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match openat(&above, &name, flags, Mode::empty()) {
             Ok(dir) => self.open.push((path, dir, rights)),
-            // Root's link to a directory stays, and that directory keeps its rights.
+            // If the path is a root-owned link to a directory, keep the link. The target directory keeps its owner
+            // and mode.
             Err(Errno::NOTDIR | Errno::LOOP | Errno::ACCESS) => {
                 walk::directory(self.root.as_fd(), &path, Missing::Fail)?;
             }
@@ -203,7 +204,7 @@ impl<Root: AsFd> Restorer<Root> {
         Ok(())
     }
 
-    /// Writes a file; it only gets its name when it is complete and has its rights.
+    /// Writes a file. The file gets its name only after it is complete and has its owner and mode.
     fn file<R: Read>(
         &self,
         path: &Path,
@@ -227,14 +228,14 @@ impl<Root: AsFd> Restorer<Root> {
         symlinkat(target, &dir, part.name()).map_err(failed)?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let made = openat(&dir, part.name(), flags, Mode::empty()).map_err(failed)?;
-        // A program of the container may have put another file in its place.
+        // A program of the container may have replaced the new link with another file.
         if FileType::from_raw_mode(fstat(&made).map_err(failed)?.st_mode).is_symlink() {
             rights.give(made, path)?;
         }
         part.replace(&name).map_err(failed)
     }
 
-    /// The file keeps its rights.
+    /// Creates a hard link. The linked file keeps its owner and mode.
     fn hard_link(&self, path: &Path, target: &Path) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("link", path, error);
         let missing = |error| ArchiveError::at("link to", target, error);

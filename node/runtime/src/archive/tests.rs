@@ -134,7 +134,7 @@ fn several_entries_get_no_new_name_and_a_cut_archive_is_refused() {
 
 #[test]
 fn a_renamed_file_that_cannot_be_written_is_named_without_a_slash() {
-    // No user can create files there.
+    // No user can create files in `/proc/self`.
     let root = File::open("/proc/self").unwrap();
     let error = unpack(&root, "new", Naming::Copied, &with(|_nothing| ())[..]).unwrap_err();
     let told = error.to_string();

@@ -31,9 +31,9 @@ pub enum Naming {
 /// Writes the tar stream `input` to `path`, which is relative to `root`. Existing files are replaced atomically.
 /// Owners are not restored. Only the permission bits of the mode are restored, reduced by the umask.
 ///
-/// Symbolic links that could lead out of the directory are never created: later programs would follow them
-/// (CVE-2019-11251). With [`Naming::Copied`], such links inside a copied directory are skipped and returned. With
-/// [`Naming::Kept`], they are always refused.
+/// Symbolic links that could point outside the directory are never created, because other programs would later
+/// follow them (CVE-2019-11251). With [`Naming::Copied`], such links inside a copied directory are skipped and
+/// returned. With [`Naming::Kept`], they are always refused.
 ///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
@@ -63,7 +63,7 @@ struct Unpacker {
     base: OwnedFd,
     /// The new name of the single file or directory in the archive.
     top: Option<OsString>,
-    /// Its name in the archive.
+    /// The name of that file or directory in the archive.
     first: Option<OsString>,
     naming: Naming,
     left_out: LeftOut,
@@ -155,7 +155,7 @@ impl Unpacker {
         part.take(&new).and_then(|()| part.replace(&name)).map_err(failed)
     }
 
-    /// Creates the link under another name first, so that the kernel can check where it leads.
+    /// Creates the link under a temporary name first, so that the kernel can check where the link points.
     fn symlink(&self, path: &Path, target: &Path, shown: &Path) -> Result<(), ArchiveError> {
         link::check(path, target, shown)?;
         let failed = |error| ArchiveError::at("link", shown, error);
@@ -163,8 +163,8 @@ impl Unpacker {
         let part = Part::new(&dir).map_err(failed)?;
         symlinkat(target, &dir, part.name()).map_err(failed)?;
         let made = path.with_file_name(part.name());
-        // If the target does not exist or cannot be read, the check above guarantees that it is inside the
-        // directory.
+        // If the target does not exist or cannot be read, the kernel cannot check it. The check above still
+        // guarantees that the target is inside the directory.
         if confined_path::open(&self.base, &made, OFlags::PATH)
             .is_err_and(|error| error == Errno::XDEV)
         {
@@ -192,7 +192,7 @@ impl Unpacker {
     }
 }
 
-/// The error for an entry that is no file, directory or link.
+/// The error for an entry that is not a file, a directory or a link.
 pub(super) fn unsupported(shown: &Path, kind: EntryType) -> ArchiveError {
     match kind {
         EntryType::Char | EntryType::Block => ArchiveError::refused(shown, "it is a device"),

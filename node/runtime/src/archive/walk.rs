@@ -1,8 +1,8 @@
 //! Opens a directory of a container, one component at a time.
 //!
-//! The kernel never follows a link here. A link is read and resolved in the container's root, and only if root
-//! owns it. Otherwise, an unprivileged program could direct a copy, which runs as root, to any of the container's
-//! files.
+//! The kernel never follows a link here. This module reads each link itself and resolves it in the container's
+//! root, but only if root owns the link. Otherwise, an unprivileged program could redirect a copy, which runs as
+//! root, to any of the container's files.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -25,12 +25,13 @@ pub(super) enum Missing {
     Fail,
 }
 
-/// Whether a file is a link of another user.
+/// Whether a file is a link that belongs to another user.
 pub(super) fn is_foreign_link(found: &Stat) -> bool {
     FileType::from_raw_mode(found.st_mode).is_symlink() && found.st_uid != geteuid().as_raw()
 }
 
-/// Opens the directory `path`, as a base for names in it. `..` and absolute links never lead above `root`.
+/// Opens the directory `path`, as a base for names in it. `..` and absolute links never resolve to a path above
+/// `root`.
 pub(super) fn directory(
     root: BorrowedFd<'_>,
     path: &Path,

@@ -22,7 +22,7 @@ const ALLOW_MULTI: u32 = 2;
 
 /// Maximum size of the verifier's log that is read.
 const LOG_MAX: usize = 64 << 10;
-/// Number of lines from the end of that log that an error includes.
+/// Number of lines from the end of the verifier's log that an error includes.
 const LOG_LINES_SHOWN: usize = 3;
 
 /// The operations that trigger a program: `enum bpf_attach_type`.
@@ -190,8 +190,8 @@ fn load_once(hook: Hook, program: &[Instruction], log: &mut [u8]) -> io::Result<
     opened(unsafe { bpf(PROG_LOAD, load) })
 }
 
-/// Attaches a program for `hook` to a v2 cgroup. The kernel runs it for all processes in the group and its
-/// subgroups, until the group is removed.
+/// Attaches a program for `hook` to a v2 cgroup. The kernel runs the program for all processes in the group and
+/// its subgroups, until the group is removed.
 pub(crate) fn attach(group: impl AsFd, hook: Hook, program: &OwnedFd) -> io::Result<()> {
     let attach = ProgramAttach {
         group: group.as_fd().as_raw_fd().unsigned_abs(),

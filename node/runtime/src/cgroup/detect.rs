@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Hierarchy {
     /// Its mount point.
     pub(crate) mount: PathBuf,
-    /// This process's group in it, below `mount`.
+    /// This process's group in the hierarchy, below `mount`.
     pub(crate) own: PathBuf,
 }
 

@@ -27,16 +27,16 @@ pub(crate) struct Group {
     /// The v1 groups, which the program joins before it is executed.
     #[serde(with = "path_text")]
     pub(crate) joined: Vec<PathBuf>,
-    /// The one in `joined` that can be frozen.
+    /// The group in `joined` that can be frozen.
     #[serde(with = "path_text")]
     pub(crate) freezer: Option<PathBuf>,
-    /// The one in `joined` that counts out-of-memory kills.
+    /// The group in `joined` that counts out-of-memory kills.
     #[serde(with = "path_text")]
     pub(crate) memory: Option<PathBuf>,
 }
 
 impl Group {
-    /// Kills every process of the task; `false` if there is no group for that.
+    /// Kills every process of the task. Returns `false` if the task has no group that supports killing.
     pub(crate) fn kill(&self) -> bool {
         if let Some(unified) = &self.unified {
             // `cgroup.kill` does not exist before Linux 5.14. On older kernels, kill the processes that the group
@@ -103,7 +103,7 @@ impl Group {
         set(false).and(Err(Errno::TIMEDOUT.into()))
     }
 
-    /// Moves the processes of the task into the v1 groups that it did not have `before`.
+    /// Moves the processes of the task into its new v1 groups, meaning the groups that are missing from `before`.
     pub(crate) fn gather(&self, before: &Self) -> io::Result<()> {
         for dir in self.joined.iter().filter(|dir| !before.joined.contains(dir)) {
             // A program may fork before it is moved, so several passes are needed.
@@ -147,8 +147,8 @@ impl Group {
             || self.unified.as_deref().is_some_and(v2::reached_limit)
     }
 
-    /// Creates a subgroup whose processes can be killed separately. It belongs to the task: the task's limits
-    /// include it, and it is killed and removed with the task.
+    /// Creates a subgroup whose processes can be killed separately. The subgroup belongs to the task: it counts
+    /// towards the task's limits, and is killed and removed with the task.
     pub(crate) fn part(&self, name: &str) -> io::Result<Part> {
         let joined = self.joined.clone();
         let mut part = Part { group: Self { joined, ..Self::default() }, own: Self::default() };
@@ -194,7 +194,7 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    /// Kills every process of the program; `false` if there is no group for that.
+    /// Kills every process of the program. Returns `false` if the program has no group that supports killing.
     pub(crate) fn kill(&self) -> bool {
         self.own.kill()
     }
@@ -217,7 +217,7 @@ fn parts(group: &Path) -> impl Iterator<Item = PathBuf> {
     groups.map(|entry| entry.path())
 }
 
-/// Kills all listed processes until no new one appears; `false` if there is no list.
+/// Kills all listed processes until no new process appears. Returns `false` if the group has no process list.
 pub(super) fn kill_listed(group: &Path) -> bool {
     let mut killed = BTreeSet::new();
     for _round in 0..KILL_ROUNDS {
@@ -235,7 +235,7 @@ pub(super) fn kill_listed(group: &Path) -> bool {
 /// The processes that are now in the group and its subgroups.
 fn listed(group: &Path) -> io::Result<BTreeSet<i32>> {
     let mut listed = fs::read_to_string(group.join("cgroup.procs"))?;
-    // A subgroup that was removed in the meantime was empty.
+    // Ignore a subgroup that was removed in the meantime: only empty groups can be removed.
     let parts = parts(group).map(|part| fs::read_to_string(part.join("cgroup.procs")));
     listed.extend(parts.flatten());
     Ok(listed.lines().filter_map(|line| line.parse().ok()).collect())

@@ -70,7 +70,7 @@ impl Cgroups {
             });
         let usable = |at: &Option<Hierarchy>| at.as_ref().and_then(|at| parent(at, name));
         // Supervisors need their own group only in the hierarchies that a service manager uses to kill processes.
-        // Even there, they need none if this process is in the root group.
+        // Even in those hierarchies, no group is needed if this process is in the root group.
         let refuge = [&found.unified, &found.systemd].into_iter().flatten();
         let refuge = refuge
             .filter(|at| at.own != Path::new(""))
@@ -242,7 +242,7 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Removes from `limits` those that v2 can enforce, and returns them.
+    /// Removes the limits that v2 can enforce from `limits`, and returns them.
     fn split(&self, limits: &mut Limits) -> Limits {
         let has = |name: &str| self.controllers.iter().any(|controller| controller == name);
         Limits {
@@ -291,14 +291,14 @@ fn is_writable(dir: &Path) -> bool {
     rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
 }
 
-/// Creates the parent group of all tasks at the first possible place.
+/// Creates the parent group of all tasks at the first possible location.
 fn parent(at: &Hierarchy, name: &str) -> Option<PathBuf> {
     places(at).map(|dir| dir.join(name)).find(|dir| make(dir).is_ok() && is_writable(dir))
 }
 
-/// The possible places for the parent group: the hierarchy's root, then this process's own group. The daemon may
-/// have moved itself into a subgroup so that tasks can have limits. In that case, the parent of that subgroup is
-/// tried before the subgroup.
+/// The possible locations for the parent group: the hierarchy's root, then this process's own group. The daemon
+/// may have moved itself into a subgroup so that tasks can have limits. In that case, the parent of that subgroup
+/// is tried before the subgroup.
 fn places(at: &Hierarchy) -> impl Iterator<Item = PathBuf> {
     let own = at.mount.join(&at.own);
     let whole = own.parent().filter(|_| at.own.ends_with(v2::DAEMON)).map(Path::to_owned);
@@ -342,7 +342,7 @@ mod tests {
         assert!(group.remove().is_ok(), "removing again is fine");
     }
 
-    /// One for each kind of hierarchy that this machine has.
+    /// One `Cgroups` value for each kind of hierarchy that this machine has.
     fn each_kind() -> impl Iterator<Item = Cgroups> {
         let all = Cgroups::probe("swarm-unit-test");
         let v2 = all.unified.map(|it| Cgroups { unified: Some(it), ..Cgroups::default() });

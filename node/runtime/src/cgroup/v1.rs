@@ -38,8 +38,8 @@ pub(super) fn set_shares(group: &Path, shares: u64) -> io::Result<()> {
     write(&group.join("cpu.shares"), &shares.to_string())
 }
 
-/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes, so both the
-/// group and its parent first inherit them from the next group up.
+/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes, so the
+/// parent group and then the group itself first copy these settings from the level above.
 pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
     for dir in group.parent().into_iter().chain([group]) {
         for name in ["cpuset.cpus", "cpuset.mems"] {

@@ -52,8 +52,8 @@ fn hand_down(parent: &Path, controller: &str) -> io::Result<()> {
 /// for its subgroups. This is necessary if the daemon and its parent process run in a container, or in a group
 /// that was delegated to their user.
 ///
-/// The processes are moved even if the kernel would enable the controllers without the move. The kernel allows
-/// that for `cpu` and `pids`, but then lets no process join the subgroups.
+/// The processes are moved even if the kernel would enable the controllers without the move. The kernel does
+/// enable `cpu` and `pids` without the move, but then lets no process join the subgroups.
 fn vacate(group: &Path) -> io::Result<()> {
     // Only the root group lacks this file. The root group may have both processes and controllers.
     if !group.join("cgroup.type").exists() {
@@ -67,7 +67,8 @@ fn vacate(group: &Path) -> io::Result<()> {
         }
         make(&part)?;
         for process in listed.lines() {
-            // The process may have ended; a remaining one is listed again in the next pass.
+            // Ignore errors, because the process may have exited. A process that was not moved is listed again in
+            // the next pass.
             write(&part.join("cgroup.procs"), process).ok();
         }
     }
@@ -175,7 +176,7 @@ mod tests {
             return;
         }
         let all = fs::read_to_string(above.join("cgroup.controllers")).unwrap();
-        // Any available controller will do: on hybrid machines v2 has those that v1 does not use.
+        // Any available controller will do. On hybrid machines, v2 has only the controllers that v1 does not use.
         let Some(controller) = all.split_whitespace().last() else { return };
         hand_down(above, controller).unwrap();
         hand_down(&tests, controller).unwrap();

@@ -1,4 +1,4 @@
-//! The capabilities of a container. `privileges` changes those of a process.
+//! The capabilities of a container. The module `privileges` applies them to a process.
 
 use rustix::thread::CapabilitySet;
 

@@ -1,5 +1,5 @@
-//! Checks the settings of a container before anything is created. Settings that depend on the image are checked at
-//! its start.
+//! Checks the settings of a container before anything is created. Settings that depend on the image are checked
+//! when the container starts.
 
 use std::path::{Component, Path};
 

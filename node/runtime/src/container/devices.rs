@@ -146,7 +146,8 @@ fn collect(path: &Path, target: &Path, access: u32, found: &mut Vec<Node>) -> io
     if kind.is_dir() {
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            // Skip links: they lead either to devices that are listed under another name, or out of the directory.
+            // Skip links: they point either to devices that are listed under another name, or outside the
+            // directory.
             if !entry.file_type()?.is_symlink() {
                 collect(&entry.path(), &target.join(entry.file_name()), access, found)?;
             }

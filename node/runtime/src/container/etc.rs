@@ -50,8 +50,8 @@ pub(crate) fn of_program(interface: &Interface, name: &str, path: &str, old: &st
     }
 }
 
-/// Removes systemd-resolved from the sources of host names. It does not know the cluster's names, and no other
-/// source is tried after its answer.
+/// Removes systemd-resolved from the sources of host names. systemd-resolved does not know the cluster's names,
+/// and no other source is tried after it has answered.
 fn without_resolved(line: &str) -> String {
     let Some(sources) = line.strip_prefix("hosts:") else { return line.to_owned() };
     let mut kept = vec!["hosts:"];
@@ -101,10 +101,10 @@ fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &
     text
 }
 
-/// The DNS settings of a container in the cluster's networks. The cluster's DNS server forwards queries for names
-/// outside of the cluster to the service's DNS servers, or to the host's. A name is first looked up unchanged.
-/// Search domains are added only if the service asks for them. Each domain costs two more DNS queries, and a
-/// domain with a wildcard record would answer for services that are not running.
+/// The DNS settings of a container in the cluster's networks. The cluster's DNS server forwards queries for
+/// outside names to the service's DNS servers, or else to the host's DNS servers. A name is first looked up
+/// unchanged. Search domains are added only if the service asks for them, for two reasons. Each domain costs two
+/// more DNS queries, and a domain with a wildcard record would answer for services that are not running.
 fn in_network(dns: &Dns) -> Dns {
     let mut dns = Dns { servers: vec![DNS_SERVER.into()], ..dns.clone() };
     if !dns.options.iter().any(|option| option.starts_with("ndots:")) {

@@ -32,8 +32,8 @@ const PART: u64 = 8 << 20;
 const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
-/// If `volume` is empty, copies everything in `from` to it, and also the mode and owner of `from` itself. If two
-/// processes try at the same time, one of them waits.
+/// If `volume` is empty, copies everything in `from` to the volume, including the mode and owner of `from` itself.
+/// If two processes try at the same time, one of them waits.
 ///
 /// # Errors
 /// [`Errno::NOSPC`] if `room` is used up. In that case, the volume gets none of the files, and the next attempt
@@ -51,7 +51,7 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
         made => made?,
     }
     let new = match openat(&volume, UNFINISHED, DIRECTORY, Mode::empty()) {
-        // Another process has just filled it.
+        // Another process has just filled the volume.
         Err(Errno::NOENT) => return Ok(()),
         opened => opened?,
     };
@@ -89,7 +89,7 @@ fn clear(dir: &OwnedFd) -> io::Result<()> {
     names(dir)?.iter().try_for_each(|name| remove::remove_at(dir, name))
 }
 
-/// Whether filling a volume was interrupted. The next start then fills it again.
+/// Whether filling a volume was interrupted. If so, the next start fills the volume again.
 pub fn is_half_filled(volume: &std::path::Path) -> bool {
     use std::os::unix::ffi::OsStrExt as _;
     volume.join(std::ffi::OsStr::from_bytes(UNFINISHED.to_bytes())).exists()
@@ -186,7 +186,8 @@ fn copy_attributes(to: impl AsFd, from: impl AsFd, about: &Stat) -> io::Result<(
     fchown(&to, uid, gid)?;
     fchmod(&to, Mode::from_raw_mode(about.st_mode & 0o7777))?;
     let mut list = vec![0; 64 << 10];
-    // A file system without extended attributes has none to copy, or accepts none.
+    // Ignore errors: a file system may not support extended attributes. Such a source has none to copy, and such a
+    // target accepts none.
     let length = flistxattr(&from, &mut list[..]).unwrap_or(0);
     for name in list[..length].split_inclusive(|byte| *byte == 0) {
         let Ok(name) = CStr::from_bytes_with_nul(name) else { continue };

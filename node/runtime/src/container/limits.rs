@@ -44,7 +44,7 @@ const ULIMITS: [(&str, Resource); 16] = [
 /// Checks that a parameter belongs to the container's own namespaces.
 ///
 /// # Errors
-/// The reason why it does not.
+/// The reason why the parameter cannot be set in the container.
 pub(super) fn check_sysctl(name: &str, network: Network) -> std::result::Result<(), String> {
     let is_odd = name.contains(['/', '\0']) || name.split('.').any(str::is_empty);
     let why = match network {

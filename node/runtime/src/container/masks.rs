@@ -113,7 +113,8 @@ fn mount_cgroups(on: &OwnedFd, groups: &Group, is_privileged: bool) -> rustix::i
         let Some(name) = below.and_then(|it| it.as_os_str().to_str()) else { continue };
         mkdirat(&all, name, Mode::from_raw_mode(0o755))?;
         show(group, &path_lookup::own(&all, name)?)?;
-        // If several controllers share a hierarchy (`cpu,cpuacct`), each name leads to it.
+        // If several controllers share a hierarchy (`cpu,cpuacct`), each controller's name is a link to that
+        // hierarchy.
         for one in name.split(',').filter(|one| *one != name) {
             symlinkat(name, &all, one)?;
         }

@@ -160,7 +160,7 @@ pub(crate) fn mount_proc(spec: &Container) -> Result {
 }
 
 /// Changes the working directory. This process must already be in the container. Links in `/proc` are not
-/// followed, because they could lead to host files that this process has open.
+/// followed, because they could point to host files that this process has open.
 pub(crate) fn enter(workdir: &Path) -> Result {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let how = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;

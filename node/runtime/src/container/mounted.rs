@@ -2,7 +2,8 @@
 //! container of the task, and replaces them while programs read them.
 //!
 //! Programs of the container may rename directories and create links at any time. Mounts are therefore looked up
-//! in the kernel's mount table. A mount's path is used only if it leads to that mount without following a link.
+//! in the kernel's mount table. A mount's path is used only if the path resolves to that mount without following a
+//! link.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -35,7 +36,7 @@ pub(super) enum Spot {
     File(String),
     /// The file system at this path.
     Directory(PathBuf),
-    /// A removed file that had this path in the file system of this device.
+    /// A removed file, identified by its device and by its former path in that device's file system.
     Removed { device: String, path: PathBuf },
 }
 
@@ -141,7 +142,8 @@ impl Home {
         Ok(id.and_then(|id| id.trim().parse().ok()))
     }
 
-    /// The device of `file`, and its path in the file system of that device. `path` leads to it without links.
+    /// The device of `file`, and the file's path within that device's file system. `path` must resolve to `file`
+    /// without links.
     pub(super) fn in_file_system(
         &self,
         file: &OwnedFd,
@@ -159,7 +161,7 @@ impl Home {
         Ok(self.find_with_path(spot)?.map(|(found, _path)| found))
     }
 
-    /// The same, with the path of the mount relative to the root.
+    /// Like [`Self::find`], but also returns the path of the mount relative to the root.
     pub(super) fn find_with_path(&self, spot: &Spot) -> io::Result<Option<(OwnedFd, PathBuf)>> {
         let list = self.read("mountinfo")?;
         let rows: Vec<Row> = list.lines().filter_map(Row::parse).filter(|it| it.is(spot)).collect();
@@ -168,8 +170,8 @@ impl Home {
             let Some(path) = row.at.strip_prefix("/").ok().and_then(Path::to_str) else { continue };
             let Some(found) = path_lookup::existing(&root, path)? else { continue };
             let id = self.mount_id(&found)?;
-            // Check that the path leads to the mount. Another mount may cover it, or the path may lead elsewhere
-            // by now.
+            // Check that the path still resolves to the mount. Another mount may cover it, or the path may resolve
+            // to a different location by now.
             if rows.iter().any(|row| Some(row.id) == id) {
                 return Ok(Some((found, path.into())));
             }
@@ -177,7 +179,7 @@ impl Home {
         Ok(None)
     }
 
-    /// Removes a mount. A path could lead to another mount, so it is identified by its descriptor.
+    /// Removes a mount. The mount is identified by its descriptor, because a path could resolve to another mount.
     pub(super) fn unmount(&self, mount: &OwnedFd) -> io::Result<()> {
         fchdir(&self.proc)?;
         Ok(unmount(format!("fd/{}", mount.as_raw_fd()), UnmountFlags::DETACH)?)
@@ -273,9 +275,10 @@ impl Replacement {
         }
         self.home.away(namespace, || {
             for (spot, new) in &news {
-                // A program may have unmounted it.
+                // A program may have unmounted the old file.
                 let Some(old) = self.home.find(spot)? else { continue };
-                // Skip mounts that are already new: the namespace may be a copy of one that has the new files.
+                // Skip mounts that are already new: the namespace may be a copy of a namespace that has the new
+                // files.
                 if !self.stage.has(&old)? {
                     self.home.swap(&old, new)?;
                 }

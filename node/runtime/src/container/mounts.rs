@@ -82,7 +82,7 @@ impl Stage {
         Ok(stage)
     }
 
-    /// The stage that [`Stage::open`] has attached there.
+    /// The stage that [`Stage::open`] has already attached at `on`.
     pub(super) fn found(on: OwnedFd) -> Self {
         Self { mount: on }
     }
@@ -107,8 +107,8 @@ impl Stage {
     /// Covers `on` with something empty and read-only.
     pub(super) fn cover(&self, on: impl AsFd) -> Result<()> {
         let name = if is_directory(&on)? { NOTHING } else { EMPTY };
-        // Refuse a link here, although only a process with the right to mount could have put one in place of the
-        // file.
+        // Refuse a link as a precaution. Only a process with the right to mount could have replaced the stage's
+        // file with a link.
         let kind =
             FileType::from_raw_mode(statat(&self.mount, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode);
         if kind == FileType::Symlink {

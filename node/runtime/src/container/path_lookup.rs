@@ -2,7 +2,7 @@
 //!
 //! An image may contain any links. The container's own directories (`/proc`, `/dev`, …) are never reached through
 //! a link. Paths from a user are resolved as a program in the container would resolve them. Neither kind of path
-//! can lead outside.
+//! can escape from the container's root.
 
 use std::ffi::OsStr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -78,7 +78,7 @@ pub(super) fn inside(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
     find(root, path, INSIDE)
 }
 
-/// The same, but the path and its parent directories are created if missing.
+/// Like [`inside`], but the path and its parent directories are created if missing.
 pub(super) fn made(root: impl AsFd, path: &Path, kind: Kind) -> Result<OwnedFd> {
     make(&root, path, kind, &mut { STEPS })
 }

@@ -75,7 +75,7 @@ pub(crate) fn drop_privileges(
     clear_ambient_capability_set().of(Part::Walls)?;
     let mut last = PendingFilter(filter);
     if !spec.no_new_privileges {
-        // Load the filter now, because that needs privileges which are dropped next.
+        // Load the filter now, because loading needs privileges that are dropped next.
         last.load()?;
         last = PendingFilter(None);
     }

@@ -1,6 +1,6 @@
 //! Removes the files that programs have written. The tree may be too deep to keep one descriptor open per level,
 //! and it may contain links or files that are protected against removal. Other programs of the same user may move
-//! its directories elsewhere in the meantime.
+//! directories out of the tree during the removal.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -91,7 +91,7 @@ struct Left {
     has_more: bool,
 }
 
-/// Removes entries until it has found [`AT_ONCE`] non-empty directories.
+/// Removes entries, and stops once [`AT_ONCE`] non-empty directories have been found.
 fn clear(here: &OwnedFd) -> Result<Left> {
     let mut full = Vec::new();
     for entry in Dir::read_from(here)? {
@@ -111,7 +111,7 @@ fn clear(here: &OwnedFd) -> Result<Left> {
                 Err(Errno::NOTEMPTY | Errno::EXIST) => full.push(name.to_owned()),
                 taken => taken?,
             },
-            // A program has removed it.
+            // A program has already removed the entry.
             Err(Errno::NOENT) => {}
             taken => taken?,
         }
@@ -163,7 +163,8 @@ mod tests {
         symlink(home.path(), tree.join("a/out")).unwrap();
         symlink(&kept, tree.join("link")).unwrap();
         fs::set_permissions(tree.join("a/b"), Permissions::from_mode(0o000)).unwrap();
-        // Deeper than the longest path, and than the limit for open files.
+        // The tree is deeper than the maximum path length allows, and has more levels than the limit for open
+        // files.
         let mut here = openat(CWD, &tree, OPEN, Mode::empty()).unwrap();
         for _ in 0..1500 {
             mkdirat(&here, "deeper", Mode::from_raw_mode(0o755)).unwrap();

@@ -35,7 +35,8 @@ pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> 
         // A `volatile` mount leaves a marker here, and the kernel refuses to mount a layer with that marker.
         return remove(&work.join("work/incompat"));
     }
-    // `work` is created last, so an interrupted attempt can have left nothing but an empty layer.
+    // `work` is created last. Without it, the layer can only be the empty leftover of an interrupted attempt, so
+    // removing the layer is safe.
     remove(&dir.join(UPPER))?;
     make_writable(dir, container)
 }
@@ -77,8 +78,8 @@ pub(crate) fn prepare_anew(dir: &Path, container: &Container) -> io::Result<()> 
     prepare(dir, container)
 }
 
-/// A detached, read-only mount of a writable layer in which no device can be opened. Readers of the layer need
-/// this, because a running program may replace a file with a device node just before the file is opened.
+/// A detached, read-only mount of a writable layer, with device nodes disabled. Readers of the layer need such a
+/// mount, because a running program may replace a file with a device node just before the file is opened.
 pub(crate) fn without_devices(layer: &Path) -> rustix::io::Result<OwnedFd> {
     let mount = again(open(layer, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, "")?;
     let attributes = MountAttrFlags::MOUNT_ATTR_NODEV | MountAttrFlags::MOUNT_ATTR_RDONLY;

@@ -1,7 +1,8 @@
-//! Replaces the mounts of a removed Unix socket with the socket that has its path now.
+//! Replaces the mounts of a removed Unix socket with mounts of the new socket at the same path.
 //!
 //! A bind mount refers to an inode, and a new server cannot listen on the inode of an old socket. The old mounts
-//! are recognised in the kernel's mount table, so a container only gets a socket that it had before.
+//! are recognised in the kernel's mount table, so a container gets the new socket only if it had the old socket
+//! mounted.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -24,7 +25,7 @@ const MOUNTS_MAX: usize = 16;
 pub(crate) struct NewSocket {
     home: Home,
     file: OwnedFd,
-    /// How the mounts of its predecessors are listed.
+    /// How the mounts of earlier sockets at this path appear in the mount table.
     old: Spot,
 }
 
@@ -43,7 +44,7 @@ impl NewSocket {
     /// Replaces the old sockets in one mount namespace.
     pub(crate) fn apply(&self, namespace: &OwnedFd) -> io::Result<()> {
         for _mount in 0..MOUNTS_MAX {
-            // A mount can only be copied in its own namespace.
+            // Copy the mount before switching namespaces, because a mount can only be copied in its own namespace.
             let new = again(&self.file, "")?;
             let replace = || {
                 self.home.find_with_path(&self.old)?.map(|it| self.replace(it, &new)).transpose()

@@ -64,7 +64,7 @@ pub struct Container {
 }
 
 /// The part of a standalone container that all its tasks share: the writable layer, the directories for the
-/// image's volumes, and the socket for attached clients. Only one task at a time uses these.
+/// image's volumes, and the socket for attached clients. Only one task at a time uses this state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StandaloneState {
     /// The container.
@@ -78,13 +78,13 @@ pub struct StandaloneState {
     pub is_volatile: bool,
     /// Whether the task only sleeps instead of executing a program, so that files can be copied.
     pub is_idle: bool,
-    /// The namespaces that it shares with the host or with other containers.
+    /// The namespaces that the container shares with the host or with other containers.
     #[serde(default)]
     pub sharing: Sharing,
     /// Its share of the CPUs.
     #[serde(default)]
     pub cpu: Cpu,
-    /// The unnamed volumes of other containers that it mounts.
+    /// The unnamed volumes that this container mounts from other containers.
     #[serde(default)]
     pub borrowed: Vec<Borrowed>,
 }
@@ -124,7 +124,7 @@ impl Owner {
 }
 
 impl Sharing {
-    /// The containers that own its network, its pid namespace and its IPC namespace.
+    /// The containers that own this container's network, pid namespace and IPC namespace.
     pub fn containers(&self) -> [Option<&str>; 3] {
         let [pid, ipc] = [&self.pid, &self.ipc].map(|it| it.as_ref().and_then(Owner::container));
         [self.network.as_deref(), pid, ipc]
@@ -149,7 +149,7 @@ pub struct Borrowed {
     pub owner: ServiceId,
     /// Its position among the owner's mounts. That list begins with the configs and secrets.
     pub position: usize,
-    /// The target of the mount that gets this volume as its source.
+    /// The target path of the mount that uses this volume as its source.
     pub target: String,
     /// Whether it is read-only.
     pub read_only: bool,
@@ -197,7 +197,7 @@ pub enum Source {
         /// Absolute, or a name that starts with [`SHARED`](crate::SHARED).
         #[serde(with = "path_text")]
         path: PathBuf,
-        /// The subpath that is mounted. It never leads outside of `path`.
+        /// The subpath that is mounted. It never resolves outside of `path`.
         #[serde(with = "path_text")]
         subpath: Option<PathBuf>,
         /// Whether it is read-only.
@@ -211,7 +211,7 @@ pub enum Source {
         /// Absolute.
         #[serde(with = "path_text")]
         path: PathBuf,
-        /// The subpath that is mounted. It never leads outside of `path`.
+        /// The subpath that is mounted. It never resolves outside of `path`.
         #[serde(with = "path_text")]
         subpath: Option<PathBuf>,
         /// Whether it is read-only.
@@ -271,9 +271,9 @@ pub enum Propagation {
 /// Capabilities by name (`NET_ADMIN`, `CAP_NET_ADMIN` or `ALL`).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Capabilities {
-    /// In addition to the default ones.
+    /// Capabilities that are added to the default set.
     pub add: Vec<String>,
-    /// Removed from the default ones.
+    /// Capabilities that are removed from the default set.
     pub drop: Vec<String>,
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
 /// the new directory may contain set-user-ID programs.
 fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     match mkdirat(CWD, path, Mode::from_raw_mode(mode)) {
-        // Another container of the task has already created it.
+        // Another container of the task has already created the directory.
         Err(Errno::EXIST) => {}
         made => made?,
     }

@@ -30,12 +30,12 @@ pub(crate) fn check_lasting<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal
     LASTING.iter().try_for_each(|filter| filter(candidate))
 }
 
-/// Whether a node that was suitable before still is.
+/// Whether a node that was suitable earlier in the round is still suitable.
 pub(crate) fn check_again<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
     CHANGING.iter().try_for_each(|filter| filter(candidate))
 }
 
-/// Whether a node may have one more task of its service, apart from resources.
+/// Whether the node may have one more task of the service, ignoring resources.
 pub(crate) fn check_held<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
     max_per_node::check(candidate)
 }

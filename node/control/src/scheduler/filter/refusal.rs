@@ -20,7 +20,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) open: bool,
     /// Whether a taint keeps new tasks of the service away.
     pub(crate) barred: bool,
-    /// The resources that a task needs there.
+    /// The resources that the task needs on the node.
     pub(crate) needs: &'a Resources,
     /// The free resources.
     pub(crate) free: Resources,
@@ -28,12 +28,12 @@ pub(crate) struct Candidate<'a> {
     pub(crate) held: u32,
     /// The template of the task.
     pub(crate) template: &'a TaskTemplate,
-    /// The machines that cannot run its images.
+    /// The machines that cannot run the task's images.
     pub(crate) lacks: &'a Lacks<&'a str>,
 }
 
 impl Candidate<'_> {
-    /// Whether another task there uses a port that this one needs.
+    /// Whether another task on the node uses a port that the new task needs.
     pub(crate) fn lacks_a_port(&self) -> bool {
         let ports = self.needs.generic.keys().filter(|kind| kind.starts_with(PORT_PREFIX));
         ports.map(String::as_str).any(|kind| self.free.generic(kind) == 0)

@@ -1,4 +1,4 @@
-//! Accepts only nodes that have enough unreserved resources for the task, and on which its ports are free. No
+//! Accepts a node only if it has enough unreserved resources for the task, and the task's ports are free on it. No
 //! resource is reserved twice.
 
 use super::{Candidate, Refusal};

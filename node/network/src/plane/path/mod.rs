@@ -22,7 +22,7 @@ const FRAMES_MAX: u64 = 10_000;
 /// The traffic between this node and another one so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Traffic {
-    /// Bytes in both directions.
+    /// The number of bytes sent and received.
     pub(super) sent: u64,
     pub(super) received: u64,
     /// The value of `sent` when the last frame arrived.
@@ -31,7 +31,7 @@ pub(super) struct Traffic {
     pub(super) large: u64,
 }
 
-/// A probe for the other node, in a datagram of this size; 0 for a small one.
+/// A probe for the other node. `size` is the size of its datagram, or 0 for a small datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Probe {
     pub(super) id: u32,
@@ -47,7 +47,7 @@ struct Awaited {
     frames: u64,
 }
 
-/// Numbers of frames: those that this node has sent, and those that the other one has received.
+/// How many frames this node has sent, and how many of them the other node has received.
 #[derive(Debug, Clone, Copy, Default)]
 struct Counted {
     sent: u64,
@@ -88,7 +88,8 @@ impl Path {
         }
     }
 
-    /// The size of the largest datagram that arrives, and whether the search for a larger one still runs.
+    /// The size of the largest datagram that reaches the node, and whether the search for a larger size is still
+    /// running.
     pub(super) fn limit(&self) -> (usize, bool) {
         (self.sizes.limit(), self.sizes.is_searching())
     }
@@ -128,7 +129,7 @@ impl Path {
         self.is_probe_requested = true;
     }
 
-    /// The node has another address, so the packets may take another path.
+    /// Records that the node has a new address, so the packets may take a different path.
     pub(super) fn move_away(&mut self, is_ipv4: bool, now: Instant) {
         self.sizes = Sizes::new(is_ipv4, now);
     }
@@ -148,8 +149,8 @@ impl Path {
         if has_received {
             self.silence.end();
         }
-        // Start the timer if anything was sent after the last received frame. More packets may not follow for a
-        // second, because their senders are waiting for an answer too.
+        // Start the timer if anything was sent after the last received frame. Waiting for further packets could
+        // take a second, because their senders are waiting for a reply too.
         if has_sent && traffic.sent != traffic.answered {
             self.silence.wait(now, round_trip);
         }
@@ -180,7 +181,8 @@ impl Path {
         probe
     }
 
-    /// The node has answered a probe, and has received this number of frames with the present key.
+    /// Records that the node has answered a probe, and that it has received `received` frames with the current
+    /// key.
     pub(super) fn answered(&mut self, id: u32, received: u64, now: Instant) {
         let Some(place) = self.awaited.iter().position(|it| it.probe.id == id) else { return };
         let Some(Awaited { probe, at, frames }) = self.awaited.remove(place) else { return };
@@ -234,13 +236,13 @@ mod tests {
         path.answered(ethernet.id, 9, at(90));
         assert_eq!(path.round_trip(), Some(Duration::from_millis(4)), "a repeated answer");
 
-        // 100 frames more, of which 75 arrive.
+        // Another 100 frames are sent, and 75 of them arrive.
         path.request_probe();
         let (probes, _) = path.check(at(100), Traffic::default(), 101);
         path.answered(probes[0].id, 76, at(104));
         assert_eq!(path.loss(), Some(248));
 
-        // Without traffic, nothing is asked. Then the node no longer answers.
+        // Without traffic, no probe is sent. After that, the node stops answering.
         assert_eq!(path.check(at(200), Traffic::default(), 102), (Vec::new(), None));
         let mut time = 300;
         while !path.is_silent() {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 /// How long a node may need for its answer, in addition to the round trip.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
-/// A node is silent after this time, and at least this number of probes.
+/// A node counts as silent once it has not answered for this time and at least `PROBES` probes were sent.
 const SILENT_AFTER: Duration = Duration::from_millis(900);
 const PROBES: u32 = 4;
 /// The longest pause between probes to a silent node.
@@ -32,7 +32,7 @@ impl Silence {
         self.next
     }
 
-    /// Something has arrived from the node.
+    /// Records that a frame has arrived from the node.
     pub(super) fn end(&mut self) {
         *self = Self::default();
     }
@@ -44,7 +44,7 @@ impl Silence {
         }
     }
 
-    /// Something was sent to the node, and nothing has arrived.
+    /// Records that a frame was sent to the node, and that nothing has arrived from the node since.
     pub(super) fn wait(&mut self, now: Instant, round_trip: Duration) {
         if self.since.is_none() {
             (self.since, self.next) = (Some(now), Some(now + ANSWER_TIMEOUT + round_trip));

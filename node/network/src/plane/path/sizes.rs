@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 /// Common MTUs: jumbo frames, Ethernet, PPPoE, tunnels, and the minimum of IPv6.
 const LINKS: [usize; 11] = [9000, 1500, 1492, 1472, 1440, 1420, 1400, 1360, 1320, 1300, 1280];
-/// Datagrams of this size reach every node: the mesh needs them, too.
+/// Datagrams of this size are assumed to reach every node, because the mesh would not work otherwise.
 pub(in crate::plane) const LEAST: usize = 1200;
 /// How often a size is tried before it counts as too large.
 const TRIES: u8 = 3;
 /// A size in use is confirmed this often.
 const CONFIRMED_EVERY: Duration = Duration::from_secs(1);
-/// The path may have changed after this number of large datagrams without an answer.
+/// If this many large datagrams get no answer, the path may have changed.
 const LOST_MAX: u8 = 4;
 /// Larger sizes are tried again after this time.
 const SEARCHED_EVERY: Duration = Duration::from_secs(600);
@@ -33,7 +33,7 @@ pub(super) struct Sizes {
     limit: usize,
     /// The largest probe size that the peer has acknowledged in this search.
     best: usize,
-    /// This host cannot send datagrams of this size.
+    /// The smallest datagram size that this host has failed to send.
     refused: usize,
     /// Whether full-size datagrams were sent since the limit was last confirmed.
     is_used: bool,
@@ -62,7 +62,7 @@ impl Sizes {
         matches!(self.state, State::Searching { .. })
     }
 
-    /// The time at which something has to be tried.
+    /// The time at which the next probe is due.
     pub(super) fn next(&self) -> Option<Instant> {
         match self.state {
             State::Searching { next, .. } => Some(next),
@@ -70,7 +70,7 @@ impl Sizes {
         }
     }
 
-    /// Tries all sizes again. The present limit stays valid until the end.
+    /// Probes all sizes again. The current limit stays valid until the search ends.
     pub(super) fn search(&mut self, now: Instant) {
         (self.best, self.refused) = (0, usize::MAX);
         self.state = State::Searching { tries: TRIES, next: now };
@@ -111,7 +111,7 @@ impl Sizes {
         Vec::new()
     }
 
-    /// A datagram of this size has arrived.
+    /// Records that a probe of this size has reached the node.
     pub(super) fn answered(&mut self, size: usize, now: Instant) {
         match &mut self.state {
             State::Searching { .. } => {
@@ -127,7 +127,7 @@ impl Sizes {
         }
     }
 
-    /// This host cannot send a datagram of this size.
+    /// Records that this host cannot send a datagram of this size.
     pub(super) fn refuse(&mut self, size: usize, now: Instant) {
         self.refused = self.refused.min(size);
         self.settle_early(now);
@@ -140,7 +140,7 @@ impl Sizes {
     }
 
     fn settle(&mut self, now: Instant) {
-        // Without any answer, nothing is known.
+        // If no probe was answered, the search has learned nothing, so keep the old limit.
         self.limit = if self.best > 0 { self.best } else { self.limit };
         let (next, search) = (now + CONFIRMED_EVERY, now + SEARCHED_EVERY);
         self.state = State::Settled { next, lost: 0, search };
@@ -178,7 +178,7 @@ mod tests {
         // The packets take another path.
         pass(&mut sizes, &mut time, 4, |size| size + 28 <= 1350);
         assert_eq!((sizes.limit(), sizes.is_searching()), (1320 - 28, false));
-        // Back again: this is noticed by the next search.
+        // The packets take the first path again. The next search detects the larger MTU.
         pass(&mut sizes, &mut time, 610, |size| size + 28 <= 9000);
         assert_eq!(sizes.limit(), 9000 - 28);
     }
@@ -212,7 +212,7 @@ mod tests {
         let mut time = now();
         let mut sizes = Sizes::new(true, time);
         pass(&mut sizes, &mut time, 2, |_| true);
-        // The last large datagrams are confirmed.
+        // Large datagrams were sent, so the limit is confirmed one last time.
         time += CONFIRMED_EVERY;
         assert_eq!(sizes.due(time, PAUSE, false), [sizes.limit()]);
         sizes.answered(sizes.limit(), time);

@@ -1,5 +1,5 @@
-//! Balancing: a map leads from an address or a port to a chain, which chooses a task in a second map. The chain
-//! depends on the number of tasks only.
+//! Load balancing. A first map sends each address or port to a chain, and that chain chooses a task from a second
+//! map. The chain depends only on the number of tasks.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
@@ -30,7 +30,7 @@ enum Choice {
 }
 
 impl Origin {
-    /// Its maps: to chains, and to tasks.
+    /// The names of the two maps: the map to chains, and the map to tasks.
     fn maps(self) -> [&'static str; 2] {
         match self {
             Self::Address => ["services", "endpoints"],
@@ -98,7 +98,7 @@ impl Origin {
     }
 }
 
-/// Fills the maps, and returns the chains. With a `prefix`, the chains lead to the IPv6 addresses of tasks.
+/// Fills the maps, and returns the chains. With a `prefix`, the chains forward to the IPv6 addresses of tasks.
 pub(super) fn balance(
     topology: &Topology,
     interfaces: Interfaces,
@@ -174,7 +174,7 @@ fn choose(
     (Choice::Random(u32::try_from(tasks.len()).unwrap_or(u32::MAX)), tasks)
 }
 
-/// The task with the highest weight for a bucket (rendezvous hashing). If a task starts or ends, only its own
+/// The task with the highest weight for a bucket (rendezvous hashing). If a task starts or ends, only that task's
 /// buckets change. All nodes get the same result.
 fn highest(bucket: u32, tasks: &[SocketAddrV4]) -> Option<SocketAddrV4> {
     let weight = |task: &&SocketAddrV4| {

@@ -1,4 +1,4 @@
-//! Blocks containers from the UDP ports of nodes: those of the mesh and of frames.
+//! Blocks containers from the UDP ports that nodes use for the mesh and for frames.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
@@ -11,7 +11,7 @@ use crate::topology::Closed;
 const PORTS: &str = "closed-ports";
 const PLACES: &str = "closed-places";
 
-/// Adds the blocking rules to the table of the host. `device` leads to the containers.
+/// Adds the blocking rules to the table of the host. `device` is the interface to the containers' network.
 pub(in crate::plane) fn close(host: &mut Firewall, closed: &Closed, device: u32) {
     let set = |key, elements: Vec<Vec<u8>>| {
         let elements: BTreeMap<_, _> = elements.into_iter().map(|it| (it, Value::None)).collect();
@@ -32,6 +32,6 @@ pub(in crate::plane) fn close(host: &mut Firewall, closed: &Closed, device: u32)
     let here = [read(Field::Port, 0), in_set(PORTS)];
     let anywhere = [read(Field::Destination, 0), read(Field::Port, 1), in_set(PLACES)];
     host.chains.push(chain("closed", Hook::PreroutingFilter, vec![refuse(&anywhere)]));
-    // Broadcasts arrive there, too.
+    // Use the input hook, so that broadcasts to these ports are refused too.
     host.chains.push(chain("closed-here", Hook::Input, vec![refuse(&here)]));
 }

@@ -14,8 +14,9 @@ use crate::topology::{LocalTask, Topology};
 /// All rules for `topology`.
 pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> Firewall {
     let mut maps = Maps::default();
-    // In this order: the addresses of all tasks; pairs of equal addresses, for tasks that connect to themselves;
-    // tasks that may connect to the outside; ports to which clients outside may connect through other nodes.
+    // The sets hold, in this order: the addresses of all tasks; pairs of equal addresses, for tasks that connect
+    // to themselves; the tasks that may connect to the outside; the ports that outside clients may reach through
+    // other nodes.
     maps.add("tasks", 4, None);
     maps.add("selves", 8, None);
     maps.add("outward", 4, None);
@@ -59,8 +60,8 @@ pub(super) fn local(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, &Loc
     tasks.flat_map(|task| task.addresses.values().map(move |address| (*address, task)))
 }
 
-/// Decides which containers may reach each other. Connections to a task that is gone are refused at once, also
-/// existing ones.
+/// Decides which containers may reach each other. Connections to a task that is gone are refused at once, even if
+/// they are already established.
 fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chain {
     let (mut dead, mut allowed) = (Vec::new(), Vec::new());
     let networks = topology.networks.values();
@@ -106,10 +107,10 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
         ]);
     }
     let known = rule(any(Field::State, KNOWN), [Expression::Accept]);
-    // From the outside, through this node: a published port has led to a task.
+    // Traffic from the outside through this node, which a published port has forwarded to a task.
     let [from, is_host] = only(Field::InputInterface, interfaces.host);
     let inward = rule(any(Field::Status, REDIRECTED), [from, is_host, Expression::Accept]);
-    // Other nodes have their own way to the outside.
+    // Only local tasks may reach the outside through this host. Tasks on other nodes use their own host.
     let [to, is_host] = only(Field::OutputInterface, interfaces.host);
     let outward = rule(
         except(Field::InputInterface, interfaces.overlay),
@@ -128,8 +129,8 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
     chain("passing", Hook::Forward, rules.collect())
 }
 
-/// Rejects packets for a network that leave through the host. That happens if the route of the network is missing,
-/// and they would not be encrypted.
+/// Rejects packets that are addressed to one of the cluster's networks but would leave through the host,
+/// unencrypted. That happens if the route to the network is missing.
 fn reject_unencrypted(interfaces: Interfaces, mask: Ipv4Addr, subnets: &str) -> Vec<Expression> {
     let to_network = [
         read(Field::Destination, 0),
@@ -169,10 +170,11 @@ pub(super) fn entered(interfaces: Interfaces) -> [Vec<Expression>; 2] {
     [published, others]
 }
 
-/// Lets answers return through the node at which a connection entered.
+/// Routes replies back through the node at which their connection entered.
 ///
-/// Each entry node has its own conntrack zone: a client may use the same port for two nodes, and a node must not
-/// take over the connections of another one. Packets in the reply direction from the ingress device are forged.
+/// Each entry node has its own conntrack zone, for two reasons. A client may use the same source port for
+/// connections to two nodes, and a node must not take over another node's connections. A packet that arrives on
+/// the ingress device in the reply direction is forged.
 pub(super) fn returning(interfaces: Interfaces) -> [Chain; 3] {
     let entered = || only(Field::InputInterface, interfaces.ingress);
     let apart = rule(entered(), [read(Field::SourceMac, 0), Expression::Zone { at: 0 }]);
@@ -190,9 +192,9 @@ pub(super) fn returning(interfaces: Interfaces) -> [Chain; 3] {
     ]
 }
 
-/// Filters packets to this namespace itself. Only local containers may connect, for DNS. A packet from the host is
-/// for a published port without tasks. Rejecting it leaves no conntrack entry, so the next packet can reach a new
-/// task.
+/// Filters packets to this namespace itself. Only local containers may connect, for DNS. A packet from the host
+/// gets here only if its published port has no tasks. Rejecting such a packet leaves no conntrack entry, so the
+/// next packet can reach a new task.
 fn entering(interfaces: Interfaces) -> Chain {
     let known = rule(any(Field::State, KNOWN), [Expression::Accept]);
     let refuse = |interface| {

@@ -1,8 +1,8 @@
 //! The IPv6 rules of the containers' network: containers reach other containers in the same network, and clients
 //! outside reach published ports.
 //!
-//! The maps have the same keys and values as those for IPv4: the last four bytes of addresses. So a rule may only
-//! look up an address that is known to have the prefix of the cluster.
+//! The maps have the same keys and values as the IPv4 maps, so they hold only the last four bytes of each address.
+//! A rule may therefore look up an address only if the address is known to have the cluster's prefix.
 
 use super::balance::balance;
 use super::inside::{entered, hairpin, local, returning, untranslated};
@@ -45,13 +45,13 @@ pub(in crate::plane) fn ipv6(
     Firewall { maps: maps.0, chains }
 }
 
-/// Drops packets with forged addresses. Only clients outside have addresses without the prefix. IPv6 has no
-/// `rp_filter`, so a rule checks the reverse path of all others. The chain sees each fragment, so a forged one
-/// cannot become part of another packet.
+/// Drops packets with forged addresses. Only outside clients have addresses without the prefix. IPv6 has no
+/// `rp_filter`, so a rule checks the reverse path of all addresses with the prefix. The chain runs before
+/// reassembly, so a forged fragment cannot become part of another packet.
 fn addresses(prefix: Prefix, interfaces: Interfaces) -> Chain {
     let drop = |condition| rule(condition, [Expression::Drop]);
-    // Loopback and IPv4-mapped addresses begin with zeros. A server would mistake an IPv4-mapped address for a
-    // task's.
+    // Loopback and IPv4-mapped addresses begin with zeros. A server would mistake an IPv4-mapped address for the
+    // address of a task.
     let is_special = [read(Field::SourcePrefix, 0), Expression::Is { at: 0, value: vec![0; 4] }];
     let mut rules = vec![drop(is_special)];
     for interface in [interfaces.host, interfaces.ingress] {
@@ -74,7 +74,7 @@ pub(super) fn refuse(condition: &[Expression], reply: Reply) -> [Vec<Expression>
     [[condition, &reset].concat(), [condition, &[Expression::Reject(reply)]].concat()]
 }
 
-/// Refuses packets for addresses of the cluster at which no task can be reached.
+/// Refuses packets to addresses in the cluster that have no reachable task.
 fn unreachable(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
     let is_gone =
         vec![read(Field::Destination, 0), Expression::NotIn { set: "tasks".to_owned(), at: 0 }];

@@ -1,7 +1,7 @@
 //! The rules of nftables for a topology. Pure.
 //!
-//! Starting and ending tasks changes only elements of maps: there is a chain for each *number* of tasks that an
-//! address or a port leads to, and a rule for each length of subnet.
+//! When tasks start or end, only map elements change. Addresses and ports with the same *number* of tasks share
+//! one chain, and subnets with the same prefix length share one rule.
 
 mod balance;
 mod closed;
@@ -38,9 +38,9 @@ const LOCAL: u32 = 2;
 /// The indexes of the interfaces in the containers' network.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Interfaces {
-    /// To the other nodes.
+    /// The interface to the other nodes.
     pub(super) overlay: u32,
-    /// To the other nodes, for connections from the outside.
+    /// The interface to the other nodes, for connections from the outside.
     pub(super) ingress: u32,
     /// To the host.
     pub(super) host: u32,

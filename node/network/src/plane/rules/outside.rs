@@ -1,4 +1,4 @@
-//! The rules of the host's own network: published ports, and the way to the outside.
+//! The rules of the host's own network: published ports, and outbound traffic of containers.
 
 use std::net::Ipv4Addr;
 
@@ -6,8 +6,9 @@ use super::{LOCAL, Maps, NEW, REDIRECTED, any, bytes, chain, only, port, read, r
 use crate::kernel::{Expression, Field, Firewall, Hook, Value};
 use crate::topology::PublishedPort;
 
-/// The rules of the host. Published ports lead to `behind`, the address of the containers' network, which is also
-/// the source of their outgoing packets. `device` is the interface to that network.
+/// The rules of the host. Published ports are forwarded to `behind`, the address of the containers' network on its
+/// link to the host. Outgoing packets of containers also have `behind` as their source. `device` is the host's end
+/// of that link.
 pub(in crate::plane) fn outside<'a>(
     ports: impl Iterator<Item = &'a PublishedPort>,
     device: u32,
@@ -45,12 +46,13 @@ pub(in crate::plane) fn outside<'a>(
             Expression::Masquerade,
         ],
     );
-    // `route_localnet` is on for replies to loopback clients. Such replies get their loopback address only after
-    // this rule, so packets that already have one are forged.
+    // `route_localnet` is on so that replies can reach loopback clients. NAT restores the loopback address of such
+    // a reply only after this rule, so a packet that already has a loopback address here is forged.
     let local = [Field::Source, Field::Destination].map(|address| {
         [&only(Field::InputInterface, device)[..], &loopback(address), &[Expression::Drop]].concat()
     });
-    // Neighbours of the host could send packets to `behind` itself, and so avoid its rules for published ports.
+    // Neighbours of the host could send packets directly to `behind`, and so bypass the host's rules for published
+    // ports.
     let [status, is_redirected, _] = any(Field::Status, REDIRECTED);
     let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
     let direct = [
@@ -70,8 +72,8 @@ pub(in crate::plane) fn outside<'a>(
     Firewall { maps: maps.0, chains }
 }
 
-/// The rule that sends connections to the ports in `set` to the address `behind`. The keys of the set are a
-/// protocol, a port and, if they are long enough, an address.
+/// The rule that forwards connections to the address `behind` if their port is in `set`. Each key of the set has a
+/// protocol and a port. Longer keys also have an address.
 fn inward(set: &str, behind: Ipv4Addr) -> Vec<Expression> {
     rule(
         only(Field::AddressType, LOCAL),

@@ -9,8 +9,8 @@ use super::{INVALID, LOCAL, Maps, NEW, REDIRECTED, any, chain, only, port, read,
 use crate::ipv6::Prefix;
 use crate::kernel::{Expression, Field, Firewall, Hook, Reply, Value};
 
-/// The rules of the host. Published ports lead to the IPv6 address that belongs to `behind`, the address of the
-/// containers' network. `device` is the interface to that network.
+/// The rules of the host. Published ports are forwarded to the IPv6 form of `behind`. `behind` is the address of
+/// the containers' network on its link to the host, and `device` is the host's end of that link.
 pub(in crate::plane) fn outside_ipv6(
     ports: impl Iterator<Item = (Protocol, u16)>,
     device: u32,
@@ -38,7 +38,8 @@ pub(in crate::plane) fn outside_ipv6(
     let drop = |interface, condition: &[Expression]| {
         [&only(interface, device)[..], condition, &[Expression::Drop]].concat()
     };
-    // Neighbours of the host could send packets to `behind` itself, and so avoid its rules for published ports.
+    // Neighbours of the host could send packets directly to `behind`, and so bypass the host's rules for published
+    // ports.
     let [status, is_redirected, _] = any(Field::Status, REDIRECTED);
     let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
     let direct =

@@ -50,7 +50,7 @@ pub(super) fn of(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     builder.into_inner().unwrap()
 }
 
-/// The links below `at` that lead out of `root`, and those whose target cannot be determined.
+/// The links below `at` that point outside `root`, or whose target cannot be determined.
 fn leaks(root: &File, home: &Path, at: &Path) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(home.join(at)).unwrap() {
@@ -60,7 +60,7 @@ fn leaks(root: &File, home: &Path, at: &Path) -> Vec<String> {
             found.extend(leaks(root, home, &inside));
         } else if kind.is_symlink() {
             let opened = confined_path::open(root, &inside, OFlags::PATH);
-            // A link without a target, or in a loop, does not lead out.
+            // A dangling link or a link loop cannot point outside.
             if !matches!(opened, Ok(_) | Err(Errno::NOENT | Errno::LOOP | Errno::NOTDIR)) {
                 found.push(format!("{}: {opened:?}", inside.display()));
             }

@@ -34,9 +34,9 @@ const X32: u32 = 0x4000_0000;
 /// pointer. Every program needs them, although profiles do not list them.
 const ARM_OWN: u32 = 0x000F_0000;
 
-/// Number of ranges that one jump skips. Skipping ranges speeds up the start: the kernel runs a new filter once
-/// for each system call number, to cache the calls that are always allowed. These runs take longer than loading
-/// the filter itself.
+/// Number of ranges that one jump skips. Skipping ranges speeds up the start of a container. The kernel runs a new
+/// filter once for each system call number, in order to cache the calls that are always allowed, and these runs
+/// take longer than loading the filter itself.
 const GROUP: usize = 6;
 
 fn instruction(code: u16, value: u32, yes: u8, no: u8) -> Instruction {

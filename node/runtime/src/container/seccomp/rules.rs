@@ -11,7 +11,8 @@ use crate::container::capabilities;
 const NEW_NAMESPACES: u64 = 0x7E02_0000;
 /// Address families that containers do not need, and that have had kernel vulnerabilities.
 const REFUSED_FAMILIES: [i32; 2] = [libc::AF_ALG, libc::AF_VSOCK];
-/// Allowed personalities: Linux, 32-bit addresses, an old `uname`, both of these, and the query.
+/// Allowed arguments of `personality`: Linux, 32-bit addresses, an old `uname`, the last two combined, and the
+/// value that queries the current personality.
 const PERSONALITIES: [u64; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xFFFF_FFFF];
 
 /// The decision about a system call.
@@ -71,8 +72,8 @@ pub(super) struct Rule {
 pub(super) struct Rules {
     /// By number; the first matching rule applies.
     pub(super) by_number: BTreeMap<u32, Vec<Rule>>,
-    /// The verdict for all other calls. If it is a refusal, calls that are newer than all known ones report "not
-    /// implemented" instead, so that programs fall back to older calls.
+    /// The verdict for all other calls. If the verdict is a refusal, calls that are newer than all known calls
+    /// report "not implemented" instead, so that programs fall back to older calls.
     pub(super) otherwise: Verdict,
 }
 

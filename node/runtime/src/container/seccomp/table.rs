@@ -10,7 +10,7 @@ const TABLE: &str = include_str!("syscalls.txt");
 pub(super) enum Arch {
     X86_64,
     Aarch64,
-    /// The 32-bit one, with hardware floating point (EABI).
+    /// 32-bit Arm with hardware floating point (EABI).
     Arm,
 }
 
