@@ -78,14 +78,14 @@ pub struct Parts {
     pub transport: Arc<dyn Transport>,
     /// The member list for the transport. It reads from the replica once the replica is open.
     pub members: Arc<ReplicaMembers>,
-    /// The transport's handler. It is filled in later, because the transport needs one before the node is fully
-    /// assembled.
+    /// The transport's handler. It is filled in later, because the transport needs a handler before the node is
+    /// fully assembled.
     pub handler: LateHandler,
     /// The runtimes for its tasks.
     pub runtimes: Registry,
     /// The images of containers; `None` if there is no disk for them.
     pub images: Option<NodeImages>,
-    /// Replaces its program; `None` if nothing can restart the node.
+    /// Replaces the node's program; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The output of its tasks.
     pub logs: LogStore,
@@ -326,8 +326,8 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
     gossip
 }
 
-/// Lets the replica take part in the consensus group. A new replica joins at once; any other first goes through
-/// the checks in `readmission`.
+/// Lets the replica take part in the consensus group. A new replica joins at once; any other replica first goes
+/// through the checks in `readmission`.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
     let voters = core.consensus.status_now().voters;
     // There is no other node, or this node was never a voter.

@@ -112,8 +112,8 @@ pub struct Core {
     /// Whether this node has met a node of another epoch, and does not know yet whether it still belongs to the
     /// cluster. See [`crate::recovery::epoch`].
     pub(crate) epoch_unclear: watch::Sender<bool>,
-    /// A message about a rival cluster, which a second recovery split off from this one. The timestamp is this
-    /// node's last contact with a node of the rival cluster.
+    /// A message about a rival cluster, which is a cluster that was split off from this cluster by a second
+    /// recovery. The timestamp is this node's last contact with a node of the rival cluster.
     pub(crate) rival: watch::Sender<Option<(Timestamp, String)>>,
     /// A message about replicas with different histories, set while none of the histories has a majority. See
     /// [`crate::recovery::divergence`].
@@ -178,7 +178,7 @@ impl Core {
         others.filter_map(|node| Some((node.id, node.status.addr.parse().ok()?))).collect()
     }
 
-    /// Sends an answer to another node, until that node disconnects or this one stops.
+    /// Sends a response to another node, until that node disconnects or this node stops.
     pub(crate) async fn answer(&self, mut asker: MessageReceiver, send: impl Future<Output = ()>) {
         let hung_up = async { while let Ok(Some(_)) = asker.recv().await {} };
         let stop = self.tasks.token();

@@ -32,13 +32,13 @@ use crate::{api, disk};
 pub const PID_FILE: &str = "swarm.pid";
 /// Pause before a node that had to stop is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
-/// How long to wait for the port: the previous daemon releases it when it ends.
+/// How long to wait for the port, which the previous daemon releases when it exits.
 const PORT_PATIENCE: Duration = Duration::from_secs(10);
 /// How long to wait for a data directory whose previous daemon is stopping.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
 /// How long to wait until the data directory's file system is mounted.
 const MOUNT_PATIENCE: Duration = Duration::from_secs(30);
-/// Interval at which the same reason for waiting is logged.
+/// Interval for logging again that the daemon still waits for the same reason.
 const REMINDER: Duration = Duration::from_secs(60);
 
 /// Why a daemon does not start, or stopped.
@@ -110,9 +110,9 @@ pub enum Ended {
 }
 
 /// Runs the node in `dir` until `stop`. A start that fails for a temporary reason is retried. If the node has run
-/// before, every failed start is retried, because there may be nobody on site. `offers` are stored in the node's
-/// settings. `upgrader` replaces the program when a manager sends a new one. `translators` are the APIs that are
-/// served in addition to the native one.
+/// before, every failed start is retried, because the machine may be unattended. `offers` are stored in the node's
+/// settings. `upgrader` replaces the program when a manager sends a new program. `translators` are the APIs that
+/// are served in addition to the native API.
 ///
 /// # Errors
 /// See [`DaemonError`]. Tasks keep running in any case.

@@ -1,5 +1,5 @@
-//! Deletes the files of standalone containers that the cluster has removed, and ends the pause of a commit that
-//! the previous daemon did not finish.
+//! Deletes the files of standalone containers that the cluster has removed. Also unpauses a container if the
+//! previous daemon paused it for a commit and did not finish the commit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,8 @@ async fn sweep(core: &Core) -> bool {
     if gone.is_empty() {
         return true;
     }
-    // A replica that is behind or empty does not know all containers.
+    // A replica that is behind or empty does not know all containers, so it could mistake an existing container
+    // for a removed one.
     let is_current = propose::read_barrier(core).await.is_ok();
     if !is_current || core.consensus.view().cluster.is_none() || core.quarantine.borrow().is_some()
     {

@@ -50,7 +50,7 @@ const LOGS: &str = "logs";
 const HAND_OVER: Duration = Duration::from_millis(400);
 /// Time limit for shutting down the parts of a node.
 const SHUTDOWN: Duration = Duration::from_secs(5);
-/// Interval at which a disk that was not writable is tried again.
+/// Interval for checking whether an unwritable disk is writable again.
 const WRITE_TRIAL: Duration = Duration::from_secs(2);
 
 /// Runs the node in `dir` once. If `read_only` is set, it holds the reason why the disk cannot be written. A
@@ -77,7 +77,7 @@ pub(crate) async fn live(
     let tasks = TaskGroup::new();
     let given = Given { dir: &dir, offers, upgrader, translators, config, identity, read_only };
     let ended = serve(given, &tasks, stop).await;
-    // After a failed start, the port and the tables must be free for the next one.
+    // After a failed start, the port and the tables must be free for the next start.
     for task in tasks.shutdown(SHUTDOWN).await {
         tracing::warn!(task, "did not end in time");
     }
@@ -121,7 +121,8 @@ struct Given<'a> {
     read_only: Option<String>,
 }
 
-/// Starts the node, serves, and stops it; some of `tasks` may still be running when it returns.
+/// Starts the node, serves requests, and stops the node. Some of `tasks` may still be running when this function
+/// returns.
 async fn serve(
     given: Given<'_>,
     tasks: &TaskGroup,
@@ -383,7 +384,7 @@ async fn follow_identity(mesh: Mesh, core: Arc<crate::core::Core>) {
     }
 }
 
-/// Stops all tasks, because a node without a cluster must not run any.
+/// Stops all tasks, because a node without a cluster must not run any tasks.
 async fn end_tasks(dir: &Path) {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let runtime = process_runtime(dir, true, &clock);

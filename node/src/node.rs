@@ -46,10 +46,10 @@ use crate::{network, propose, reach};
 use swarm_runtime::cgroup::Cgroups;
 use swarm_runtime::logs::LogQuery;
 
-/// Time limit for the leader to report the lag of the others.
+/// Time limit for the leader to report the lag of the other replicas.
 const LAG_DEADLINE: Duration = Duration::from_secs(1);
 
-/// A running node. Clones are handles to the same one.
+/// A running node. Clones are handles to the same node.
 #[derive(Debug, Clone)]
 pub struct Node {
     core: Arc<Core>,

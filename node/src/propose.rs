@@ -29,14 +29,15 @@ use crate::api::backend::{Applied, ProposeError, ReadError};
 use crate::core::Core;
 use crate::membership::sealing;
 
-/// Time limit for a linearizable read; after it, the local replica answers.
+/// Time limit for a linearizable read. After this time, the read falls back to the local replica.
 pub(crate) const READ_PATIENCE: Duration = Duration::from_millis(1500);
 /// Time limit for one attempt to reach the leader.
 const ATTEMPT: Duration = Duration::from_secs(3);
 /// Pause between attempts.
 const RETRY: Duration = Duration::from_millis(25);
 
-/// Marks a refusal as caused by a full disk. Unlike with an overloaded leader, waiting does not help.
+/// Marks a refusal as caused by a full disk. Waiting helps if the leader is overloaded, but not if its disk is
+/// full.
 const DISK_FULL: &[u8] = b"disk full";
 
 /// A command that is forwarded to the leader.
@@ -268,7 +269,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
 /// Waits until the local view contains everything that was acknowledged before the call.
 ///
 /// # Errors
-/// When no leader with a majority confirms it in time.
+/// When no leader with a majority confirms the read in time.
 pub(crate) async fn read_barrier(core: &Core) -> Result<Revision, ReadError> {
     if planted(Mistake::ServeReadsLocally) {
         return Ok(core.consensus.view().revision);
@@ -285,7 +286,7 @@ pub(crate) async fn read_barrier(core: &Core) -> Result<Revision, ReadError> {
 }
 
 /// One attempt to bring the local view up to date with the leader's applied state. Returns the revision; `None` if
-/// no leader with a majority confirms it.
+/// no leader with a majority confirms the read.
 pub(crate) async fn confirmed(core: &Core) -> Option<Revision> {
     let leader = core.leader()?;
     if leader == core.id {

@@ -29,7 +29,7 @@ pub struct Started {
 /// The latest run of a sidecar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SidecarRun {
-    /// It is running. Each run of the sidecar has another number.
+    /// The sidecar is running. Each of its runs has a different number.
     Running(u64),
     /// It has ended, and waits for its restart.
     Ended,
@@ -67,7 +67,7 @@ pub enum HookEnd {
     OutOfMemory,
     /// It was killed at its time limit, in milliseconds.
     Late(u64),
-    /// It could not be started; the system's error number.
+    /// The hook could not be started. Contains the system's error number.
     NotExecuted(i32),
     /// Its end is unknown: its supervisor was killed.
     Lost,
@@ -111,7 +111,8 @@ impl Exit {
         self.code.is_none() && self.signal.is_none()
     }
 
-    /// A description for people; `None` for success. `limits` are those of its [`Launch`](super::Launch).
+    /// A human-readable description; `None` for success. `limits` are the limits in the run's
+    /// [`Launch`](super::Launch).
     pub fn describe(&self, limits: &Limits) -> Option<String> {
         if self.is_success() {
             return None;
@@ -134,7 +135,7 @@ fn ended_by(signal: i32) -> String {
     let name = usize::try_from(signal - 1).ok().and_then(|index| SIGNALS.get(index));
     match name {
         Some(name) => format!("ended by SIG{name}"),
-        // The C library reserves the lowest realtime signals, so those for programs start at 34.
+        // The C library reserves the lowest realtime signals, so the realtime signals for programs start at 34.
         None if signal > 34 => format!("ended by SIGRTMIN+{}", signal - 34),
         None => format!("ended by signal {signal}"),
     }
@@ -170,7 +171,7 @@ pub enum AdoptedState {
     /// The run had started, but has no result: its supervisor ended without leaving a record, or the machine shut
     /// down. Remaining processes were killed. After `remove` the task may be prepared and started again.
     Lost {
-        /// Whether the machine has been restarted since, or its shutdown ended the task.
+        /// Whether the machine has rebooted since the run started, or the machine's shutdown ended the task.
         rebooted: bool,
     },
 }

@@ -19,7 +19,7 @@ pub(super) enum Form {
 
 /// A field that consists of paths.
 pub(super) trait Paths {
-    /// The same field made of [`Form`]s.
+    /// The type of the field, with each path replaced by a [`Form`].
     type Form: Serialize + for<'de> Deserialize<'de>;
     fn form(&self) -> Self::Form;
     fn from_form(form: Self::Form) -> Self;

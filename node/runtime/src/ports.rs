@@ -40,11 +40,11 @@ const DATAGRAMS: [(Hook, Change, Address); 4] = [
 /// How a BPF program changes the port of a socket address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// Replaces the target port with the published port, and records that the task listens there.
+    /// Replaces the target port with the published port, and records that the task listens on the port.
     Publish,
-    /// Replaces the target port with the published port, if the task listens there.
+    /// Replaces the target port with the published port, if the task listens on the port.
     Lead,
-    /// Replaces the published port with the target port, if the task listens there.
+    /// Replaces the published port with the target port, if the task listens on the port.
     Show,
 }
 
@@ -74,7 +74,7 @@ const VALUE: Register = Register::D;
 pub(crate) enum Obstacle {
     /// The task has no cgroup to attach the programs to.
     NoGroup,
-    /// The kernel refused them.
+    /// The kernel refused the BPF programs.
     Kernel(Refused),
 }
 
@@ -137,8 +137,8 @@ pub(crate) fn try_in(group: &Path) -> Result<(), Obstacle> {
     translate(&[port(Protocol::Tcp), port(Protocol::Udp)], Some(group))
 }
 
-/// A BPF program that allows every operation, and changes the port of some addresses. `marks` has a word for
-/// each port.
+/// A BPF program that allows every operation, and changes the port of some addresses. `marks` has one word for
+/// each port, which records whether the task listens on that port.
 fn program(
     change: Change,
     address: Address,

@@ -20,7 +20,7 @@ pub struct ProcessSample {
     pub pid: u32,
     /// The process id of its parent.
     pub parent: u32,
-    /// Its user: a name, or the number if it has none.
+    /// The name of its user, or the uid if the user has no name.
     pub user: String,
     /// CPU time since its start, in microseconds.
     pub cpu_us: u64,

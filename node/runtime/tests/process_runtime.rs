@@ -539,7 +539,7 @@ async fn limits_are_enforced_and_out_of_memory_is_reported() {
     assert!(exit.oom_killed, "{exit:?}");
     assert_eq!(exit.describe(&limits).as_deref(), Some("out of memory: limit 32MiB"));
     within(bench.runtime.remove(task)).await.unwrap();
-    // The score makes the kernel kill the child rather than the shell.
+    // The raised `oom_score_adj` makes the kernel kill the child rather than the shell.
     let mut launch = shell("(echo 1000 >/proc/self/oom_score_adj; exec tail /dev/zero); exit 4");
     launch.limits = limits;
     let exit = bench.run(launch).await;

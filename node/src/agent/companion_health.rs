@@ -11,12 +11,12 @@ use swarm_runtime::SidecarRun;
 
 /// How long the first run of a companion has to last. Most broken programs end within this time.
 const FIRST_RUN: Duration = Duration::from_secs(2);
-/// The same for later runs, so that a task does not become ready between two crashes.
+/// How long each later run of a companion has to last. This keeps a task from becoming ready between two crashes.
 const LATER_RUN: Duration = Duration::from_secs(10);
-/// The start of the health message of a task with crashing companions. Their names follow.
+/// The prefix of the health message for a task with crashing companions. The companions' names follow.
 const CRASHING: &str = "containers have crashed or cannot start: ";
 
-/// The crashing companions that the status of a task names.
+/// The companions that a task's status lists as crashing.
 pub fn crashing_companions(status: &TaskStatus) -> Vec<&str> {
     let names = status.health.as_ref().and_then(|it| it.message.strip_prefix(CRASHING));
     names.into_iter().flat_map(|it| it.split(", ")).collect()
@@ -105,7 +105,7 @@ impl Companion {
                 (self.standing, self.run) = (Standing::Crashing, Some((id, now)));
             }
             (SidecarRun::Ended, _) => self.standing = Standing::Crashing,
-            // Companions start before the program, so this one could not be started.
+            // Companions start before the program, so a companion that has no run by now could not be started.
             (SidecarRun::Unknown, None) if self.standing == Standing::Starting => {
                 self.standing = Standing::Crashing;
             }
@@ -123,7 +123,8 @@ mod tests {
 
     use super::*;
 
-    /// Reports the runs at their seconds. Returns after each one whether the task runs, and whether it is ready.
+    /// Reports each of `runs` at its time, given in seconds. Returns for each report whether the task then counts
+    /// as running, and whether it is ready.
     fn check(recorded: Option<&TaskStatus>, runs: &[(u64, SidecarRun)]) -> Vec<(bool, bool)> {
         let mut health = CompanionHealth::new(&["app".to_owned()], recorded);
         let step = |(at, run): &(u64, SidecarRun)| {

@@ -35,7 +35,7 @@ use crate::agent::offers::Devices;
 /// two.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Waits until the agent may start the last assignments without the leader.
+/// Waits until the agent may start its stored assignments without hearing from the leader.
 async fn patience(mut epoch_unclear: watch::Receiver<bool>) {
     tokio::time::sleep(LEADER_PATIENCE).await;
     if epoch_unclear.wait_for(|unclear| !unclear).await.is_err() {
@@ -240,15 +240,15 @@ impl Agent {
 
     /// The records for which `uses` returns true, excluding those of tasks that have ended.
     fn holders(&self, uses: impl Fn(&Record) -> bool) -> impl Iterator<Item = (TaskId, &Record)> {
-        // The board may show that a task has ended before the task's record does.
+        // The status table (`board`) may show that a task has ended before the task's record does.
         let over = |task| self.options.board.status(task).is_some_and(|it| it.state.is_terminal());
         let all = self.entries.iter().map(|(task, entry)| (*task, &entry.record));
         all.filter(move |(task, it)| uses(it) && it.ended.is_none() && !over(*task))
     }
 
-    /// Chooses numbers for the ports that `assignment` publishes without one. The result is empty if there are no
-    /// such ports. `runs` means that an earlier daemon started the task. In that case, only the cluster's state
-    /// records which ports were chosen.
+    /// Chooses numbers for the ports that `assignment` publishes without a number. The result is empty if there
+    /// are no such ports. `runs` means that an earlier daemon started the task. In that case, only the cluster's
+    /// state records which ports were chosen.
     fn choose_ports(&self, assignment: &Assignment, runs: bool) -> Result<Vec<Port>, String> {
         let wanted = &assignment.template.ports;
         let runtime = self.options.runtime_of(assignment);
@@ -315,7 +315,7 @@ impl Agent {
     /// The contents of the configs in `assignment`, if this node's replica has all of them.
     ///
     /// # Errors
-    /// When one of them is an invalid template.
+    /// When one of the configs is an invalid template.
     fn configs(&self, assignment: &Assignment) -> Result<Option<Configs>, String> {
         let view = self.options.views.borrow();
         if !has_configs(&view, assignment) {

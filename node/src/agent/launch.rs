@@ -37,7 +37,7 @@ pub(super) struct Here<'a> {
     pub(super) hostname: &'a str,
     /// The directories with the task's files.
     pub(super) dirs: FileDirs,
-    /// Whether the task is in its networks through the proxy, instead of having an interface.
+    /// Whether the task connects to its networks through the proxy, instead of through an interface.
     pub(super) is_proxied: bool,
 }
 
@@ -115,7 +115,8 @@ fn environment(
     if let Some(run) = assignment.slot.run() {
         env.insert("SWARM_TASK_RUN".to_owned(), run.to_string());
     }
-    // A standalone container has the variables of its image here, and an image must not choose the MAC address.
+    // For a standalone container, `env` already includes the variables of its image. Remove the MAC variable,
+    // because an image must not choose the MAC address.
     env.remove(swarm_runtime::MAC_VARIABLE);
     if let Some(mac) =
         assignment.template.standalone().and_then(|it| it.annotations.get(MAC_ADDRESS))

@@ -89,7 +89,7 @@ pub struct Options {
     pub views: watch::Receiver<Arc<View>>,
     /// For timestamps.
     pub clock: Arc<dyn Clock>,
-    /// The owner of the actors.
+    /// The task group that owns the actors.
     pub tasks: TaskGroup,
     /// Runs the blocking access to the table.
     pub work: Blocking,
@@ -150,7 +150,8 @@ pub struct Agent {
     late: BTreeMap<TaskId, Assignment>,
     /// Tasks whose record on disk is outdated because a write failed.
     unwritten: BTreeSet<TaskId>,
-    /// Running tasks without a record. The table may have been lost, so the leader decides what happens to them.
+    /// Running tasks without a record. The table may have been lost, so the leader decides what happens to these
+    /// tasks.
     unclaimed: BTreeMap<TaskId, (Arc<dyn TaskRuntime>, AdoptedState)>,
     /// Limits how many tasks are removed at the same time.
     clearing: Arc<Semaphore>,
@@ -228,7 +229,7 @@ impl Agent {
         }
     }
 
-    /// Where the actor of a task begins, given the task's state in the runtime.
+    /// The state that a task's actor starts from, given the task's state in the runtime.
     fn beginning(&self, assignment: &Assignment, state: Option<AdoptedState>) -> Beginning {
         // As in Docker, a standalone container without a restart policy stays stopped after a reboot.
         let template = &assignment.template;
@@ -391,8 +392,8 @@ impl Agent {
     }
 }
 
-/// The delay between the end of new connections to a task and its stop signal. If the task is in a network, the
-/// other nodes need a moment to learn that it is stopping.
+/// How long a task keeps running after it stops getting new connections, before it gets its stop signal. If the
+/// task is in a network, the other nodes need a moment to learn that the task is stopping.
 fn drain_delay(assignment: &Assignment) -> Duration {
     const TOLD_WITHIN: Duration = Duration::from_millis(500);
     let wanted = Duration::from_millis(assignment.template.drain_delay_ms);

@@ -10,7 +10,8 @@ use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 
-/// A program that ran longer than this did get its port, so it must have exited for another reason.
+/// A program that ran longer than this has bound its port successfully, so a port conflict cannot be the reason
+/// for its exit.
 const START_MAX: Duration = Duration::from_secs(60);
 
 /// Finds the port conflict that made a task fail: returns the first of `ports` that another program uses. `start`

@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use swarm_model::assignment::Assignment;
 use swarm_model::port::{HostPort, Port};
 
-/// Gives a number to each of `ports` that has none. A port keeps the number that it had in the slot's previous
-/// task (`before`). Others get the next free port, starting at position `first` of `range`.
+/// Assigns a number to each port in `ports` that has no number. A port keeps the number that it had in the slot's
+/// previous task (`before`). Any other port gets the next free number, starting at position `first` of `range`.
 ///
 /// # Errors
 /// When no port of the range is free.

@@ -160,7 +160,7 @@ mod tests {
         fn retract(&self, _: TaskId) {}
     }
 
-    /// Returns the leader's ends of the opened sessions to the test.
+    /// Hands the leader's end of each opened session to the test.
     struct Leaders(mpsc::Sender<(NodeId, MessageStream)>, Mutex<u32>);
 
     impl OpenSession for Leaders {

@@ -1,7 +1,7 @@
 //! Runs one task on this node from its preparation to its end. Each task has its own actor.
 //!
-//! The actor posts the task's status on the board, and receives its desired state through a watch channel. Only
-//! the leader decides whether to replace a task.
+//! The actor posts the task's status to the status table (`board`), and receives the task's desired state through
+//! a watch channel. Only the leader decides whether to replace a task.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -34,13 +34,14 @@ const STOP_RETRY: Duration = Duration::from_secs(5);
 pub(super) enum Beginning {
     /// The task was never started on this node.
     Fresh,
-    /// An earlier daemon began to start it, and the result is not known yet.
+    /// An earlier daemon began to start the task, and the result is not known yet.
     Starting,
-    /// An earlier daemon started it, and it is still running.
+    /// An earlier daemon started the task, and the task is still running.
     Running(Started),
-    /// An earlier daemon started it. The program has ended with this result, and the post hook is still running.
+    /// An earlier daemon started the task. The program has ended with this result, and the post hook is still
+    /// running.
     Outlives(Exit),
-    /// An earlier daemon started it, and it has ended in the meantime.
+    /// An earlier daemon started the task, and the task has ended in the meantime.
     Ended(Exit),
     /// The task died when the machine went down. It is started again under the same id, because the leader may not
     /// be there to replace it.
@@ -52,9 +53,9 @@ pub(super) enum Beginning {
 /// The result of an actor.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The task has ended. This status is on the board.
+    /// The task has ended. This status has been posted to the status table.
     Over(TaskStatus),
-    /// The task does not run: another program took a port that this node chose for it.
+    /// The task does not run: another program took a port that this node chose for the task.
     PortTaken,
 }
 
@@ -63,7 +64,7 @@ pub(super) enum End {
 pub(super) struct TaskActor {
     /// The launch for the runtime.
     pub(super) launch: Arc<Launch>,
-    /// Its secrets. The launch contains them only during the start.
+    /// The task's secrets. The launch contains them only during the start.
     pub(super) secrets: Vec<SecretFile>,
     /// The contents of the secrets.
     pub(super) store: Secrets,
@@ -71,7 +72,7 @@ pub(super) struct TaskActor {
     pub(super) renewer: Renewer,
     /// Its probes.
     pub(super) probes: Probes,
-    /// The image and the container's settings, if it is a container.
+    /// The image and the container's settings, if the task is a container.
     pub(super) order: Option<Order>,
     /// The proxy, if it connects the task to its networks.
     pub(super) proxy: Option<Proxy>,
@@ -89,7 +90,7 @@ pub(super) struct TaskActor {
     pub(super) views: watch::Receiver<Arc<View>>,
     /// Its desired state.
     pub(super) desired: watch::Receiver<DesiredState>,
-    /// Keeps its image on this node.
+    /// Keeps the task's image on this node.
     pub(super) lease: Option<Box<dyn Any + Send + Sync>>,
     /// The volumes that are filled when the task starts.
     pub(super) fresh: Option<FreshVolumes>,

@@ -1,4 +1,4 @@
-//! The formats of an answer: one JSON document, or a stream of JSON lines.
+//! The formats of a response: one JSON document, or a stream of JSON lines.
 
 use std::convert::Infallible;
 
@@ -20,7 +20,7 @@ const LINES_AT_ONCE: usize = 64;
 pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
     let (status, body) = match serde_json::to_vec(value) {
         Ok(body) => (status, body),
-        // This cannot happen: the types have text keys and serializers that cannot fail.
+        // This cannot happen: the map keys of these types are strings, and their serializers cannot fail.
         Err(error) => {
             tracing::error!(%error, "an answer cannot be written as JSON");
             (StatusCode::INTERNAL_SERVER_ERROR, br#"{"Message":"","Code":"internal"}"#.to_vec())

@@ -106,7 +106,7 @@ pub(super) async fn apply(
     Ok(answer::json(StatusCode::OK, &answer))
 }
 
-/// Computes the change and proposes it. Repeats both if another user has changed the objects meanwhile.
+/// Computes the change and proposes it. Repeats both steps if another user has changed the objects meanwhile.
 async fn make(
     api: &Api,
     write: &Write,
@@ -137,7 +137,7 @@ async fn make(
                 let lost = |_stale| ApiError::no_quorum(format!("no quorum: {}", api.standing()));
                 api.barrier().await.map_err(lost)?;
                 view = api.backend.view();
-                // The cluster remembers the refusal of the old request id, so another attempt needs a new one.
+                // The cluster remembers that it refused the old request id, so another attempt needs a new id.
                 request = RequestId::from_raw(api.backend.draw_id());
             }
             Err(ProposeError::TooLarge { size, limit }) => {
@@ -347,7 +347,7 @@ fn with_versions(
     spec
 }
 
-/// Replaces version numbers that do not exist yet with `new`.
+/// Replaces version numbers that do not exist yet with the word `new`.
 fn name_new_versions(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(name_new_versions),

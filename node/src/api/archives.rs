@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 /// Maximum number of chunks that wait for the other end.
 const CHUNKS: usize = 8;
-/// The size of the chunks of an answer.
+/// The size of the chunks of a response.
 const CHUNK: usize = 128 << 10;
 
 /// A request's body, for a thread that reads it. The last chunk is empty. If that chunk never arrives, the
@@ -67,7 +67,7 @@ impl Read for BodyReader {
     }
 }
 
-/// The sending end of an answer's body, for a thread that writes it.
+/// The sending end of a response body, for a thread that writes the body.
 #[derive(Debug)]
 pub(super) struct BodyWriter<E>(mpsc::Sender<Result<Bytes, E>>);
 
@@ -89,7 +89,7 @@ impl<E> Write for BodyWriter<E> {
 /// aborted, so that the client notices that the body is incomplete.
 ///
 /// # Errors
-/// The error of `write`, if nothing was written before it.
+/// The error of `write`, if `write` fails before it has written anything.
 pub(super) async fn written<E>(
     tasks: &TaskGroup,
     write: impl FnOnce(BufWriter<BodyWriter<E>>) -> Result<(), E> + Send + 'static,

@@ -1,7 +1,7 @@
 //! The interface between the API and the node: everything that requests need, and the possible
 //! errors.
 //!
-//! A running node implements it; tests implement it with a state machine without peers.
+//! A running node implements the interface. Tests implement it with a state machine that has no peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -87,8 +87,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// The nodes on which other programs occupy published ports, as far as this node knows. The text has a line
-    /// for each port.
+    /// The nodes on which other programs occupy published ports, as far as this node knows. Each node's text has
+    /// one line per port.
     fn taken_ports(&self) -> BTreeMap<NodeId, String> {
         BTreeMap::new()
     }
@@ -192,7 +192,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
-    /// Leaves the cluster. Returns when the node is removed; the daemon ends after the answer was sent.
+    /// Leaves the cluster. Returns when the node is removed; the daemon exits after the response has been sent.
     fn leave(&self, caller: Actor, force: bool) -> BoxFuture<'_, Result<(), ProposeError>>;
 
     /// Describes the state of this node, and the effect of a recovery without the majority.
@@ -279,15 +279,15 @@ pub struct Facts {
     pub certificate_expires_at: Timestamp,
     /// The control groups for tasks: `cgroup v2`, `cgroup v1`, `cgroup v1 and v2`, or `none`.
     pub cgroup: String,
-    /// A message about a rival cluster, which a second recovery split off from this one. `None` unless this node
-    /// has had contact with a node of the rival cluster.
+    /// A message about a rival cluster, which is a cluster that was split off from this cluster by a second
+    /// recovery. `None` unless this node has had contact with a node of the rival cluster.
     pub rival: Option<String>,
-    /// A message about replicas with different histories, while it is unknown which one is right.
+    /// A message about replicas with different histories, while it is unknown which history is right.
     pub difference: Option<String>,
     /// A message about revisions that this node once had but the cluster has lost. Only set if the loss was
     /// detected recently.
     pub lost: Option<String>,
-    /// Members that were recently the target of an impersonation attempt, using a certificate for a different key.
+    /// Members that another node has recently tried to impersonate, using a certificate for a different key.
     pub impersonated: Vec<NodeId>,
     /// Number of bytes that this daemon wrote to disk since it started.
     pub disk_bytes_written: u64,
@@ -323,10 +323,10 @@ pub struct Applied {
 /// Why a change was not made, or why its result is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// The state does not allow it. Nothing was changed; repeating the request gives the same answer.
+    /// The state does not allow the change. Nothing was changed; repeating the request gives the same answer.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// No majority of the voters accepted it in time. Retry later with the same request id.
+    /// No majority of the voters accepted the change in time. Retry later with the same request id.
     #[error("no majority of the voters answered within {waited:?}")]
     NoQuorum {
         /// How long the change was tried.
@@ -334,8 +334,8 @@ pub enum ProposeError {
         /// Whether the change may still take effect once a majority is available again.
         may_apply: bool,
     },
-    /// The leader changed during the request, so the change may or may not have been applied. Repeat it with the
-    /// same request id to find out.
+    /// The leader changed during the request, so the change may or may not have been applied. To find out, repeat
+    /// the request with the same request id.
     #[error("contact with the leader was lost, so it is unknown whether the change was made")]
     Unknown,
     /// The caller lacks the permission. Nothing was changed.

@@ -1,5 +1,5 @@
 //! The code that updates and removals share: a request to change the object named in the URL path. Nodes are
-//! handled separately, because their changes are based on the current state.
+//! handled separately, because a change to a node is computed from its current state.
 
 use std::fmt::Display;
 

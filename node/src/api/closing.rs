@@ -13,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 use super::errors::ApiError;
 
 /// How long a request may continue after the server began to close. The leadership is handed over during this
-/// period, so most changes still get an answer.
+/// period, so most changes still get a response.
 const GRACE: Duration = Duration::from_millis(250);
-/// How long a connection may stay open after the server began to close. It is longer than `GRACE`, because a
-/// client may read the last answer slowly.
+/// How long a connection may stay open after the server began to close. This is longer than `GRACE`, because a
+/// client may read the last response slowly.
 pub(super) const LAST_ANSWER: Duration = Duration::from_millis(400);
 
 const REFUSED: &str = "this node's daemon is stopping, and nothing was changed: retry when it runs again, \
@@ -24,7 +24,7 @@ const REFUSED: &str = "this node's daemon is stopping, and nothing was changed: 
 const UNKNOWN: &str = "this node's daemon is stopping, and the change may still be made: repeat the \
                        request with its Idempotency-Key when the daemon runs again, or on another node";
 
-/// Closes a running server. Clones close the same one.
+/// Closes a running server. Clones close the same server.
 #[derive(Debug, Clone, Default)]
 pub struct Closing {
     begun: CancellationToken,
@@ -32,7 +32,7 @@ pub struct Closing {
 }
 
 impl Closing {
-    /// Refuses new requests and waits until all others are answered, which takes at most half a second.
+    /// Refuses new requests and waits until all pending requests are answered, which takes at most half a second.
     pub async fn close(&self) {
         self.begun.cancel();
         let _late = timeout(LAST_ANSWER, self.done.cancelled()).await;
@@ -48,7 +48,7 @@ impl Closing {
         self.done.cancel();
     }
 
-    /// Returns the answer to a request, or tells the client to retry if the request does not complete in time.
+    /// Returns the response to a request, or tells the client to retry if the request does not complete in time.
     /// `reads` means that the request changes nothing.
     pub(super) async fn answer<E>(
         &self,

@@ -53,8 +53,8 @@ pub(super) async fn update(
     Ok(answer::json(StatusCode::OK, &written::of(&applied, id)))
 }
 
-/// Makes this node leave the cluster. The answer is sent when the node has left. The daemon then empties its data
-/// directory and exits.
+/// Makes this node leave the cluster. The response is sent when the node has left. The daemon then empties its
+/// data directory and exits.
 #[utoipa::path(post, path = "/v1/leave", tag = "cluster", request_body = LeaveRequest,
     responses((status = 200, description = "left"),
         (status = "default", description = "failed", body = ErrorBody)))]

@@ -18,9 +18,9 @@ use super::closing::{Closing, LAST_ANSWER};
 
 /// Time limit for the head of the next request on a connection.
 const HEADER_PATIENCE: Duration = Duration::from_secs(60);
-/// A request without an answer after this time is logged.
+/// A request is logged if it has no response after this time.
 const SLOW: Duration = Duration::from_secs(5);
-/// How long a client that connected just before the server shuts down may take to send its first request.
+/// Time limit for the first request of a client that connected just before the server's shutdown.
 const FIRST_REQUEST: Duration = Duration::from_millis(50);
 
 /// Serves a connection until the client closes it, or the server ends.
@@ -49,8 +49,8 @@ pub(super) async fn serve<F>(
     let served = tokio::select! {
         served = connection.as_mut() => served,
         () = begun.cancelled() => {
-            // hyper immediately closes a connection that has not sent a request yet, but the client may be about
-            // to send one.
+            // On shutdown, hyper immediately closes a connection that has not sent a request yet, but the client
+            // may be about to send a request.
             let silent = !asked.load(Relaxed);
             let patience = if silent { FIRST_REQUEST } else { Duration::ZERO };
             match timeout(patience, connection.as_mut()).await {

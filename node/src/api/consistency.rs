@@ -1,7 +1,8 @@
-//! The consistency of an answer: linearizable by default; from the local replica on request or without a quorum.
+//! The consistency of a response. Reads are linearizable by default. They come from the local replica if the
+//! client asks for that, or if there is no quorum.
 //!
-//! The header `Swarm-Revision` has the answer's revision. `Swarm-Stale: true` means that newer changes may be
-//! missing; `Swarm-Leader-Silent-Ms` then has the time since the leader was heard.
+//! The header `Swarm-Revision` has the response's revision. `Swarm-Stale: true` means that newer changes may be
+//! missing; `Swarm-Leader-Silent-Ms` then has the time since the last contact with the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

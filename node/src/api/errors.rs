@@ -1,4 +1,4 @@
-//! The answer to a failed request: a status, a stable code, and a message for users.
+//! The response to a failed request: a status, a stable code, and a message for users.
 //!
 //! Only this module converts rejections and errors to HTTP.
 
@@ -20,7 +20,7 @@ pub(super) struct ApiError {
     pub(super) status: StatusCode,
     pub(super) code: &'static str,
     pub(super) message: String,
-    /// Whether it is based on a view that may lack newer changes.
+    /// Whether the error is based on a view that may lack newer changes.
     pub(super) stale: bool,
     /// The revision on which a read is based.
     pub(super) revision: Option<Revision>,
@@ -106,7 +106,7 @@ impl ApiError {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
     }
 
-    /// The body of the answer.
+    /// The body of the response.
     pub(super) fn body(self) -> ErrorBody {
         ErrorBody { message: self.message, code: self.code.to_owned() }
     }
@@ -143,7 +143,7 @@ impl From<Rejection> for ApiError {
 }
 
 impl ApiError {
-    /// The answer to a change that failed. `standing` describes which voters are reachable.
+    /// The response to a change that failed. `standing` describes which voters are reachable.
     pub(super) fn of_proposal(error: ProposeError, standing: impl FnOnce() -> String) -> Self {
         match error {
             ProposeError::Rejected(rejection) => rejection.into(),

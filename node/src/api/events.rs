@@ -191,7 +191,7 @@ struct Watch {
     after: Revision,
     /// Events that were read but not sent yet.
     ready: VecDeque<(Cursor, Arc<Event>)>,
-    /// The client already has all events up to this one.
+    /// The client already has all events up to this cursor.
     had: Option<Cursor>,
     from: Option<Timestamp>,
     until: Option<Point>,
@@ -345,7 +345,7 @@ fn action_word(action: Action) -> &'static str {
 #[derive(Debug)]
 struct EventFilter {
     filters: Filters,
-    /// The ids of nodes by their names: several nodes may have the same name.
+    /// The node ids for each node name. Several nodes may have the same name.
     node_ids: BTreeMap<String, Vec<String>>,
     /// Maps each reference to the services that it matches, including removed ones. Several services may have had
     /// the same name.
@@ -362,7 +362,7 @@ impl EventFilter {
         }
         let this = api.backend.node_id();
         let node_ids = filters.values("node").iter().filter_map(|reference| {
-            // An unknown node may join later with this id.
+            // A reference that matches no node is not an error, because a node with this id may join later.
             let nodes = resolve::nodes(view, reference, this).ok()?;
             Some((reference.clone(), nodes.iter().map(ToString::to_string).collect()))
         });

@@ -79,7 +79,8 @@ impl ExecSpec {
 
 /// Runs a program in a task.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data that follows the
+/// response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/exec", tag = "tasks", request_body = ExecSpec,
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
@@ -107,7 +108,8 @@ pub(super) async fn exec(
 
 /// Attaches to the input and output of a task whose container has the label `swarm.stdin`.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data that follows the
+/// response.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/attach", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),

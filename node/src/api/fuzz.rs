@@ -34,7 +34,7 @@ pub(crate) const OTHERS: Target = Target::new("node.small-json", others, || {
         json_of(&ClusterSpec::default()),
     ]
 });
-/// Requests and answers of recoveries and backups.
+/// Requests and responses of recoveries and backups.
 pub(crate) const RECOVERY: Target = Target::new("node.recovery-json", recovery, || {
     vec![
         br#"{"Lost":["f5lxx1zz5pnorynqglhzmsp33"]}"#.to_vec(),

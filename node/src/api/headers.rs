@@ -1,8 +1,8 @@
-//! Response headers that tell how current an answer is.
+//! Headers that tell how current a response is.
 
 use http::HeaderName;
 
-/// The revision of the answer.
+/// The revision that the response is based on.
 pub(super) const REVISION: HeaderName = HeaderName::from_static("swarm-revision");
 /// Whether newer changes may be missing.
 pub(super) const STALE: HeaderName = HeaderName::from_static("swarm-stale");

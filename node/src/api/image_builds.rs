@@ -1,4 +1,4 @@
-//! `/v1/images/build`: builds an image on the node that answers.
+//! `/v1/images/build`: builds an image on the node that serves the request.
 
 use axum::body::Body;
 use axum::extract::State;

@@ -1,4 +1,4 @@
-//! Image names in requests, and the answers to image errors. `image_pins` replaces names by digests.
+//! Image names in requests, and the responses for image errors. `image_pins` replaces names by digests.
 
 use swarm_images::{Error, Images, Reference};
 use swarm_runtime::blocking::Blocking;
@@ -10,7 +10,7 @@ use crate::images::NodeImages;
 /// Maximum number of ids listed in an error message.
 const CANDIDATES_MAX: usize = 8;
 
-/// The images of the node that answers.
+/// The images of the node that serves the request.
 ///
 /// # Errors
 /// When the node has no disk for images.
@@ -73,7 +73,7 @@ pub(super) fn named(images: &Images, text: &str) -> Result<Reference, ApiError> 
     }
 }
 
-/// The answer to an image error.
+/// The response for an image error.
 pub(super) fn failed(error: Error) -> ApiError {
     let message = error.to_string();
     match error {

@@ -14,8 +14,8 @@ use super::registry_access::Access;
 use super::state::Api;
 use crate::images::not_provided;
 
-/// Time limit for resolving a name. It must stay below 20 s, after which the CLI reports that the node does not
-/// answer.
+/// Time limit for resolving a name. It must stay below 20 s, because the CLI reports after 20 s that the node does
+/// not answer.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
@@ -61,7 +61,7 @@ pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Uses the digests of `before` for the images of `spec` whose names have not changed.
+/// For each image of `spec` whose name has not changed, reuses the digest from `before`.
 pub(super) fn keep_pins(spec: &mut ServiceSpec, before: &ServiceSpec) {
     let name = |text: &str| text.parse::<Reference>().ok();
     for image in spec.task_template.runtime.images_mut() {

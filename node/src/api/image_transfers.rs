@@ -47,7 +47,8 @@ pub(super) async fn pull(
     let access = Access::of(&api, &write.caller);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, move |report| async move {
-        // A given login also unlocks this machine's logins for mirrors.
+        // A pull with the request's own login would also use this machine's logins for mirrors. So accept that
+        // login only from callers who may use the machine's logins.
         let how = match own_login(wanted, &name).filter(|_login| access == Access::Logins) {
             Some(login) => images.pull_as(&name, Login::Given(login)),
             None => access.pull(&images, &name).await,
@@ -100,7 +101,8 @@ where
 {
     let (lines, progress) = mpsc::channel(LINES);
     let work = work(report(lines.clone())).boxed();
-    // The transfer has its own task, so that a slow client does not delay others that wait for the same layers.
+    // The transfer runs in its own task, so that a slow client does not delay other pulls that wait for the same
+    // layers.
     api.tasks.spawn("image transfer", async move {
         let done = tokio::select! {
             done = work => done,

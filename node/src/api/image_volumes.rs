@@ -1,4 +1,4 @@
-//! Warns about the volumes of an image (`VOLUME`) whose data a service does not persist.
+//! Warns when an image declares volumes (`VOLUME`) and the service does not persist their data.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::image_names::images;
 use super::registry_access::Access;
 use super::state::Api;
 
-/// How long an answer waits for the configuration of an image that this node does not have.
+/// How long a request waits for the configuration of an image that this node does not have.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A warning if the image declares volumes whose data would be deleted with each task. A registry is asked with

@@ -1,4 +1,4 @@
-//! `/v1/images`: the container images of the node that answers. `image_transfers` transfers them.
+//! `/v1/images`: the container images of the node that serves the request. `image_transfers` transfers images.
 //!
 //! Image names contain slashes, so they are passed in query parameters or request bodies.
 
@@ -71,7 +71,7 @@ fn refers(pattern: &str, tag: &str) -> bool {
     fits(pattern, tag) || fits(pattern, repository)
 }
 
-/// The image with only those names that match `filters`; `None` if it does not match.
+/// The image with only the names that match `filters`; `None` if the image does not match.
 fn shown(mut image: ImageEntry, filters: &Filters) -> Option<ImageEntry> {
     let is_named = !filters.values("reference").is_empty();
     image.repo_tags.retain(|tag| filters.any("reference", |pattern| refers(pattern, tag)));

@@ -162,8 +162,8 @@ fn gather_status(
         node_id: *id,
         hostname: hostname(id),
         voter: consensus.voters.contains(id),
-        // The lag of an unreachable replica is unknown: the leader only knows that it has nothing left to send to
-        // that replica.
+        // The lag of an unreachable replica is unknown: the leader only knows what that replica last acknowledged,
+        // not what the replica holds now.
         lag: match consensus.leader == Some(*id) && quorum {
             true => Some(0),
             false => lag.get(id).copied().filter(|_| heard.contains(id)),

@@ -9,7 +9,7 @@ use swarm_model::secret::SecretSpec;
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
 
-/// The label that names the Kubernetes object behind a native one, like `Secret/default/db`.
+/// The label on a native object that names the Kubernetes object it was made from, like `Secret/default/db`.
 pub const KUBE_OWNER_LABEL: &str = "kubernetes.io/object";
 
 /// The secret `name`, if it was made from the Kubernetes object `owner`.

@@ -1,13 +1,13 @@
 //! The last line that a failed program wrote to stderr. It often explains the failure better than the exit code.
 
-/// Number of log lines that are searched for such a line.
+/// Number of log lines that are searched for the last line on stderr.
 pub const LINES_READ: usize = 50;
 /// Maximum length of the shown line, in characters.
 const LENGTH_MAX: usize = 200;
 /// Lines with these texts do not explain a failure: they are messages of the supervisor, or hints.
 const HINTS: [&str; 3] = ["[swarm]", "--help", "RUST_BACKTRACE"];
 
-/// Finds the line in the output of a task.
+/// Finds the last line on stderr in the output of a task.
 #[derive(Debug, Default)]
 pub struct LastLine(Option<String>);
 

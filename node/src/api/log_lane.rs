@@ -1,7 +1,7 @@
-//! The log lines of one node's tasks as entries. When an unreachable node is back, the stream continues where it
-//! stopped.
+//! Turns the log lines of one node's tasks into log entries. When an unreachable node is back, the stream
+//! continues where it stopped.
 //!
-//! If a node cannot be read, a separate entry reports that once.
+//! If a node's logs cannot be read, a separate entry reports the failure once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ type Position = (Timestamp, usize);
 pub(super) struct LogLane {
     backend: Arc<dyn Backend>,
     node: NodeId,
-    /// The names of the tasks. The cluster may remove a task before its log.
+    /// The names of the tasks. They are kept here because the cluster may remove a task while its log still
+    /// exists.
     tasks: BTreeMap<TaskId, String>,
     hostname: String,
     hostname_shared: bool,

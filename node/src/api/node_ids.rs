@@ -15,8 +15,8 @@ use super::errors::ApiError;
 use super::resolve;
 use super::state::Api;
 
-/// Replaces short node ids in `spec` by complete ones, and names of configs and secrets by ids. `of` is the
-/// previous service in an update.
+/// Replaces short node ids in `spec` by complete ids, and names of configs and secrets by ids. In an update, `of`
+/// is the service being updated.
 ///
 /// # Errors
 /// When a reference matches no node, or several.
@@ -47,7 +47,7 @@ pub(super) fn with_objects(view: &View, mut spec: ServiceSpec) -> Result<Service
     let references = spec.task_template.runtime.program_mut().references_mut();
     for reference in references.filter(|it| *it.id == ObjectId::default()) {
         let found = resolve::object(view, reference.kind, reference.name);
-        // The error is "invalid", because "not found" would refer to the service.
+        // Report "invalid", because a client would take "not found" to mean that the service does not exist.
         *reference.id = found.map_err(|error| ApiError::invalid(error.message))?.id;
     }
     for network in &mut spec.task_template.runtime.program_mut().networks {
@@ -105,7 +105,7 @@ fn is_complete(spec: &mut ServiceSpec) -> bool {
 }
 
 fn unclear(rule: &Constraint, error: &ApiError) -> ApiError {
-    // The error is "invalid", because "not found" would refer to the service.
+    // Report "invalid", because a client would take "not found" to mean that the service does not exist.
     ApiError::invalid(format!(
         "constraint \"{rule}\": {}; to name a node that is not in the cluster, use its complete id, which \
          `swarm node inspect self` shows on that node",
@@ -132,7 +132,7 @@ fn whole(one: &str) -> Option<NodeId> {
     one.to_ascii_lowercase().parse().ok()
 }
 
-/// The values with which `rule` compares; empty for numbers.
+/// The values that `rule` compares against; empty for a numeric comparison.
 fn parts(rule: &Constraint) -> impl Iterator<Item = &str> {
     let (one, several) = match rule.comparison {
         Comparison::Equal | Comparison::NotEqual => (Some(rule.value.as_str()), None),

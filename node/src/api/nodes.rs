@@ -30,7 +30,7 @@ const FILTERS: &[&str] =
 /// How many times a change without a version is retried after a conflict.
 const ATTEMPTS: u128 = 8;
 
-/// Makes the entries of nodes. Consensus and gossip are asked once for all of them.
+/// Returns a function that builds the entry of a node. Consensus and gossip are queried only once for all nodes.
 pub(super) fn entries(api: &Api, read: &Read) -> impl Fn(&Node) -> NodeEntry + use<> {
     let consensus = api.backend.consensus();
     let leader = read.leader(&consensus);

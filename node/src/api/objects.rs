@@ -241,10 +241,10 @@ pub(super) async fn update<S: Declaration>(
     Ok(answer::json(StatusCode::OK, &done))
 }
 
-/// Marks the configs in `spec` whose newest version the cluster has to fill in. These are the configs that `spec`
-/// adds, or all configs if the update is forced. The service keeps the chosen versions until its next update. `of`
-/// is the service being updated. After a rollback, that service may use a removed config, which has no newer
-/// version.
+/// Marks configs in `spec` so that the cluster fills in their newest version. The marked configs are those that
+/// `spec` adds, or all configs if the update is forced. The service keeps the chosen versions until its next
+/// update. `of` is the service being updated. After a rollback, that service may use a config that has been
+/// removed. Such a config has no newer version, so a forced update does not mark it.
 pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpec) -> ServiceSpec {
     let reads = |node: &Arc<Node>| Format::of_program(&node.description.version);
     if view.nodes.values().any(|node| reads(node) < Format::Fourth) {

@@ -141,7 +141,8 @@ fn whole() -> serde_json::Result<Value> {
         let Some(Value::Object(entries)) = document.pointer_mut(part) else { continue };
         let like = entries.iter().filter(|(name, _)| is_like(name));
         let like: Map<String, Value> = like.map(|(name, it)| (name.clone(), it.clone())).collect();
-        // The handlers of named objects are described for configs.
+        // The handlers of named objects are documented for configs only, so adapt their descriptions to the other
+        // kinds.
         for kind in Kind::NAMED.iter().filter(|kind| **kind != Kind::Config) {
             let (word, schema) = (kind.to_string(), format!("{kind:?}"));
             let copy =

@@ -1,6 +1,6 @@
 //! `/v1/plan`: simulates changes with the scheduler on a copy of the state.
 //!
-//! Nothing is changed. Any node can answer, and the answer is as current as that of any other read.
+//! Nothing is changed. Any node can serve the request, and the result is as current as any other read.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl World for Trial {
 }
 
 /// Shows which tasks would start, move, stop and wait if these changes were made now and nothing else happened.
-/// The revision in the answer can be passed as `if-revision`.
+/// The revision in the response can be passed as `if-revision`.
 #[utoipa::path(post, path = "/v1/plan", tag = "services", request_body = PlanRequest,
     params(("stale" = Option<bool>, Query)),
     responses((status = 200, body = Forecast, description = "the effects of the changes"),

@@ -39,7 +39,7 @@ const UNKNOWN: &str = "the state of its tasks is not known yet";
 /// Minimum time between two checks of the state.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum time between two checks. Losing the quorum does not change the state, so only a periodic check can
-/// detect it.
+/// detect the loss.
 const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Maximum time for reading the output of failed tasks.
 const OUTPUT_PATIENCE: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ const OUTPUT_PATIENCE: Duration = Duration::from_secs(1);
 const READ_AT_ONCE: usize = 10;
 /// Default time for which every task has to run, in milliseconds.
 const MONITOR_MS: usize = 1000;
-/// Maximum for that time: a day.
+/// Maximum time for which every task can be required to run: one day.
 const MONITOR_MS_MAX: usize = 24 * 3600 * 1000;
 
 /// Reports whether a service is in its desired state, and if not, why. Sends a line for each change, until the
@@ -235,8 +235,8 @@ impl Watch {
         }
     }
 
-    /// The last known state, with the reason why there is no newer one. Without a quorum, a wait never finishes,
-    /// because this node's state may be outdated.
+    /// The last known state, with the reason why there is no newer state. Without a quorum, the client's wait
+    /// never finishes, because this node's state may be outdated.
     fn without_quorum(&self) -> ProgressEntry {
         let reason = ProgressReason {
             code: "no_quorum".to_owned(),

@@ -19,8 +19,8 @@ use crate::api::backend::Applied;
 /// Default number of moves.
 const MOVES: usize = 10;
 
-/// Moves the tasks that benefit most to other nodes. Each replacement starts before the old task stops. The answer
-/// is sent when the moves are committed, before the tasks have moved.
+/// Moves tasks to other nodes, choosing the tasks that benefit most. Each replacement starts before the old task
+/// stops. The response is sent when the moves are committed, before the tasks have moved.
 #[utoipa::path(post, path = "/v1/rebalance", tag = "services",
     params(("dry-run" = Option<bool>, Query, description = "only return the moves"),
         ("max-moves" = Option<u64>, Query, description = "maximum number of moves, 1 to 100; default 10"),

@@ -25,8 +25,8 @@ pub(super) async fn report(State(api): State<Api>, params: Params) -> Result<Res
     Ok(answer::json(StatusCode::OK, &report))
 }
 
-/// Makes this node the only voter, without the lost members. The answer is sent when the decision is stored. The
-/// node then restarts; `/v1/info` shows when it is the leader of the next epoch.
+/// Makes this node the only voter, without the lost members. The response is sent when the decision is stored. The
+/// node then restarts; `/v1/info` shows when the node has become the leader of the next epoch.
 #[utoipa::path(post, path = "/v1/recovery", tag = "cluster", request_body = RecoverRequest,
     responses((status = 202, description = "decided"),
         (status = "default", description = "failed", body = ErrorBody)))]

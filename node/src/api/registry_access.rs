@@ -1,4 +1,4 @@
-//! Which logins at image registries the requests of a user may use.
+//! Decides which registry logins a user's requests may use.
 //!
 //! Only users who may change services may use the logins of the cluster and of this machine, because a service can
 //! read every image of a registry.
@@ -40,7 +40,7 @@ impl Access {
         }
     }
 
-    /// The answer if a request about `image` has failed.
+    /// The response if a request about `image` has failed.
     pub(super) fn failed(self, image: &Reference, error: Error) -> ApiError {
         match (self, error) {
             (Self::Public, Error::Login { .. }) => ApiError::forbidden(format!(

@@ -25,8 +25,8 @@ use crate::api::backend::{Applied, ProposeError};
 /// Maximum number of attempts. The request is evaluated again if the service or its tasks change in the meantime.
 const ATTEMPTS: u128 = 16;
 
-/// Stops a task, so that a new one takes its slot. This does not count as a restart. The answer is sent before the
-/// task has ended.
+/// Stops a task, so that a new task takes its slot. This does not count as a restart. The response is sent before
+/// the task has ended.
 #[utoipa::path(post, path = "/v1/tasks/{ref}/replace", tag = "tasks",
     params(("ref" = String, Path, description = "id, unique prefix of the id, or name like web.1"),
         ("keep-available" = Option<bool>, Query,
@@ -57,7 +57,7 @@ pub(super) async fn give_up(
     is_dry: bool,
 ) -> Result<bool, ApiError> {
     for attempt in 0..ATTEMPTS {
-        // If there is no majority, the change itself will report that.
+        // Ignore a failure: if there is no majority, proposing the change will report that.
         api.barrier().await.ok();
         let view = api.backend.view();
         let Some(task) = view.tasks.get(&id).filter(|task| task.is_active()) else {

@@ -29,7 +29,7 @@ pub struct Reading {
     read: Read,
 }
 
-/// The error with which the native API answers the same read.
+/// The error that the native API would return for the same read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// The status code.
@@ -108,7 +108,7 @@ impl Reading {
         all.map(AsRef::as_ref).map(nodes::entries(&self.api, &self.read)).collect()
     }
 
-    /// The answer of `/v1/services?filters=`.
+    /// The response of `/v1/services?filters=`.
     ///
     /// # Errors
     /// When a filter is invalid.
@@ -116,7 +116,7 @@ impl Reading {
         services::matching(&self.api, &self.read, Some(filters)).map_err(refusal)
     }
 
-    /// The answer of `/v1/services/{ref}`.
+    /// The response of `/v1/services/{ref}`.
     ///
     /// # Errors
     /// When no service matches, or several do.
@@ -124,7 +124,7 @@ impl Reading {
         services::find(&self.api, &self.read, reference).map_err(refusal)
     }
 
-    /// The answer of `/v1/tasks?filters=`.
+    /// The response of `/v1/tasks?filters=`.
     ///
     /// # Errors
     /// When a filter is invalid, or refers to a service or a node that does not exist.
@@ -132,7 +132,7 @@ impl Reading {
         tasks::matching(&self.api, &self.read, Some(filters)).map_err(refusal)
     }
 
-    /// The answer of `/v1/tasks/{ref}`.
+    /// The response of `/v1/tasks/{ref}`.
     ///
     /// # Errors
     /// When no task matches, or several do.
@@ -140,7 +140,7 @@ impl Reading {
         tasks::find(&self.api, &self.read, reference).map_err(refusal)
     }
 
-    /// The answer of `/v1/nodes?filters=`.
+    /// The response of `/v1/nodes?filters=`.
     ///
     /// # Errors
     /// When a filter is invalid.
@@ -148,7 +148,7 @@ impl Reading {
         nodes::matching(&self.api, &self.read, Some(filters)).map_err(refusal)
     }
 
-    /// The answer of `/v1/nodes/{ref}`.
+    /// The response of `/v1/nodes/{ref}`.
     ///
     /// # Errors
     /// When no node matches, or several do.
@@ -156,7 +156,7 @@ impl Reading {
         nodes::find(&self.api, &self.read, reference).map_err(refusal)
     }
 
-    /// The answer of `/v1/ca`.
+    /// The response of `/v1/ca`.
     ///
     /// # Errors
     /// When this node has not caught up with its cluster yet.

@@ -33,7 +33,7 @@ pub(super) struct Write {
     pub(super) caller: Actor,
     /// The request id. Retries have the same one.
     pub(super) request: RequestId,
-    /// The deadline for the answer.
+    /// The deadline for the response.
     pub(super) deadline: Instant,
     /// The change is refused if specs, nodes or configs have changed since this revision. Only for routes that
     /// allow [`GUARD`].

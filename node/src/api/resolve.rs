@@ -33,7 +33,7 @@ pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), Api
     )))
 }
 
-/// The node `reference`; `self` is the one that answers.
+/// The node `reference`; `self` is the node that serves the request.
 pub(super) fn node<'a>(
     view: &'a View,
     reference: &str,
@@ -164,7 +164,7 @@ fn pick<T>(
     Err(ApiError::not_found(kind, reference))
 }
 
-/// The first and the last id that begins with `prefix`.
+/// The lowest and the highest id that begin with `prefix`.
 fn range(prefix: &str) -> Option<(u128, u128)> {
     let digits = !prefix.is_empty()
         && prefix.len() <= ID_LEN

@@ -151,7 +151,8 @@ pub(super) fn router(api: Api) -> Router {
         .with_state(api)
 }
 
-/// Serves `POST KIND/create` at `KIND/{ref}`. As a path of its own, it would hide an object named `create`.
+/// Serves `POST KIND/create` through the route `KIND/{ref}`. A separate route for that path would hide an object
+/// named `create`.
 fn share_with_reference(route: Route) -> Route {
     let Some(kind) = route.path.strip_suffix("/create") else { return route };
     let path = format!("{kind}/{{ref}}");

@@ -69,7 +69,7 @@ impl Tally {
 /// Refuses an unknown time zone.
 ///
 /// # Errors
-/// The error has the most similar names.
+/// The error lists the most similar time zone names.
 pub(super) fn check_zone(spec: &ServiceSpec) -> Result<(), SpecError> {
     let Some(schedule) = &spec.schedule else { return Ok(()) };
     Schedule::new(schedule).map(drop).map_err(|unknown| {
@@ -105,8 +105,8 @@ pub(super) async fn list(
     Ok(read.answer(&runs.map(|run| tally.entry(run)).collect::<Vec<_>>()))
 }
 
-/// Starts a run of a job. The answer is sent when the run is committed, before its tasks start. The `Began` of the
-/// new run is the answer's `Revision`.
+/// Starts a run of a job. The response is sent when the run is committed, before its tasks start. The `Began` of
+/// the new run is the response's `Revision`.
 #[utoipa::path(post, path = "/v1/services/{ref}/run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),

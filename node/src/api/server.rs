@@ -53,7 +53,8 @@ impl Server {
     /// Listens on the socket file at `path` (mode 0660). Blocks briefly; needs a tokio runtime.
     ///
     /// # Errors
-    /// When another daemon listens there, another file has the name, or the system refuses.
+    /// When another daemon listens on `path`, a file that is not a socket exists at `path`, or a system call
+    /// fails.
     pub fn bind(path: &Path) -> Result<Self, BindError> {
         let native =
             Socket { listener: socket::bind(path)?, path: path.to_owned(), translator: None };

@@ -56,7 +56,7 @@ pub(super) fn counts(view: &View, service: &Service) -> ServiceCounts {
     }
 }
 
-/// Makes the entries of services. Gossip is asked once for all of them.
+/// Returns a function that builds the entry of a service. Gossip is queried only once for all services.
 pub(super) fn entries<'v>(
     api: &Api,
     view: &'v View,
@@ -182,7 +182,7 @@ fn invalid(error: SpecError) -> ApiError {
     ApiError::from(Rejection::Invalid { kind: Kind::Service, error })
 }
 
-/// Creates a service. The answer is sent when the service is committed, before its tasks start.
+/// Creates a service. The response is sent when the service is committed, before its tasks start.
 #[utoipa::path(post, path = "/v1/services/create", tag = "services", request_body = ServiceSpec,
     params(IfRevision),
     responses((status = 201, description = "declared", body = Written),

@@ -146,7 +146,7 @@ pub(super) async fn to_node(
     })
 }
 
-/// Makes a request to a node that sends no data, and waits for its result.
+/// Sends a request to a node and waits for the result. The request transfers no further data.
 ///
 /// # Errors
 /// When the request does not reach the node, or the node is lost before it answers.
@@ -259,7 +259,7 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
             }
         };
         if sent.is_err() {
-            // The other direction reports the reason, or times out.
+            // The forwarding in the other direction reports why the send failed, or times out.
             return std::future::pending().await;
         }
     }

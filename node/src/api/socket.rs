@@ -28,13 +28,13 @@ pub fn spare_socket(data_dir: &Path) -> PathBuf {
 /// Why the socket was not created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// A daemon listens there.
+    /// Another daemon listens on the path.
     #[error("another daemon already serves {path}", path = path.display())]
     InUse {
         /// The socket.
         path: PathBuf,
     },
-    /// Another file has the name.
+    /// A file that is not a socket exists at the path.
     #[error(
         "{path} exists and is not a socket: remove it, or choose another data directory",
         path = path.display()
@@ -93,8 +93,8 @@ pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     Ok(listener)
 }
 
-/// Binds a socket and sets its mode, without listening. With a permissive umask, any user could otherwise connect
-/// before the mode is set.
+/// Binds a socket and sets its mode, but does not listen yet. If the socket listened first, a permissive umask
+/// would let any user connect before the mode is set.
 fn restricted(path: &Path) -> io::Result<UnixSocket> {
     let socket = UnixSocket::new_stream()?;
     socket.bind(path)?;

@@ -20,7 +20,7 @@ use super::planning::Planning;
 use super::request::Write;
 use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError};
 
-/// How long a read waits for a majority before the local replica answers.
+/// How long a read waits for a majority before it falls back to the local replica.
 const READ_PATIENCE: Duration = Duration::from_millis(1800);
 /// The shorter wait that applies once the leader has been silent for [`LOST_AFTER`]. A majority is unlikely to
 /// answer by then.
@@ -37,7 +37,7 @@ const WRITE_BUDGET: Duration = Duration::from_secs(9);
 const WRITE_LEAST: Duration = Duration::from_secs(2);
 /// Pause before a failed read barrier is repeated.
 const BARRIER_PAUSE: Duration = Duration::from_millis(25);
-/// How long an answer waits until the local replica contains the change.
+/// How long a response is delayed until the local replica contains the change.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// Maximum number of concurrent sessions with tasks through one node's API.
@@ -52,7 +52,7 @@ pub(super) struct Api {
     pub(super) ending: CancellationToken,
     /// The amount of data that this daemon writes.
     pub(super) disk_writes: DiskWrites,
-    /// Owns work that continues after an answer.
+    /// Owns work that continues after the response.
     pub(super) tasks: TaskGroup,
     /// Limits the number of concurrent sessions.
     pub(super) sessions: Arc<Semaphore>,
@@ -95,7 +95,7 @@ impl Api {
         in_time(write.deadline, proposal).await
     }
 
-    /// The answer to a change that was not made.
+    /// The response to a change that was not made.
     pub(super) fn refused(&self, error: ProposeError) -> ApiError {
         ApiError::of_proposal(error, || self.standing())
     }
@@ -159,7 +159,7 @@ impl Api {
         {
             return Ok(found);
         }
-        // If there is no majority, the change itself will report that.
+        // If there is no majority, proposing the change will report that.
         let fresh = self.barrier().await;
         find(&self.backend.view()).map_err(|error| match fresh {
             Ok(_revision) => error,
@@ -193,13 +193,13 @@ pub(super) async fn in_time<T>(
     timeout_at(deadline, steps).await.unwrap_or(Err(late))
 }
 
-/// How long to keep trying a change when the leader has been silent for `silence`. That time is deducted from the
-/// budget, because the caller has probably spent it waiting for reads.
+/// How long to keep trying a change when the leader has been silent for `silence`. `silence` is deducted from the
+/// budget, because the caller has probably spent that time waiting for reads.
 fn patience(silence: Duration) -> Duration {
     WRITE_BUDGET.saturating_sub(silence).clamp(WRITE_LEAST, PATIENCE)
 }
 
-/// The deadline for the answer to a write that starts now.
+/// The deadline for the response to a write that starts now.
 pub(super) fn write_deadline() -> Instant {
     Instant::now() + PROPOSE_DEADLINE
 }

@@ -19,7 +19,7 @@ use super::types::ErrorBody;
 use super::{answer, resolve};
 use crate::api::backend::{Applied, ProposeError};
 
-/// How many times the request is decided if the task or the leader changes in the meantime.
+/// Maximum number of attempts. The request is evaluated again if the task or the leader changes in the meantime.
 const ATTEMPTS: u128 = 8;
 
 /// Removes an ended task of a job, with its output. The run keeps its numbers of successes and failures.
@@ -39,7 +39,7 @@ pub(super) async fn remove(
     let changed = |is_changed: bool| Ok(answer::json(StatusCode::OK, &is_changed));
     let desired = DesiredState::Remove;
     for attempt in 0..ATTEMPTS {
-        // If there is no majority, the change itself will report that.
+        // Ignore a failure: if there is no majority, proposing the change will report that.
         api.barrier().await.ok();
         let view = api.backend.view();
         let Some(task) = view.tasks.get(&id).filter(|task| task.desired < desired) else {

@@ -52,7 +52,7 @@ pub(super) async fn standing(
     Ok(read.answer(&token_answer(&read.view, role, token)))
 }
 
-/// Replaces the permanent token of a role, which becomes invalid, and shows the new one.
+/// Replaces the permanent token of a role and shows the new token. The old token becomes invalid.
 #[utoipa::path(post, path = "/v1/tokens/{role}/rotate", tag = "tokens",
     params(("role" = Role, Path)),
     responses((status = 200, description = "the new token", body = TokenAnswer),

@@ -31,7 +31,7 @@ use super::{connection, kube_secrets};
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
-/// The body of a request or an answer. It may be a stream.
+/// The body of a request or a response. It may be a stream.
 pub type Body = UnsyncBoxBody<Bytes, BodyError>;
 
 /// Another API of the node.
@@ -135,7 +135,7 @@ impl Native {
         }
     }
 
-    /// Runs a task that continues after an answer, until it ends or the node stops.
+    /// Runs a task that continues after the response, until the task ends or the node stops.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.tasks.token();
         self.tasks.spawn(name, async move {
@@ -143,7 +143,7 @@ impl Native {
         });
     }
 
-    /// A connection to the native API, for requests that upgrade it.
+    /// A connection to the native API, for requests that upgrade their connection.
     ///
     /// # Errors
     /// When the system has no free file descriptors.

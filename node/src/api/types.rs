@@ -1,6 +1,6 @@
 //! JSON types of the API, where the model's types are not sufficient.
 //!
-//! Requests and answers that are model objects (specs, configs) have no type here.
+//! Requests and responses that are model objects (specs, configs) have no type here.
 
 mod apply;
 mod ca;
@@ -72,7 +72,7 @@ pub struct ErrorBody {
     pub code: String,
 }
 
-/// The answer to a create or update.
+/// The response to a create or update request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Written {
@@ -123,8 +123,8 @@ pub struct Info {
     /// The reason why its replica does not take part in consensus; `None` if it does.
     #[serde(default)]
     pub quarantine: Option<String>,
-    /// A warning about a rival cluster, which a second recovery created from this cluster. `None` unless this node
-    /// has been in contact with a node of the rival.
+    /// A warning about a rival cluster, which is a cluster that was split off from this cluster by a second
+    /// recovery. `None` unless this node has been in contact with a node of the rival cluster.
     #[serde(default)]
     pub rival: Option<String>,
     /// A warning that replicas have diverging histories and that no history has a majority.
@@ -134,8 +134,8 @@ pub struct Info {
     /// after their loss was detected.
     #[serde(default)]
     pub lost: Option<String>,
-    /// Members that somebody tried to impersonate within the last day, with a certificate for another key. This
-    /// node refused these certificates.
+    /// Members that another node tried to impersonate within the last day, using a certificate for a different
+    /// key. This node refused these certificates.
     #[serde(default)]
     pub impersonated: Vec<NodeId>,
     /// Its data directory.
@@ -358,15 +358,15 @@ pub enum Outlook {
     /// There is nothing to explain.
     #[default]
     Open,
-    /// It replaces a task that ended, and starts after a delay.
+    /// The task replaces a task that ended, and starts after a delay.
     Waits,
-    /// It ended as intended, and is not replaced.
+    /// The task ended as intended, and is not replaced.
     Done,
-    /// It ended although it should be running, and is not replaced until its service is updated.
+    /// The task ended although it should be running, and is not replaced until its service is updated.
     GivenUp,
 }
 
-/// A task in the API's format. If it is not replaced, its desired state is shown as `Shutdown`.
+/// A task in the API's format. A task that will not be replaced is shown with the desired state `Shutdown`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TaskEntry {
@@ -385,8 +385,8 @@ pub struct TaskEntry {
     /// Its outlook.
     #[serde(default)]
     pub outlook: Outlook,
-    /// An explanation: how the previous task ended, why there is no restart, or which task preempted it. May be
-    /// empty.
+    /// An explanation: how the previous task ended, why there is no restart, or which task preempted this task.
+    /// May be empty.
     #[serde(default)]
     pub note: String,
     /// When the task will start, if its start is delayed.
@@ -428,7 +428,7 @@ pub struct LeaveRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct LogEntry {
-    /// When the node read it from the task.
+    /// When the node read the line from the task.
     pub at: Timestamp,
     /// The task; `None` if the entry is about a node.
     #[serde(rename = "TaskID")]

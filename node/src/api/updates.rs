@@ -35,7 +35,7 @@ pub(super) fn status(update: &UpdateState) -> UpdateStatus {
     }
 }
 
-/// Returns a service to an earlier spec. The answer is sent when the rollback is committed. Then the tasks are
+/// Returns a service to an earlier spec. The response is sent when the rollback is committed. Then the tasks are
 /// replaced according to `RollbackConfig`.
 #[utoipa::path(post, path = "/v1/services/{ref}/rollback", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),

@@ -1,4 +1,4 @@
-//! Deletes the data that one node has of a volume. The data on other nodes are never touched.
+//! Deletes a volume's data on one node. The data on other nodes are never touched.
 
 use std::sync::Arc;
 
@@ -26,10 +26,11 @@ use crate::api::backend::ProposeError;
 use crate::reach::request::{Reach, VolumeAsk, VolumeOperation};
 use crate::{volume_users, volumes};
 
-/// How many times a removal is decided again if other users change the cluster at the same time. Compose removes
-/// all volumes and networks of a project at once.
+/// How many times a removal is evaluated again if other users change the cluster at the same time. The limit is
+/// high because Compose removes all volumes and networks of a project at once.
 const TRIES: usize = 64;
-/// On a worker that may not change services, only root may do this.
+/// The name of the action, for the permission check. On a worker that may not change services, only root may
+/// delete a volume's data.
 const DELETE: &str = "delete the data of a volume";
 
 /// Deletes the data of a volume on one node. The volume stays, and a later task gets an empty directory.
@@ -56,8 +57,8 @@ pub(super) async fn delete_data(
     delete(&api, &view, find(&view, &reference)?, node.id, slot).await
 }
 
-/// Removes a volume from this node, as Docker does. The volume itself is only removed if no other node has data
-/// of it or uses it.
+/// Removes a volume from this node, as Docker does. The volume itself is only removed from the cluster if no other
+/// node stores its data or uses the volume.
 #[utoipa::path(delete, path = "/v1/volumes/{ref}/local", tag = "volumes",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("prune" = Option<bool>, Query, description = "also refuse if a service uses it on other nodes")),
@@ -84,7 +85,8 @@ pub(super) async fn remove_local(
                 Ok(StatusCode::NO_CONTENT)
             };
         }
-        // A task needs a new or changed service to create data on another node, and the guard notices that.
+        // Data can appear on another node only if a service is created or changed. The revision guard refuses the
+        // removal in that case.
         let write =
             Write { if_revision: Some(view.revision), caller: write.caller.clone(), ..write };
         let request = RequestId::from_raw(api.backend.draw_id());
@@ -97,7 +99,7 @@ pub(super) async fn remove_local(
     Err(ApiError::conflict("other users keep changing the cluster; nothing was removed: try again"))
 }
 
-/// The state with all committed changes. An older one may not show the data of another node.
+/// The state with all committed changes. An older state may not show that another node has data of the volume.
 async fn current(api: &Api) -> Result<Arc<View>, ApiError> {
     let lost =
         |_stale| ApiError::no_quorum(format!("no quorum: {}; nothing was deleted", api.standing()));
@@ -122,7 +124,8 @@ fn is_needed_elsewhere(view: &View, volume: &Object, here: NodeId) -> bool {
         || view.tasks.values().any(|task| task.node != Some(here) && volumes::uses(task, volume.id))
 }
 
-/// Refuses to remove a volume from the node `here` if a claim, a container or a service needs its data there.
+/// Refuses to remove a volume from the node `here` if a claim, a container or a service needs the volume's data on
+/// that node.
 fn check_unused(
     view: &View,
     volume: &Object,
@@ -176,7 +179,8 @@ async fn delete(
             "volume {name} is in use by task {task}: stop it first"
         )));
     }
-    // The leader would refuse the node's report, but only after the data are gone.
+    // Check the members' versions before deleting anything. With an older member, the leader would refuse the
+    // node's report of the deletion, but by then the data would be gone.
     let mut nodes = view.nodes.values();
     if let Some(old) =
         nodes.find(|it| Format::of_program(&it.description.version) < Format::Seventh)

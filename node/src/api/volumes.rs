@@ -32,7 +32,7 @@ use crate::{volume_users, volumes};
 /// clients' timeout.
 const STOP_PATIENCE: Duration = Duration::from_secs(12);
 
-/// Where the data of a volume are, and who uses them.
+/// Where a volume's data is stored, and which services use the volume.
 pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
     let id = volume.id;
     let (node_names, data) = (NodeNames::of(view), view.volume_data.get(&id));
@@ -57,7 +57,8 @@ pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
 
 /// Copies all files of a volume from or to a node, as a tar archive.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data that follows the
+/// response.
 #[utoipa::path(post, path = "/v1/volumes/{ref}/data", tag = "volumes", request_body = VolumeCopy,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),

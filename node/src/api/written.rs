@@ -1,4 +1,4 @@
-//! The answer to a change: the object and its new version.
+//! The response to a change: the object and its new version.
 
 use std::fmt::Display;
 
@@ -8,8 +8,8 @@ use swarm_model::outcome::Done;
 use super::types::Written;
 use crate::api::backend::Applied;
 
-/// The answer for `applied`. For a retried request, it names the object from the first execution. `asked` is used
-/// if the outcome has no object.
+/// The response for `applied`. For a retried request, the response names the object from the first execution.
+/// `asked` is used if the outcome has no object.
 pub(super) fn of(applied: &Applied, asked: impl Display) -> Written {
     let (id, version) = match &applied.done {
         Done::Service(id, version) => (id.to_string(), *version),

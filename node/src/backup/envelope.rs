@@ -237,7 +237,7 @@ pub(crate) mod fuzz {
         |bytes| open(bytes, None).is_ok(),
         || vec![seal(b"state and keys".to_vec(), None).expect("plain")],
     );
-    /// A head with a valid hash and arbitrary content, and the end of its file.
+    /// A head with a valid hash and arbitrary content, followed by the rest of the file.
     pub(crate) const HEAD: Target = Target::new("node.backup-head", hashed, || {
         let cost = Cost { memory_kib: 64, passes: 1, lanes: 1 };
         let lock = Lock { salt: [1; 16], cost, check: [3; 16], nonce: [2; 12] };

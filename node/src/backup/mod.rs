@@ -33,12 +33,12 @@ const KEYS: &str = "keys";
 pub struct Manifest {
     /// The format of this manifest and the parts.
     pub format: u32,
-    /// The version of the program that made it.
+    /// The version of the program that made the backup.
     pub program: String,
     /// The cluster.
     #[serde(rename = "ClusterID")]
     pub cluster_id: ClusterId,
-    /// The node that made it.
+    /// The node that made the backup.
     #[serde(rename = "NodeID")]
     pub node_id: NodeId,
     /// The epoch of the cluster.
@@ -135,7 +135,7 @@ pub enum BackupError {
     /// The passphrase is wrong.
     #[error("the passphrase is wrong")]
     WrongPassphrase,
-    /// A newer program made it.
+    /// A newer program made the backup.
     #[error(
         "the backup was made by a newer swarm (format {found}, this one reads {known}): upgrade first"
     )]

@@ -105,8 +105,8 @@ pub fn restore(
     let node_id = NodeId::from_raw(draw());
     let begun = begin(options, backup, node_id, clock, draw())?;
     let (config, state_sha256) = furnish(claim.path(), options, backup, &begun, clock)?;
-    // Save the settings last, because the directory holds no node until they exist. A node that started without
-    // the restored state could make workers join an empty cluster.
+    // Save the settings last, because the directory counts as a node's directory only once the settings exist. A
+    // node that started without the restored state could make workers join an empty cluster.
     config.save(claim.path()).map_err(SetupError::from)?;
     claim.keep();
     let Begun { at, recovery, .. } = begun;
@@ -271,8 +271,8 @@ mod tests {
         let options = options(&dir);
         let begun = begin(&options, &backup, founder, &SystemClock, 7 << 64).expect("a state");
         let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("room");
-        // A directory without settings is what a crash would leave behind. No daemon starts in it, and no other
-        // program deletes it.
+        // A crash would leave behind a directory without settings. No daemon starts in such a directory, and no
+        // other program deletes it.
         let none = |result| matches!(result, Err(ConfigError::NoNode { .. }));
         assert!(none(NodeConfig::load(&dir).map(drop)));
         let again = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("not empty");

@@ -40,7 +40,7 @@ impl DiskGuard {
     /// Whether there is enough space for clients' writes.
     ///
     /// # Errors
-    /// The message for the client if there is not.
+    /// The message for the client if there is not enough space.
     pub fn check(&self) -> Result<(), String> {
         let free = self.free_bytes();
         if free >= RESERVE_BYTES {

@@ -19,7 +19,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// How long the disk must be full before the leadership is handed over. A new snapshot fills the disk for a
 /// moment, until the old one is removed.
 const LASTING: Duration = Duration::from_secs(1);
-/// Pause between two attempts, because the disk of the next leader may fill up, too.
+/// Pause between two attempts to hand over the leadership, because the disk of the next leader may fill up, too.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Checks until cancelled.

@@ -121,7 +121,7 @@ mod tests {
         let news = told.compare(&view, NODE);
         assert_eq!(news, News { new: vec![sealed(5), sealed(7)], forgotten: Vec::new() });
 
-        // One of them could not be decrypted, so it is sent again.
+        // One of the secrets could not be decrypted, so it is sent again.
         told.note([of(5)], &[]);
         assert_eq!(told.compare(&view, NODE).new, [sealed(7)]);
         told.note([of(7)], &[]);

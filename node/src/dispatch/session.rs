@@ -129,20 +129,20 @@ async fn introduce(core: &Core, node: NodeId, hello: Hello) -> bool {
     }
 }
 
-/// Whether `hello` is from an earlier process than the recorded one. Recording such a `hello` would give the node
-/// the address of a process that is about to stop.
+/// Whether `hello` comes from an earlier incarnation than the recorded incarnation. Recording such a `hello` would
+/// give the node the address of a process that is about to stop.
 fn is_superseded(hello: &Hello, known: &Node) -> bool {
     is_earlier(hello.incarnation, known.status.incarnation)
 }
 
-/// Whether both incarnations have start numbers, and `one` has the lower one.
+/// Whether both incarnations have start numbers, and `one` has a lower number than `other`.
 fn is_earlier(one: Incarnation, other: Incarnation) -> bool {
     let count = |incarnation: Incarnation| start_count::counted(incarnation.boot());
     count(one).zip(count(other)).is_some_and(|(one, other)| one < other)
 }
 
-/// Waits until the record of `node` names an earlier process than `life`. A delayed proposal can cause that. The
-/// session must then end, so that the agent describes its node again.
+/// Waits until the record of `node` names an earlier incarnation than `life`. That can happen if a delayed
+/// proposal overwrites the record. The session must then end, so that the agent describes its node again.
 async fn overwritten(mut views: watch::Receiver<Arc<View>>, node: NodeId, life: Incarnation) {
     let is_old = |known: &Arc<Node>| is_earlier(known.status.incarnation, life);
     // The session also ends if consensus has stopped.
@@ -169,7 +169,7 @@ fn is_too_soon(known: &Node, now: Timestamp) -> bool {
 /// Decrypts a stored secret.
 type Open<'a> = dyn Fn(ObjectId, Data) -> BoxFuture<'a, Result<Data, String>> + Send + Sync + 'a;
 
-/// Sends the node's assignments as they change. The secrets that an assignment needs are sent before it.
+/// Sends the node's assignments as they change. Secrets are sent before the assignments that need them.
 async fn assign(
     mut views: watch::Receiver<Arc<View>>,
     node: NodeId,

@@ -15,9 +15,9 @@ use crate::disk::RESERVE_BYTES;
 const SYNCS: usize = 20;
 /// Approximate size of a small write to the log.
 const BLOCK: [u8; 4096] = [0x5a; 4096];
-/// If the median sync of a leader takes longer than this, it slows down every change.
+/// If a leader's median sync takes longer than this, the disk slows down every change.
 const SLOW: Duration = Duration::from_millis(30);
-/// A sync that takes longer than this outlasts the time for which followers wait for their leader.
+/// If a leader's sync takes longer than this, its followers time out waiting for the leader.
 const STALLS: Duration = Duration::from_millis(500);
 /// Below this much free space, the log and some snapshots still fit, but not for long.
 const ROOMY_BYTES: u64 = 1 << 30;

@@ -23,7 +23,8 @@ pub struct Inputs {
     pub now: Timestamp,
     /// The other members' clocks; empty if they cannot be asked.
     pub peers: Vec<PeerClock>,
-    /// Members for which the daemon recently refused a certificate because its key differed from the recorded one.
+    /// Members whose certificate the daemon recently refused, because the certificate's key differed from the
+    /// member's recorded key.
     pub impersonated: Vec<NodeId>,
     /// The daemon's message about a rival cluster, if it has met one.
     pub rival: Option<String>,

@@ -1,5 +1,5 @@
-//! Reports that somebody tried to impersonate a member: the daemon refused certificates whose key differs from the
-//! recorded one.
+//! Reports attempts to impersonate a member: the daemon has refused certificates whose key differs from the
+//! member's recorded key.
 
 use swarm_model::id::NodeId;
 

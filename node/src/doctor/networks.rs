@@ -48,7 +48,7 @@ fn status(data_dir: &Path) -> Option<Status> {
     }
 }
 
-/// Names what the proxy cannot provide.
+/// Lists the network features that the proxy cannot provide on a node without root.
 fn without_root() -> Finding {
     let found = "without root, host programs join networks through a proxy: every user of this machine \
                  can reach its networks, and there is no UDP, no DNS and usually no port below 1024";
@@ -163,7 +163,7 @@ fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
     }
 }
 
-/// The routes in `/proc/net/route`, without default routes and those to containers.
+/// The routes in `/proc/net/route`, excluding default routes and routes to containers.
 fn read(text: &str) -> Vec<Route> {
     let address =
         |word: &str| Some(Ipv4Addr::from(u32::from_str_radix(word, 16).ok()?.to_ne_bytes()));

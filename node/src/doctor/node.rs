@@ -9,7 +9,7 @@ use crate::recovery::quarantine::{self, MARKER_FILE};
 
 const CHECK: &str = "node";
 
-/// A finding if the directory has a node that this user may read.
+/// A finding, if the directory contains a node and this user may read the node's files.
 pub(super) fn check(inputs: &Inputs) -> Option<Finding> {
     match NodeConfig::load(&inputs.data_dir).and_then(|_config| standing(inputs)) {
         Ok(finding) => Some(finding),

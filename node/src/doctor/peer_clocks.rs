@@ -1,6 +1,6 @@
 //! The differences between the other members' wall clocks and this node's, for `swarm doctor`.
 //!
-//! No decision depends on them.
+//! No decision of the cluster depends on these differences.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! Logins at image registries for all nodes: secrets with a label that names the registry.
+//! Registry logins for all nodes. Each login is a secret with a label that names the registry.
 //!
-//! Managers decrypt them. A worker asks a manager for a login, and does not store it.
+//! Managers decrypt these secrets. A worker asks a manager for a login, and does not store the login.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The messages with which nodes ask each other for images.
+//! The messages that nodes use to ask each other for images.
 
 use serde::{Deserialize, Serialize};
 use swarm_images::{Digest, Images, Reference};

@@ -1,4 +1,4 @@
-//! Mirrors of image registries for all nodes: configs with a label that names the registry.
+//! Registry mirrors for all nodes. They are declared in configs with a label that names the registry.
 
 use std::sync::Weak;
 

@@ -71,8 +71,8 @@ pub(crate) trait Cluster: Send + Sync {
     fn login<'a>(&'a self, image: &'a Reference) -> BoxFuture<'a, Option<Credentials>>;
 }
 
-/// The other nodes, once this node has started. The reference is weak, because the shared state of the node owns
-/// its images.
+/// Access to the other nodes, once this node has started. The reference is weak to avoid a cycle, because the
+/// node's shared state owns the images.
 type Connection = Late<Weak<dyn Cluster>>;
 
 /// All images that are available to this node. Clones share them.
@@ -181,8 +181,8 @@ impl NodeImages {
         }
     }
 
-    /// Pulls the image `name` to this node. If the registry does not provide it, copies an image with that name
-    /// that was loaded on a manager. With `is_fresh`, an image that was loaded on this node does not count.
+    /// Pulls the image `name` to this node. If the registry does not provide the image, copies an image with that
+    /// name that was loaded on a manager. With `is_fresh`, an image that was loaded on this node does not count.
     ///
     /// # Errors
     /// The registry's error, if no manager has such an image.
@@ -276,7 +276,7 @@ pub(crate) fn not_provided(image: &Reference, error: &Error) -> String {
     }
 }
 
-/// The managers among `nodes`. Only they may resolve a name, because a worker must not decide what other nodes
+/// The managers among `nodes`. Only managers may resolve a name, because a worker must not decide what other nodes
 /// run.
 fn managers(view: &View, nodes: BTreeSet<NodeId>) -> Vec<NodeId> {
     let is_manager =

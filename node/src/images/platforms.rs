@@ -1,4 +1,4 @@
-//! Finds out which machines cannot run an image, so that no task of the image is placed there.
+//! Finds out which machines cannot run an image, so that tasks with that image are not placed on those machines.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::NodeImages;
 
-/// Time limit for each image. Its tasks wait for the answer.
+/// Time limit for looking up one image. The tasks that use the image wait for the result.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Whether the nodes have different architectures. With a single architecture, an image runs either on all nodes

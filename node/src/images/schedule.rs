@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Delay between the start of the daemon or of a container and the scrub, so that the scrub does not slow down the
+/// Delay before a scrub after the daemon or a container has started, so that the scrub does not slow down the
 /// start.
 const FIRST: Duration = Duration::from_secs(120);
 /// Time between two scrubs of all layers.
@@ -31,7 +31,7 @@ pub(super) struct Schedule {
     all: Option<Instant>,
     /// Layers of recently started containers, and when their scrub is due.
     used: Option<(Instant, BTreeSet<PathBuf>)>,
-    /// When layers were last read for a container.
+    /// When each layer was last verified on behalf of a container.
     read: BTreeMap<PathBuf, Instant>,
 }
 

@@ -32,15 +32,16 @@ impl Debounce {
         self.held.keys().filter_map(due).min()
     }
 
-    /// The reports to record now, from `reports` and from the delayed ones.
+    /// The reports to record now, selected from `reports` and from the delayed reports.
     pub(super) fn admit(&mut self, view: &View, now: Instant, reports: Reports) -> Reports {
         self.recorded.retain(|_, at| now < *at + PAUSE);
         let mut admitted = Reports::new();
         for (node, reports) in reports {
             for report in reports {
                 let StatusReport { task, status } = &report;
-                // The recorder drops a node's reports about other nodes' tasks, but only after this step. Such
-                // reports must not replace the delayed reports from the node that actually runs the task.
+                // A node may report on a task that runs on another node. The recorder drops such reports, but only
+                // after this step. They must not replace the delayed reports from the node that actually runs the
+                // task.
                 let known = view.tasks.get(task).filter(|known| known.node == Some(node));
                 let Some(known) = known else {
                     admitted.entry(node).or_default().push(report);

@@ -1,7 +1,7 @@
 //! Determines which platforms the images of new services support, before the services' tasks are placed.
 //!
 //! This is only necessary in clusters with different architectures. Nothing is stored: a new leader asks again.
-//! Until the answer arrives, a task may be placed on a node that then rejects it.
+//! Until the platforms are known, a task may be placed on a node that then rejects the task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use crate::core::Core;
 use crate::images::platforms::is_mixed;
 
-/// Maximum number of images whose platforms are requested at the same time. Tasks whose images exceed this limit
-/// are placed without waiting.
+/// Maximum number of images whose platforms are requested at the same time. Tasks with further images are placed
+/// without waiting.
 const ASKED_MAX: usize = 16;
 /// Delay before an unanswered request for an image's platforms is repeated.
 const AGAIN: Duration = Duration::from_secs(60);

@@ -24,8 +24,8 @@ pub struct Leadership {
     pub(crate) departures: Departures,
 }
 
-/// A node that lost its replica asks to be removed from the group, so that it can start again as a learner.
-/// Requests go through the one loop that changes the group.
+/// A request from a node that has lost its replica. The node asks to be removed from the consensus group, so that
+/// it can start again as a learner. All requests go through the single loop that changes the group.
 #[derive(Debug)]
 pub(crate) struct ReadmissionRequest {
     /// The node.

@@ -24,8 +24,8 @@ pub(super) async fn run(core: &Core) {
     std::future::pending().await
 }
 
-/// Waits until all members can read a mark. Returns whether this leader has to add one. The founder of a cluster
-/// adds the first mark itself.
+/// Waits until all members can read a mark. Returns whether this leader has to add a mark. The founder of a
+/// cluster adds the first mark itself.
 async fn is_due(core: &Core) -> bool {
     let mut views = core.consensus.views();
     let readable = |view: &Arc<View>| all_read(view, core.id, &Op::MarkLineage { mark: 1 });
@@ -52,7 +52,7 @@ async fn is_due(core: &Core) -> bool {
 /// Adds a mark.
 ///
 /// # Errors
-/// When it was not committed.
+/// When the mark was not committed.
 pub(crate) async fn mark(core: &Core) -> Result<(), Error> {
     let mark = u64::try_from(core.draw() >> 64).unwrap_or_default();
     core.consensus.propose(&core.own_command(Op::MarkLineage { mark })).await.map(drop)

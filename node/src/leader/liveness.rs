@@ -20,7 +20,7 @@ const FIRST_WORD: Duration = Duration::from_secs(3);
 /// heartbeats long.
 const MAJORITY_PROVED: Duration = Duration::from_secs(2);
 /// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade does not
-/// cause them to be replaced.
+/// cause the tasks to be replaced.
 const RESTART: Duration = Duration::from_secs(10);
 /// Interval between checks while gossip reports nothing new.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -98,7 +98,7 @@ enum Verdict {
 /// Decides how gossip about `node` changes the node's record. Pure.
 ///
 /// `settled` is how long the record has been unchanged, as seen by this leader. A record that changed recently may
-/// be ahead of gossip, which may not know the node yet, or may still report another incarnation.
+/// be ahead of gossip: gossip may not know the node yet, or may still report another incarnation.
 fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
     let same_life = |info: &MemberInfo| info.incarnation == node.status.incarnation;
     match (heard.get(&node.id), node.status.reachability) {
@@ -243,7 +243,7 @@ mod tests {
         check(&[None, None], Some(0), false);
         check(&[Some(60), Some(60)], Some(3), false);
         check(&[Some(60), Some(60)], None, false);
-        // The links are back, and consensus has noticed before gossip.
+        // The links are back, and consensus has noticed this before gossip has.
         check(&[Some(1), None], Some(0), false);
         check(&[Some(1), Some(1)], Some(0), false);
         check(&[Some(3), None], Some(0), true);

@@ -169,7 +169,7 @@ async fn round(
     let op = Op::ApplyPlan { term, base: view.revision, changes };
     let applied = core.consensus.propose(&core.own_command(op)).await?;
     // The plan's changes cause events, which trigger the next round. Services that did not fit into the plan cause
-    // none, so they are added here.
+    // no events, so they are added to the agenda here.
     agenda.now.services.extend(left);
     Ok(judge(&applied.outcome))
 }

@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Pause before another attempt to add a node as a learner.
 const FOLLOW_AGAIN: Duration = Duration::from_secs(5);
 /// A learner that lags by more records than this does not become a voter yet: it would count towards the majority
-/// without contributing to it.
+/// without being able to acknowledge new records.
 const CAUGHT_UP: u64 = 4096;
 /// Interval for checking whether a learner has caught up.
 const LOOK: Duration = Duration::from_millis(50);
@@ -117,7 +117,7 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
     }
 }
 
-/// Answers a request. If the node has given up in the meantime, it will ask again.
+/// Answers a readmission request. If the requesting node has given up in the meantime, it will ask again.
 async fn expel(core: &Core, request: ReadmissionRequest) {
     let expelled = core.consensus.expel(request.node).await;
     if let Err(error) = &expelled {
@@ -189,7 +189,7 @@ fn next_step(leader: &Leader, view: &View, group: &Status) -> Option<Step> {
         return Some(vote(leader, voters));
     }
     // Only a voter can take over the leadership. If none of the new voters has a vote yet, they are added first,
-    // and this node keeps its vote until then.
+    // and this node keeps its vote until they have been added.
     if voters.is_disjoint(&group.voters) {
         return Some(vote(leader, voters.into_iter().chain([me]).collect()));
     }
@@ -197,7 +197,7 @@ fn next_step(leader: &Leader, view: &View, group: &Status) -> Option<Step> {
 }
 
 fn candidate(leader: &Leader, group: &Status, node: &Node) -> Candidate {
-    // A node stays recorded as ready for seconds after it has died.
+    // A node stays recorded as ready for seconds after it has died, so also check whether it answers.
     let just_silent = is_ready(node) && !leader.answering.contains(&node.id);
     Candidate {
         node: node.id,

@@ -80,7 +80,7 @@ fn the_group_follows_the_members_step_by_step() {
     check("1m 2m 3m-40 4m", &[], &[1, 2, 3], &[4], vote(&[1, 2, 4]));
     check("1m 2m", &[3], &[1, 2, 3], &[], vote(&[1]));
     check("1m 2m", &[3], &[1], &[2, 3], drop(3));
-    // A demoted leader hands over to a voter; if there is none, one is added first.
+    // A demoted leader hands over to another voter. If there is no other voter, a voter is added first.
     check("1w 2m 3m 4m", &[], &[1, 2, 3], &[4], Some(Step::HandOver));
     check("1w 2m", &[], &[1], &[2], vote(&[1, 2]));
     check("1w 2m", &[], &[1, 2], &[], Some(Step::HandOver));

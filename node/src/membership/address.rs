@@ -1,9 +1,9 @@
 //! The address at which peers reach this node. This is the configured address as long as the machine has it. If
 //! the machine loses that address, the current address of the same network interface is used.
 //!
-//! An address that the machine never had, such as that of a router with port forwarding, is kept. Peers are
-//! identified by their keys; gossip and the agent's session announce the new address. docs/design/net.md,
-//! *Addresses*.
+//! If the machine never had the configured address, that address is kept. An example is the address of a router
+//! with port forwarding. Peers are identified by their keys; gossip and the agent's session announce the new
+//! address. See docs/design/net.md, *Addresses*.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -49,7 +49,7 @@ struct Noted {
     interface: String,
 }
 
-/// The address on which a node listens, and the one at which peers reach it.
+/// A node's listening address, and the address at which peers reach the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Place {
     listen: SocketAddr,
@@ -77,7 +77,7 @@ impl Addresses {
         Self { dir: dir.to_owned(), chosen, now: chosen, noted }
     }
 
-    /// The settings for this run, with the current addresses of the machine. They must not be saved.
+    /// The settings for this run, with the current addresses of the machine. These settings must not be saved.
     pub(crate) fn apply(&mut self, config: NodeConfig, peers: &Peers) -> NodeConfig {
         if let Some(place) = self.look(peers).filter(|place| *place != self.now) {
             let (old, new) = (self.now.advertise, place.advertise);
@@ -117,7 +117,7 @@ fn owner(ip: IpAddr, machine: &[InterfaceAddress]) -> Option<Noted> {
     Some(Noted { interface: of.interface.clone() })
 }
 
-/// The current addresses that replace the configured ones in `chosen` on this machine. `interface` is the
+/// Returns `chosen` with its configured addresses replaced by the machine's current addresses. `interface` is the
 /// interface that had the advertised address, if known. Pure.
 fn place(
     chosen: Place,
@@ -153,7 +153,7 @@ fn segments(own: SocketAddr, peers: &Peers) -> Vec<SocketAddr> {
     all.flat_map(|ip| ports.iter().map(move |port| SocketAddr::from((ip, *port)))).collect()
 }
 
-/// Whether this node must search for others: it hears no leader, or leads without a majority.
+/// Whether this node must search for the other nodes: it hears from no leader, or leads without a majority.
 fn is_lost(core: &Core, peers: &Peers) -> bool {
     let alone = peers.is_empty() && core.gossip.members().borrow().is_empty();
     !alone && core.fence.is_none() && core.silence().is_none_or(|silent| silent >= LOOK)
@@ -186,7 +186,7 @@ pub(crate) async fn follow(core: Arc<Core>, mut addresses: Addresses) {
             core.relocate(place.advertise);
         }
         if place.listen != old.listen {
-            // The socket is bound to an address that is gone: a restart opens another one.
+            // The socket is bound to an address that is gone. A restart opens a new socket.
             core.restart.cancel();
         }
     }

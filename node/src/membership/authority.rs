@@ -1,8 +1,8 @@
 //! Replaces the cluster's certificate authority (CA): `swarm ca --rotate`.
 //!
-//! Any manager can begin it. The state machine tracks the progress: both CAs are valid until each reachable node
-//! has reported a certificate from the new CA. Offline nodes renew their certificates when they come back.
-//! docs/design/net.md, *Replacing the CA*.
+//! Any manager can begin a replacement. The state machine tracks the progress: both CAs are valid until each
+//! reachable node has reported a certificate from the new CA. Offline nodes renew their certificates when they
+//! come back. See docs/design/net.md, *Replacing the CA*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use crate::propose;
 
 /// Deadline of a call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Pause after a failure to end the replacement.
+/// Pause after a failed attempt to finish the replacement.
 const RETRY: Duration = Duration::from_secs(1);
 
 fn unavailable(reason: impl ToString) -> ProposeError {
@@ -116,8 +116,8 @@ pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Re
     kept.map(|()| Bytes::new()).map_err(|why| Refusal::new(RefusalCode::Unavailable, why))
 }
 
-/// Whether the CA that signed this node's certificate has been replaced by a newer one. A mere difference is not
-/// enough, because a replica that lags may still name the older CA.
+/// Whether the CA that signed this node's certificate has been replaced by a newer CA. It is not enough that the
+/// view names a different CA, because a replica that lags may still name an older CA.
 pub(crate) fn was_replaced(view: &View, identity: &Identity) -> bool {
     let cluster = view.cluster.as_ref();
     cluster.is_some_and(|cluster| is_older(identity.ca_der(), &cluster.ca_certificate))
@@ -131,7 +131,8 @@ pub(crate) fn is_known(view: &View, identity: &Identity, renewed: &Identity) -> 
     renewed.ca_der() == identity.ca_der() || view.cluster.as_ref().is_none_or(is_present)
 }
 
-/// Brings a manager's keys up to date: it uses the present CA, and forgets the keys of earlier ones.
+/// Brings a manager's keys up to date: the manager switches to the present CA, and forgets the keys of earlier
+/// CAs.
 ///
 /// # Errors
 /// When no reachable manager has the key.
@@ -217,7 +218,7 @@ pub(crate) async fn follow(core: &Core) {
     }
 }
 
-/// The number of the new CA, if every reachable node has a certificate from it and the earlier CAs are still
+/// The number of the new CA, if every reachable node has a certificate from that CA and the earlier CAs are still
 /// valid.
 fn complete(view: &View) -> Option<u64> {
     let authority = &view.cluster.as_ref()?.authority;

@@ -28,7 +28,8 @@ use crate::membership::offers::{Accepted, Offers};
 const RENEW_AT: u64 = 60;
 /// Time limit for one call to a manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// A node that has heard from no leader for this long believes any member that refuses its certificate as expired.
+/// If a node has heard from no leader for this long, it believes any member that refuses the node's certificate as
+/// expired.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
 /// The request of a node without a valid certificate.
@@ -36,7 +37,7 @@ const LEADERLESS: Duration = Duration::from_secs(3);
 pub(crate) struct Expired {
     /// Its certificate, DER.
     certificate: Vec<u8>,
-    /// A request for a new one, DER, signed with the same key.
+    /// A request for a new certificate (DER), signed with the same key.
     request: Vec<u8>,
 }
 
@@ -47,7 +48,7 @@ enum Need {
     None,
     /// Due, but the certificate is still valid.
     Due,
-    /// No other node accepts it.
+    /// No other node accepts the certificate.
     Expired,
 }
 
@@ -65,9 +66,9 @@ fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
     }
 }
 
-/// The identity to start with. A manager has the CA's key, so it renews its own expired certificate before
-/// presenting it to any other node. This is needed because all managers may have been off for a long time. Blocks
-/// on the disk.
+/// The identity to start with. A manager has the CA's key, so it renews its own expired certificate before it
+/// contacts any other node. It cannot rely on another manager, because all managers may have been off for a long
+/// time. Blocks on the disk.
 pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) -> Identity {
     let (issued_at, expired_at) = (identity.issued_at(), identity.expires_at());
     if now.after(CLOCK_SKEW) < issued_at {
@@ -85,7 +86,7 @@ pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) 
         Ok(renewed) => {
             tracing::warn!(%expired_at, "the certificate had expired: renewed with the CA's key");
             if let Err(error) = renewed.save(dir) {
-                // The certificate is valid for this run. The next start creates it again.
+                // The renewed certificate is still used for this run. The next start renews the certificate again.
                 tracing::warn!(%error, "cannot store the renewed certificate");
             }
             renewed
@@ -171,7 +172,8 @@ pub(crate) enum Reaction {
     Ignored,
     /// There is a new certificate.
     Renewed {
-        /// Whether a majority of the managers uses its CA. If not, the new certificate may be refused, too.
+        /// Whether a majority of the managers uses the new certificate's CA. If not, the new certificate may be
+        /// refused, too.
         is_confirmed: bool,
     },
 }
@@ -190,9 +192,9 @@ pub(crate) async fn heed(core: &Core, by: NodeId) -> Result<Reaction, String> {
     store(core, identity).await.map(|()| Reaction::Renewed { is_confirmed })
 }
 
-/// Whether to believe a report that the certificate has expired. One member whose clock is ahead must not make all
-/// others renew again and again. Therefore only the leader is believed. While there is no leader, any member is
-/// believed. Pure.
+/// Whether to believe a report that the certificate has expired. A single member whose clock is ahead must not
+/// make all other members renew again and again. Therefore only the leader is believed. While there is no leader,
+/// any member is believed. Pure.
 fn is_believed(by: NodeId, leader: Option<NodeId>, silent: Option<Duration>) -> bool {
     leader.is_none_or(|leader| leader == by) || silent.is_none_or(|silent| silent >= LEADERLESS)
 }

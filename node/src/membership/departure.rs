@@ -1,9 +1,9 @@
 //! The leader's side of a node's departure. The leader moves the node's tasks, then removes the node's vote, and
-//! finally its membership. The departure is completed or undone, even if the node that asked is gone in the
-//! meantime.
+//! finally removes its membership. The departure is completed or undone, even if the node that asked is gone in
+//! the meantime.
 //!
 //! A leader that loses the leadership half-way cannot undo the departure. Instead, the leaving node asks the next
-//! leader to complete it.
+//! leader to complete the departure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(crate) const LAST_MANAGER: &[u8] = b"last-manager";
 /// The request of a leaving node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaveRequest {
-    /// The user or node that asked for it.
+    /// The user or node that asked for the departure.
     pub(crate) actor: Actor,
     /// The request id, which is the same for all attempts.
     pub(crate) request: RequestId,
@@ -87,8 +87,8 @@ impl From<swarm_raft::Error> for Failed {
 /// Answers a leaving node once it has left, or once the departure has been undone.
 ///
 /// # Errors
-/// [`RefusalCode::Conflict`] if it did not leave and a retry is useless; other codes if another leader should be
-/// asked.
+/// [`RefusalCode::Conflict`] if the node did not leave and a retry is useless; other codes if another leader
+/// should be asked.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let request: LeaveRequest = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 /// The result of a departure.
 pub(super) type Ended = Result<(), Refusal>;
 
-/// The active departures in one term of a leader. A node that asks again joins the departure that is already in
-/// progress for it.
+/// The active departures in one term of a leader. If a node asks again, its request joins the departure that is
+/// already in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
     under_way: Mutex<BTreeMap<NodeId, watch::Receiver<Option<Ended>>>>,

@@ -1,9 +1,9 @@
 //! How a node learns that it was removed while it was off or cut off.
 //!
-//! The node's replica never receives the removal, because the others stop sending it records. Usually the node
-//! finds out when the leader refuses its agent's session ([`crate::session`]). However, a manager that was offline
-//! may never learn who leads, because the others also refuse its votes. For that reason, a node without a leader
-//! asks all managers that it knows.
+//! The node's replica never receives the removal, because the other nodes stop sending it records. Usually the
+//! node finds out when the leader refuses the session of the node's agent ([`crate::session`]). However, a manager
+//! that was offline may never learn who leads, because the other nodes also refuse its votes. For that reason, a
+//! node without a leader asks all managers that it knows.
 
 use std::time::Duration;
 

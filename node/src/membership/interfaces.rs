@@ -41,7 +41,7 @@ const SCOPE_UNIVERSE: u8 = 0;
 const HEADER: usize = 16;
 /// Size of `struct ifaddrmsg` after the header.
 const IFADDRMSG: usize = 8;
-/// Buffer size, larger than any part of the kernel's answer.
+/// Buffer size, larger than any datagram of the kernel's response.
 const PART: usize = 64 * 1024;
 
 /// All addresses of all interfaces.
@@ -102,7 +102,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..at + 4)?.try_into().ok().map(u32::from_ne_bytes)
 }
 
-/// Reads one datagram of the answer; true if it was the last one.
+/// Reads one datagram of the response; true if it was the last datagram.
 fn read_part(
     mut rest: &[u8],
     name: impl Fn(u32) -> Option<String>,

@@ -1,7 +1,7 @@
-//! How a node joins: the request, the answer, and the decision.
+//! How a node joins: the request, the response, and the decision.
 //!
-//! The token is checked and the certificate is signed here. The new member is committed through Raft before it
-//! gets the answer.
+//! This module checks the token and signs the certificate. The membership is committed through Raft before the new
+//! node gets its response.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -47,7 +47,8 @@ pub struct JoinRequest {
     pub description: NodeDescription,
     /// Whether it accepts tasks.
     pub availability: Availability,
-    /// The address at which peers reach it. If it is unspecified, the source address of its packets is used.
+    /// The address at which peers reach the node. If the address is unspecified, the source address of the node's
+    /// packets is used.
     pub advertise: SocketAddr,
     /// Its wall clock.
     pub now: Timestamp,
@@ -56,7 +57,7 @@ pub struct JoinRequest {
     pub labels: BTreeMap<String, String>,
 }
 
-/// The answer for the new node.
+/// The response for the new node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinGrant {
     /// The cluster.
@@ -182,7 +183,8 @@ fn check_program(version: &str) -> Result<(), Refusal> {
     Err(refuse(RefusalCode::Invalid, message))
 }
 
-/// Services trust node labels, so only managers may set their own labels. Managers may label every node anyway.
+/// Services trust node labels, so a joining node may set its own labels only if it is a manager. Managers may
+/// label every node anyway.
 fn check_labels(role: Role, labels: &BTreeMap<String, String>) -> Result<(), Refusal> {
     if role == Role::Manager || labels.is_empty() {
         return Ok(());
@@ -207,7 +209,8 @@ fn open_token(
             return Ok((role, None));
         }
     }
-    // This is checked before the limited tokens, because generated permanent tokens are stored in the same list.
+    // Check for a replaced permanent token before looking at the limited tokens, because generated permanent
+    // tokens are stored in the same list.
     if tokens::was_replaced(cluster, &secrets, secret) {
         let message = format!("the join token was replaced with --rotate: {GET_NEW}");
         return Err(refuse(RefusalCode::Invalid, message));
@@ -219,7 +222,7 @@ fn open_token(
             Err(refuse(RefusalCode::Invalid, format!("the join token expired at {end}: {GET_NEW}")))
         }
         // A used-up token is not refused here: the request may be a retry by the node that used the token but
-        // never got the answer. The state machine decides that case.
+        // never got the response. The state machine decides that case.
         Some((id, token)) => Ok((token.role, Some(*id))),
         None => {
             let message = format!(

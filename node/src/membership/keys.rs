@@ -28,12 +28,13 @@ pub(crate) const NO_KEY: &str = "this manager does not have the key of the curre
 pub struct ManagerKeys {
     /// The cluster's CA, which signs node certificates.
     pub root: Root,
-    /// CAs that may replace `root`, the newest last. The replicated state decides which one does.
+    /// CAs that may replace `root`, the newest last. The replicated state decides which of them becomes the next
+    /// CA.
     pub next: Vec<Root>,
     /// Derives join tokens.
     pub secret: ClusterSecret,
-    /// The keys that encrypt secrets: the current key, and earlier keys for the secrets that were encrypted with
-    /// them.
+    /// The keys that encrypt secrets: the current key, and earlier keys that are still needed to decrypt older
+    /// secrets.
     pub sealing: Vec<SealKey>,
 }
 
@@ -76,7 +77,7 @@ impl ManagerKeys {
     /// The CA that signs the certificates of `cluster`.
     ///
     /// # Errors
-    /// When its key is not here yet.
+    /// When this manager does not have the CA's key yet.
     pub fn present_ca(&self, cluster: &Cluster) -> Result<&Root, &'static str> {
         self.ca(&cluster.ca_certificate).ok_or(NO_KEY)
     }
@@ -102,7 +103,7 @@ impl ManagerKeys {
         self.sealing.iter().find(|key| key.id() == id)
     }
 
-    /// These keys, and the missing ones from `more`.
+    /// These keys, plus the sealing keys from `more` that they lack.
     fn with(&self, more: &[SealKey]) -> Result<Self, String> {
         let mut all = self.copy()?;
         for key in more {
@@ -185,9 +186,9 @@ impl KeyRing {
         Ok(true)
     }
 
-    /// Generates a sealing key for `managers`. Further calls return the same key until it is in use, so that
-    /// failed attempts to distribute it do not pile up keys on the managers' disks. A key that a former manager
-    /// may have is not returned again.
+    /// Generates a sealing key for `managers`. Further calls return the same key until the key is in use, so that
+    /// failed attempts to distribute it do not pile up keys on the managers' disks. If a node that is no longer a
+    /// manager may have received the key, a new key is generated instead.
     ///
     /// # Errors
     /// When the system provides no randomness.
@@ -226,8 +227,8 @@ impl KeyRing {
         Ok(true)
     }
 
-    /// Uses the CA with this certificate (DER) from now on, and forgets the keys of earlier ones. Returns `false`
-    /// if this node does not have it. Blocks on the disk.
+    /// Uses the CA with this certificate (DER) from now on, and forgets the keys of earlier CAs. Returns `false`
+    /// if this node does not have that CA. Blocks on the disk.
     ///
     /// # Errors
     /// When the keys cannot be written.

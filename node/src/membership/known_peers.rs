@@ -18,7 +18,7 @@ pub(super) fn updated(
     me: NodeId,
     life: Incarnation,
 ) -> Peers {
-    // If the view records this incarnation, it is newer than any view that an earlier incarnation saw.
+    // A view that records this incarnation is newer than any view that an earlier incarnation saw.
     let is_current = view.nodes.get(&me).is_some_and(|node| node.status.incarnation == life);
     if !is_current {
         listed.extend(stored.iter().filter(|(node, _)| !view.removed_nodes.contains(*node)));

@@ -1,8 +1,8 @@
 //! How a node leaves: the leader moves the node's tasks, then removes its vote, and finally its membership
 //! ([`departure`]).
 //!
-//! A departure continues even if the client that requested it disconnects. It is completed or undone, and the
-//! answer reports which.
+//! A departure continues even if the client that requested it disconnects. The departure is either completed or
+//! undone, and the response reports the outcome.
 //!
 //! [`departure`]: crate::membership::departure
 
@@ -23,8 +23,8 @@ use crate::api::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::departure::{self, Failed, LeaveRequest};
 
-/// How long to search for a leader that completes the departure. This is long enough for two elections, but
-/// shorter than the ten seconds after which a change fails for lack of a majority.
+/// How long to search for a leader that completes the departure. This is long enough for two elections. It is
+/// shorter than ten seconds, the time after which a change fails if there is no majority.
 const FIND_LEADER: Duration = Duration::from_secs(8);
 /// How long a leaving node that became the leader waits for other leaving nodes. Without this wait, several
 /// leaving nodes would pass the leadership back and forth forever.

@@ -1,5 +1,5 @@
-//! Regular work of a member: peers' addresses, manager keys, its certificate ([`crate::membership::certificate`]),
-//! old logs.
+//! The periodic work of a member: it maintains its peers' addresses, the manager keys and its certificate
+//! ([`crate::membership::certificate`]), and removes old logs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// Interval for checking keys and certificate. The check is periodic because setting the clock may make a
 /// certificate expire at any time.
 const LOOK: Duration = Duration::from_secs(5);
-/// Delay before a failed check is repeated; doubles up to the second value.
+/// The initial and the maximum delay before a failed check is repeated. The delay doubles after each failure.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// How long to give other nodes to accept a renewed certificate, after one of them refused the previous
 /// certificate as expired.

@@ -18,10 +18,10 @@ use tokio::time::Instant;
 
 /// How long a report of an expired certificate stays valid. Peers redial at shorter intervals than this.
 const LATELY: Duration = Duration::from_secs(60);
-/// After being offline, a node waits up to this long for the managers in its replica to accept it. After that, it
-/// also trusts managers that its replica does not list.
+/// After being offline, a node waits up to this long to be accepted by the managers that its replica lists. After
+/// that, the node also trusts managers that its replica does not list.
 const WARY: Duration = Duration::from_secs(10);
-/// How long `swarm doctor` reports that somebody tried to impersonate a member.
+/// How long `swarm doctor` reports an attempt to impersonate a member.
 const IMPOSTOR_SHOWN: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of queued meetings with nodes of other epochs. Further meetings are dropped, which is harmless
 /// because peers redial.
@@ -32,9 +32,9 @@ const MEETINGS: usize = 64;
 #[derive(Debug, Default)]
 pub struct ReplicaMembers {
     views: Late<watch::Receiver<Arc<View>>>,
-    /// When this node came back with an earlier replica.
+    /// When this node came back online with a replica from an earlier run.
     back_since: OnceLock<Instant>,
-    /// This node, and those that have accepted its certificate since `back_since`.
+    /// This node, and the nodes that have accepted its certificate since `back_since`.
     accepted_by: Mutex<BTreeSet<NodeId>>,
     /// The epoch from the data directory, used while the replica is empty.
     noted: OnceLock<Epoch>,
@@ -69,9 +69,9 @@ impl ReplicaMembers {
 
     /// Whether to distrust nodes that are not in `view`, because their certificates may come from a CA that was
     /// replaced while this node was offline. The distrust ends when a majority of the managers has accepted this
-    /// node: a few managers may have been offline too and still accept the old CA, but a majority cannot. It also
-    /// ends after [`WARY`], because the listed managers may all have been replaced. This node then has no choice
-    /// but to trust the others.
+    /// node. A few managers may have been offline too and still accept the old CA, but a majority of them cannot
+    /// have missed the replacement. The distrust also ends after [`WARY`], because the listed managers may all
+    /// have been replaced. This node then has no choice but to trust the unlisted nodes.
     fn is_wary(&self, view: &View) -> bool {
         if self.back_since.get().is_none_or(|since| since.elapsed() >= WARY) {
             return false;
@@ -109,7 +109,7 @@ impl ReplicaMembers {
         self.met.send_replace(BTreeMap::new()).into_values().collect()
     }
 
-    /// The peer that refused this node because its certificate has expired according to that peer's clock.
+    /// The peer that refused this node because, by the peer's clock, this node's certificate has expired.
     pub(crate) fn outdated_by(&self) -> watch::Receiver<Option<NodeId>> {
         self.outdated.subscribe()
     }
@@ -128,8 +128,8 @@ impl ReplicaMembers {
         lately.map(|(node, _)| *node).collect()
     }
 
-    /// Remembers the key of a member without a recorded one. Returns false if another key was seen for the same
-    /// member.
+    /// Remembers the key that a member has presented, for members that have no recorded key. Returns false if
+    /// another key was seen for the same member.
     pub(crate) fn is_only_key(&self, node: NodeId, key: PublicKey) -> bool {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         let keys = shown.entry(node).or_default();
@@ -139,7 +139,7 @@ impl ReplicaMembers {
         keys.len() == 1
     }
 
-    /// When the certificate of `node` expired, if the node was recently refused because of that.
+    /// When the certificate of `node` expired, if the node was recently refused because of that expiry.
     pub(crate) fn expired_at(&self, node: NodeId) -> Option<Timestamp> {
         let expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner);
         let (end, shown) = expired.get(&node)?;

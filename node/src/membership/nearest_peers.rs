@@ -1,5 +1,5 @@
-//! The peers that this node asks for log records if the leader does not send them: the running ones, nearest
-//! first. swarm-raft makes the requests.
+//! The peers that this node asks for log records if the leader does not send any. These are the running peers,
+//! nearest first. swarm-raft makes the requests.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Records the public keys of members that joined before the cluster recorded keys. `swarm_net` then refuses any
-//! certificate for such a member that has a different key. docs/design/net.md, *Identity*.
+//! Records the public keys of members that joined before the cluster recorded keys. Once a member's key is
+//! recorded, `swarm_net` refuses certificates that name the member but contain a different key. See
+//! docs/design/net.md, *Identity*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +21,9 @@ pub(crate) fn readable(view: &View, own: NodeId, id: NodeId, key: PublicKey) -> 
     all_read(view, own, &Op::PinKey { id, key }).then_some(key)
 }
 
-/// Whether the key of `node` should be recorded: it has none yet, and all members can read a record that contains
-/// a key. Once the CA has been replaced, no more keys are recorded, because anyone who holds the former CA's key
-/// could present a false node key.
+/// Whether the key of `node` should be recorded: the node has no recorded key yet, and all members can read a
+/// record that contains a key. Once the CA has been replaced, no more keys are recorded, because anyone who holds
+/// the former CA's key could present a false node key.
 fn lacks_key(view: &View, own: NodeId, node: NodeId, key: PublicKey) -> bool {
     let record = view.nodes.get(&node);
     record.is_some_and(|record| record.certificate.public_key.is_none())

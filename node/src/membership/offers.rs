@@ -18,7 +18,7 @@ pub(crate) struct Offers {
     managers: usize,
     /// 1 if the node itself is one of these managers, otherwise 0.
     own: usize,
-    /// Number of offers with each CA, and the first of them.
+    /// For each CA, the number of offers with that CA and the first such offer.
     by_ca: BTreeMap<Vec<u8>, (usize, Identity)>,
     /// The last failure of a manager.
     failure: String,
@@ -66,7 +66,7 @@ impl Offers {
     /// The offer to accept once all managers have answered or failed. A new CA is accepted if it is the only new
     /// CA on offer and at least half of the listed managers confirm it, counting the node itself. The node's
     /// current CA needs no confirmation, but is accepted only if no new CA was offered. The reason is that
-    /// managers that were offline still offer it after a replacement.
+    /// managers that were offline during a replacement still offer the old CA.
     ///
     /// # Errors
     /// The reason why no offer is accepted.

@@ -54,8 +54,8 @@ struct SealingKeys {
     keys: Vec<[u8; 32]>,
 }
 
-/// The context of an encrypted secret. It binds the value to its object, so a copy in another object cannot be
-/// decrypted.
+/// The context of an encrypted secret. It binds the value to its object, so that the value cannot be decrypted if
+/// it is copied to another object.
 fn context(cluster: ClusterId, secret: ObjectId) -> String {
     format!("secret {secret} of cluster {cluster}")
 }
@@ -123,7 +123,7 @@ async fn ask(
 /// Answers [`Method::Seal`].
 ///
 /// # Errors
-/// When this node does not lead, or users of the caller may not store secrets.
+/// When this node does not lead, or the users of the calling node may not store secrets.
 pub(crate) async fn serve_seal(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let SealAsk { secret, data } = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
@@ -231,7 +231,7 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
     op
 }
 
-/// Generates a new key. A majority of the voters stores it before it is used.
+/// Generates a new key. A majority of the voters stores the key before the cluster uses it.
 async fn draw(core: &Core) -> Result<SealKey, ProposeError> {
     let others = other_managers(core);
     // Managers that do not answer may receive the key, too.

@@ -3,8 +3,8 @@
 //! A *drawn* token is a permanent token that was generated with a random id. It is stored as an entry among the
 //! cluster's limited tokens, but has no limits. Its secret is derived from a secret of the managers
 //! ([`TokenSecrets`]) and the entry's random id. Every manager can therefore show the token. A manager that was
-//! removed before the rotation cannot, because it does not know the id. If a role has no such entry, its token is
-//! derived as in version 0.1.0, from the managers' secret and the number of rotations.
+//! removed before the rotation cannot derive the token, because it does not know the id. If a role has no such
+//! entry, the role's token is derived as in version 0.1.0, from the managers' secret and the number of rotations.
 
 use std::time::Duration;
 
@@ -26,11 +26,11 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 /// For this many rotations, a replaced token is still recognized as replaced instead of unknown.
 const ROTATIONS_KNOWN: u64 = 100;
 
-/// The secrets from which the tokens of a cluster may be derived. The first one is used for new tokens.
+/// The secrets that a cluster's tokens may be derived from. The first secret is used for new tokens.
 ///
-/// Every node stores the ids of tokens, and each removed manager still has the managers' secret on its disk.
-/// Together, these would reveal the tokens. After the CA has been replaced, new tokens are therefore derived from
-/// the new CA's key.
+/// Every node stores the ids of tokens, and each removed manager still has the managers' secret on its disk. The
+/// ids and that secret together would reveal the tokens. After the CA has been replaced, new tokens are therefore
+/// derived from the new CA's key.
 #[derive(Debug)]
 pub(crate) struct TokenSecrets(Vec<ClusterSecret>);
 
@@ -67,8 +67,8 @@ impl TokenSecrets {
         all.find(|secret| hashed(secret) == token.secret_sha256)
     }
 
-    /// Whether the entry is a token drawn for a rotation, including the upcoming one. All other entries were
-    /// created by users.
+    /// Whether the entry is a token that was drawn for a rotation, including the upcoming rotation. All other
+    /// entries were created by users.
     fn has_drawn(&self, cluster: &Cluster, id: TokenId, token: &LimitedToken) -> bool {
         let next = cluster.tokens.of(token.role) + 1;
         let mut rotations = next.saturating_sub(ROTATIONS_KNOWN)..=next;
@@ -76,9 +76,10 @@ impl TokenSecrets {
     }
 }
 
-/// The valid secrets for `role`; the first one is shown. There may be several after concurrent rotations. There
-/// may be none if a rotation coincided with a replacement of the CA, in which case [`draw`] creates one. A derived
-/// secret is not valid after the CA has been replaced, because removed managers know it.
+/// The valid secrets for `role`; the first one is shown to users. There may be several after concurrent rotations.
+/// There may be none if a rotation coincided with a replacement of the CA, in which case [`draw`] creates a token.
+/// A secret that is derived only from the managers' secret and the rotation number is not valid after the CA has
+/// been replaced, because removed managers can compute it.
 pub(crate) fn standing(cluster: &Cluster, secrets: &TokenSecrets, role: Role) -> Vec<[u8; 16]> {
     let current = cluster.tokens.of(role);
     let drawn = unlimited(cluster, role);
@@ -126,7 +127,7 @@ pub(crate) fn fresh(
     LimitedToken { secret_sha256, role, expires_at: None, uses_left: None }
 }
 
-/// The commands that give `role` a drawn token for rotation number `rotation`; `fresh` is the id for a new one.
+/// The commands that give `role` a drawn token for rotation number `rotation`; `fresh` is the id for a new token.
 /// The entries of other rotations are marked as used up. Pure.
 ///
 /// The token for the next rotation is always drawn anew, because a token drawn earlier may be known to a manager

@@ -41,7 +41,8 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
             topology.forwards.extend(address.map(|address| (address, forward)));
         }
         for port in spec.published() {
-            // Tasks that are stopping may still hold a port that their service no longer publishes.
+            // The balancer's port replaces an existing entry for the same port. Such an entry can come from
+            // stopping tasks that still hold a port that their service no longer publishes.
             topology
                 .ports
                 .retain(|it| (it.protocol, it.published) != (port.protocol, port.published));

@@ -1,4 +1,4 @@
-//! The ports of nodes that containers cannot reach. Pure.
+//! The node ports that containers are not allowed to reach. Pure.
 
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 

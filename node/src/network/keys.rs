@@ -1,7 +1,7 @@
 //! The keys for frames between nodes. They are exchanged over the mesh, so only members get them.
 //!
-//! Each pair of nodes agrees on them directly, without a leader. They stay valid until they are replaced, even
-//! while a daemon is down.
+//! Each pair of nodes agrees on its keys directly, without a leader. The keys stay valid until they are replaced,
+//! even while a daemon is down.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// The number of nodes that are asked at the same time.
 const CALLS: usize = 16;
 
-/// Agrees on keys with all reachable nodes, and replaces old ones. `told` changes when the data plane has received
+/// Agrees on keys with all reachable nodes, and replaces old keys. `told` changes when the data plane has received
 /// a new state.
 pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     let mut members = core.gossip.members();
@@ -61,8 +61,8 @@ pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     }
 }
 
-/// Agrees on keys where they are missing or old. Returns the time until the next key is due for replacement;
-/// `None` if a node did not answer.
+/// Agrees on new keys with the nodes whose keys are missing or old. Returns the time until the next key is due for
+/// replacement; `None` if a node did not answer.
 async fn renew(core: &Core, heard: &BTreeSet<NodeId>) -> Option<Duration> {
     let peers = status(core).await.unwrap_or_default().peers;
     let left = |age: Option<u64>| LIFETIME.checked_sub(Duration::from_secs(age?));
@@ -102,7 +102,7 @@ fn hello(told: Result<Response, swarm_network::control::Error>) -> Result<Hello,
 /// Answers [`Method::NetworkKeys`].
 ///
 /// # Errors
-/// When this node has no data plane, or it does not know the caller yet.
+/// When this node has no data plane, or the data plane does not know the caller yet.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let theirs = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;

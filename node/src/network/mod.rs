@@ -42,9 +42,9 @@ pub(crate) use topology::{addresses, takes_connections};
 
 /// How long the data plane may take for an answer.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long it may take to start.
+/// How long the data plane may take to start.
 const STARTS_WITHIN: Duration = Duration::from_secs(5);
-/// Pause between questions to a data plane that is starting.
+/// Pause between requests to a data plane that is starting.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// Changes of the cluster within this time are applied together.
 const GATHER: Duration = Duration::from_millis(20);
@@ -196,7 +196,7 @@ async fn remove(core: &Core) {
 async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     match status(core).await {
         Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,
-        // The new data plane takes over the devices, so connections continue.
+        // End the older data plane. The new data plane takes over its devices, so connections continue.
         Some(_older) => drop(ask(core, Request::End).await),
         None => {}
     }
@@ -233,6 +233,6 @@ fn launch(dir: &Path, node: NodeId, listen: SocketAddr) -> std::io::Result<()> {
 
 /// Removes the networks of a node that has left its cluster. Blocking.
 pub(crate) fn clean_up(data_dir: &Path) {
-    // Usually there are none.
+    // Usually the node has no networks, so an error is ignored.
     client(data_dir).ask(&Request::Remove, PATIENCE).ok();
 }

@@ -21,20 +21,22 @@ fn key(port: &Port) -> Key {
     (port.protocol, port.published)
 }
 
-/// The containers that a port forwards to. If none is ready, all are used, because one of them may still answer.
+/// The containers that a port forwards to. If no container is ready, all containers are used, because one of them
+/// may still answer.
 #[derive(Default)]
 struct Targets {
     /// Whether the port number was declared. An undeclared number is not reserved: if another program takes the
-    /// port, the task gets a new one.
+    /// port, the task gets a new port.
     is_reserved: bool,
     balance: Balance,
-    /// The addresses of the node at which the port answers; all of them if this is empty.
+    /// The node addresses that the port is published on; all of the node's addresses if this is empty.
     addresses: Vec<Ipv4Addr>,
     ready: Vec<SocketAddrV4>,
     all: Vec<SocketAddrV4>,
 }
 
-/// The ports of node `own`: those of its own tasks, and those on which every node answers.
+/// The published ports of node `own`: the ports of its own tasks, and the ingress ports, which every node
+/// publishes.
 pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
     let services = view.services.values().filter(|service| !service.removing);
     let declared = services.flat_map(|service| {
@@ -58,14 +60,15 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     };
     let with_ipv6 = super::ipv6::of(view).map(|ipv6| ipv6.networks).unwrap_or_default();
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
-        // Networks with IPv6 come first. TCP then takes the task's first network, like `{{.Task.Address}}`.
+        // Networks with IPv6 are preferred. Among the preferred networks, TCP uses the task's first network, like
+        // `{{.Task.Address}}`.
         let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6.contains(id));
         // UDP uses the source address of the task's default route, so replies come from the address that the
         // request was sent to.
         let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6.contains(id), *id));
         let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
-        // The ports that a node has chosen are at the positions of the declared ones.
+        // A port that the node has chosen has the same index in the list as the port's declaration.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
             let (leads_there, is_ready) = match port.mode {
                 PublishMode::Host => (task.node == Some(own), true),
@@ -128,7 +131,7 @@ mod tests {
         template
     }
 
-    /// A service with one task on each of the nodes, with addresses that end with the number of the task.
+    /// A service with one task on each of the nodes. Each task's address ends with the task's number.
     fn add(
         view: &mut View,
         service: u128,
@@ -162,7 +165,7 @@ mod tests {
         }
     }
 
-    /// The last octets of the addresses that each port of node `own` leads to.
+    /// For each port of node `own`, the last octets of the addresses that the port forwards to.
     fn leads(view: &View, own: NodeId) -> Vec<(u16, Vec<u8>)> {
         let heard = BTreeSet::from([HERE, THERE]);
         let last = |it: SocketAddrV4| it.ip().octets()[3];

@@ -12,7 +12,7 @@ use crate::core::Core;
 
 type Addresses = BTreeMap<ObjectId, Ipv4Addr>;
 
-/// The state that the containers were last given.
+/// The network settings that were last applied to the containers.
 #[derive(Debug, Default)]
 pub(super) struct Interfaces {
     /// The addresses of each container, by its task and process.

@@ -1,5 +1,5 @@
-//! Published ports that other programs on a node occupy. Gossip spreads them, so that users see the conflicts on
-//! every node.
+//! Published ports that other programs on a node occupy. Gossip spreads the list, so that users see the conflicts
+//! on every node.
 
 use bytes::Bytes;
 use swarm_model::port::HostPort;
@@ -45,7 +45,7 @@ pub(crate) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
     *told = now;
 }
 
-/// The ports of `service` among those in `lines`, with the programs that occupy them.
+/// The ports of `service` that are listed in `lines`, each with the program that occupies it.
 pub(crate) fn of<'a>(
     service: &'a Service,
     lines: &'a str,

@@ -40,7 +40,8 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         let addresses: BTreeMap<_, _> = addresses(view, task).collect();
         match task.node {
             _ if addresses.is_empty() => {}
-            // A task on a node without root counts as local, because this node's proxy listens at its addresses.
+            // A task on a node without root counts as local, because this node's proxy listens on the task's
+            // addresses.
             Some(node) if node == own || is_proxied(view, task) => {
                 drop(topology.tasks.insert(task.id, local(view, task, addresses)))
             }
@@ -87,7 +88,7 @@ fn local(
     let container = task.template.runtime.container();
     let dns = container.and_then(|container| container.dns.clone()).unwrap_or_default();
     // Only ingress ports are exposed to other nodes. A port that is published on this node alone may be bound to a
-    // loopback address, and must stay unreachable for them.
+    // loopback address, and must stay unreachable from other nodes.
     let ports = task.ports().iter().filter(|port| port.is_ingress());
     let ports = ports.map(|port| (port.protocol, port.target)).collect();
     // Links are read from the service, not the task, so that removing a link affects the running container.

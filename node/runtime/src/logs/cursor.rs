@@ -38,7 +38,7 @@ impl Filter {
 pub(super) struct End {
     /// The last segment to read.
     sequence: u64,
-    /// Number of bytes to read from it, uncompressed.
+    /// Number of uncompressed bytes to read from the last segment.
     length: u64,
 }
 
@@ -169,7 +169,8 @@ impl Cursor {
             self.rest.clear();
             return Ok(Ahead::More);
         }
-        // Once the segment is known to be complete, read to its end one more time.
+        // The writer may have appended lines just before it completed the segment. So once the segment is known to
+        // be complete, read to its end one more time.
         let newest = ring::segments(&self.dir)?.last().map_or(0, |newest| newest.sequence);
         self.sealed = newest > self.sequence || ring::has_ended(&self.dir);
         Ok(if self.sealed { Ahead::More } else { Ahead::Wait })

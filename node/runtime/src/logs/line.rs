@@ -38,7 +38,7 @@ pub enum LogStream {
 /// One line of a task's output, or a part of a very long one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
-    /// When the supervisor read it.
+    /// When the supervisor read the line.
     pub at: Timestamp,
     /// Its stream.
     pub stream: LogStream,

@@ -1,7 +1,7 @@
 //! Merges several streams, each in chronological order, into one.
 //!
-//! The order is exact for streams that end. A live stream that stays silent would hold back all others forever, so
-//! they wait for it only for a limited time.
+//! The order is exact for streams that end. A live stream that stays silent would hold back all other streams
+//! forever, so the merge waits for a silent stream only for a limited time.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,7 +12,7 @@ use swarm_model::units::Timestamp;
 use tokio::time::{Sleep, sleep};
 
 struct Lane<T> {
-    /// `None` once it has ended.
+    /// `None` once the stream has ended.
     stream: Option<BoxStream<'static, T>>,
     head: Option<T>,
     /// The stream did not deliver an item in time. The other streams do not wait for it until it delivers again.

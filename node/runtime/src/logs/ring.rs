@@ -1,7 +1,7 @@
 //! The files of one task's ring: `<sequence>.log` while written, `<sequence>.log.gz` afterwards, and a file `end`
 //! after the task has ended.
 //!
-//! It only handles names; the writer and the cursor know the contents.
+//! This module only handles file names; the writer and the cursor know the contents.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -227,7 +227,7 @@ impl LogWriter {
     }
 }
 
-/// Prepares a directory that may have files of earlier runs.
+/// Prepares a directory that may have files of earlier runs. Returns the sequence number for the next segment.
 fn next_sequence(dir: &Path) -> io::Result<u64> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     ring::clear_end(dir)?;

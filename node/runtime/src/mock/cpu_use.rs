@@ -9,9 +9,9 @@ use tokio::time::Instant;
 pub(super) struct CpuUse {
     /// The rate in thousandths of a CPU.
     milli: u32,
-    /// Start of that rate.
+    /// When the current rate was set.
     since: Instant,
-    /// Time used before that.
+    /// CPU time used before `since`.
     before: Duration,
 }
 

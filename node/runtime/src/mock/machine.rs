@@ -44,7 +44,7 @@ pub(super) struct Task {
     pub(super) files_version: String,
     /// When its program started.
     pub(super) started_at: Timestamp,
-    /// Why the program did not start although its pre hook did.
+    /// Why the program did not start, if only the pre hook was started.
     refusal: Option<Failure>,
     /// Whether the task was stopped, so that its program must not start.
     unwanted: bool,

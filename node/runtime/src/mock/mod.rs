@@ -56,9 +56,9 @@ pub enum Behaviour {
 pub enum Condition {
     /// They succeed.
     Well,
-    /// They succeed after the task has run for this time.
+    /// Probes succeed once the task has run for this time.
     WellAfter(Duration),
-    /// They succeed for this time after the start, and then never again.
+    /// Probes succeed for this time after the start, and then never again.
     WellFor(Duration),
     /// They fail.
     Ill,
@@ -331,7 +331,8 @@ impl MockRuntime {
         tasks.collect()
     }
 
-    /// Waits for the end of the task, or only for the end of its `program`.
+    /// Waits for the task to end. If `program` is set, waits only for the task's program, and not for its post
+    /// hook.
     async fn wait_for(self, id: TaskId, program: bool) -> Exit {
         loop {
             let (ends, mut changed) = {

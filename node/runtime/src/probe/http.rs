@@ -1,11 +1,11 @@
-//! The part of HTTP that a probe needs: one request, and the first line of its answer. The functions are pure.
+//! The part of HTTP that a probe needs: one request, and the status line of the response. The functions are pure.
 
 use std::net::SocketAddr;
 
 /// The longest reason phrase that is kept.
 const REASON_MAX: usize = 100;
 
-/// The result of parsing the first bytes of an answer.
+/// The result of parsing the first bytes of a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Status {
     /// The line is incomplete.
@@ -17,7 +17,7 @@ pub(super) enum Status {
         /// Number and phrase.
         text: String,
     },
-    /// It is not HTTP.
+    /// The response is not HTTP.
     Nonsense,
 }
 

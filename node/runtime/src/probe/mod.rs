@@ -57,7 +57,7 @@ pub(crate) async fn tcp(
     }
 }
 
-/// Requests `path` over a connection to `port`, and checks the status of the answer.
+/// Requests `path` over a connection to `port`, and checks the status of the response.
 pub(crate) async fn http(
     connecting: impl Future<Output = io::Result<TcpStream>>,
     port: u16,
@@ -124,7 +124,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(10);
 
-    /// A server that answers each connection with these bytes, and its address.
+    /// A server that answers each connection with the bytes in `says`. Also returns the server's address.
     async fn server(says: &'static [u8]) -> (SocketAddr, impl Future<Output = ()>) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let address = listener.local_addr().expect("bound");

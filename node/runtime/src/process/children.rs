@@ -1,4 +1,4 @@
-//! The events for which a supervisor waits: the end of a child, and the signal to end.
+//! The events that a supervisor waits for: the exit of a child, and SIGTERM.
 //!
 //! The program dies with its supervisor, so the supervisor blocks all signals, and only SIGKILL can end it. The
 //! supervisor adopts the task's orphans, so it waits for all its children. This module has unsafe code, because
@@ -12,7 +12,8 @@ use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
 
 use super::processes::now;
 
-/// During a shutdown, SIGCONT follows SIGTERM within this time. SIGCONT is sent in case the process was stopped.
+/// During a shutdown, SIGCONT follows SIGTERM within this time. The sender adds SIGCONT because a stopped process
+/// would not handle SIGTERM otherwise.
 const CONTINUED_WITHIN: Duration = Duration::from_millis(100);
 /// Number of signals in Linux.
 const SIGNAL_MAX: libc::c_int = 64;
@@ -22,7 +23,7 @@ const SIGNAL_MAX: libc::c_int = 64;
 pub(super) enum Wake {
     /// A child has ended.
     Ended(Pid, WaitStatus),
-    /// The supervisor got the signal to end.
+    /// The supervisor received SIGTERM.
     Terminated(Reach),
     /// The time limit has passed.
     Late,
@@ -35,7 +36,8 @@ pub(super) enum Wake {
 pub(super) enum Reach {
     /// Only the supervisor.
     Supervisor,
-    /// The task's program got it too, because the machine, the container or the session is ending.
+    /// The task's program received SIGTERM too, because the machine, the container or the session is shutting
+    /// down.
     Everyone,
 }
 
@@ -69,7 +71,7 @@ impl Children {
         }
     }
 
-    /// Whether the signal to end is pending.
+    /// Whether SIGTERM is pending.
     pub(super) fn is_terminated(&self) -> bool {
         receive(&[libc::SIGTERM], Some(Duration::ZERO)).is_some()
     }
@@ -105,8 +107,8 @@ fn reach(sender: libc::pid_t) -> Reach {
     }
 }
 
-/// Makes the kernel keep ended children until they are reaped, even if the parent of this process ignored SIGCHLD.
-/// Without this, the children's process ids could be reused too early.
+/// Makes the kernel keep exited children as zombies until they are reaped, even if the parent of this process
+/// ignored SIGCHLD. Without this, the children's process ids could be reused too early.
 pub(super) fn keep_ended() {
     set_default(libc::SIGCHLD);
 }

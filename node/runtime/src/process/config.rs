@@ -7,7 +7,7 @@ use swarm_model::clock::Clock;
 
 use crate::logs::LogStore;
 
-/// The directory of run directories in a data directory.
+/// The subdirectory of a data directory that contains the run directories.
 pub(super) const TASKS: &str = "tasks";
 
 /// The directory of the data plane in a data directory.
@@ -38,8 +38,8 @@ pub struct ProcessConfig {
 
 impl ProcessConfig {
     /// Defaults for a data directory. Run directories are in its subdirectory `tasks`. The supervisor is this
-    /// binary, even after an upgrade has replaced the file. Configs are below `/run/swarm` for root, and in
-    /// `tasks` for other users.
+    /// binary, even after an upgrade has replaced the file. Configs are below `/run/swarm` if the daemon runs as
+    /// root, and in `tasks` otherwise.
     pub fn new(data_dir: &std::path::Path, logs: LogStore, clock: Arc<dyn Clock>) -> Self {
         let root = data_dir.join(TASKS);
         let files = if rustix::process::geteuid().is_root() {
@@ -68,9 +68,9 @@ fn memory() -> PathBuf {
     match own.exists() {
         _any if user.is_root() => PathBuf::from("/run/swarm"),
         true => own.join("swarm"),
-        // Without a login session, the user has no such directory. All users can create files in `/dev/shm`, so
-        // another user could take a predictable name first. The tasks' directories there therefore have random
-        // names.
+        // Without a login session, the user has no runtime directory. All users can create files in `/dev/shm`, so
+        // another user could take a predictable name first. The tasks' directories in `/dev/shm` therefore have
+        // random names.
         false => PathBuf::from("/dev/shm"),
     }
 }

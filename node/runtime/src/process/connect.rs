@@ -18,7 +18,7 @@ use super::listening::{Hidden, Place, find};
 use super::{Inner, blocking, usage};
 use crate::Failure;
 
-/// Time limit for the task to accept.
+/// Time limit for the task to accept a connection.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Connects to `port` of a running task.
@@ -57,7 +57,8 @@ async fn first(ways: Vec<Way>, task: TaskId, port: u16) -> Result<TcpStream, Fai
     opened.map_err(|error| Failure::io(format!("connect to port {port} of task {task}"), error))
 }
 
-/// A possible connection to a task: a socket in its network, and the address on which the task listens there.
+/// A possible connection to a task: a socket in the task's network namespace, and the address that the task
+/// listens on in that namespace.
 #[derive(Debug)]
 pub(super) struct Way {
     socket: OwnedFd,
@@ -113,7 +114,7 @@ fn to_another(stream: TcpStream) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Creates the sockets in the network of this thread.
+/// Creates the sockets in the network namespace of this thread.
 fn open(ways: Vec<SocketAddr>) -> io::Result<Vec<Way>> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let way = |at: SocketAddr| {
@@ -138,7 +139,7 @@ fn network(pid: i32) -> io::Result<Option<File>> {
     File::open(other).map(Some)
 }
 
-/// Creates the sockets in another network, on a separate thread that ends afterwards.
+/// Creates the sockets in another network namespace, on a separate thread that exits afterwards.
 fn inside(network: File, ways: Vec<SocketAddr>) -> io::Result<Vec<Way>> {
     let thread = thread::Builder::new().name("forward".to_owned()).spawn(move || {
         move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;

@@ -31,7 +31,7 @@ const CLIENTS_MAX: usize = 64;
 const LAST_OUTPUT: usize = 4 << 20;
 /// Size limit for the output that waits for the first client. The oldest output is dropped.
 const EARLY_MAX: usize = 256 << 10;
-/// The memory that each chunk of that output needs besides its bytes.
+/// The memory overhead of each buffered chunk of output, in addition to its bytes.
 const CHUNK_COST: usize = 64;
 
 /// The attached clients of one program.
@@ -43,8 +43,8 @@ pub(super) struct Console {
     input: Option<File>,
     /// Whether the program's input is closed when the input of a client ends.
     is_once: bool,
-    /// Whether the input is also closed when a client disconnects. That would be wrong for a standalone container,
-    /// whose clients may want only its output.
+    /// Whether the program's input is also closed when a client disconnects. Closing it would be wrong for a
+    /// standalone container, because its clients may have attached only for the output.
     ends_with_client: bool,
     terminal: Option<OwnedFd>,
     /// Input that the program has not taken yet.

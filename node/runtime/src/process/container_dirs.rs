@@ -17,7 +17,7 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::chunk::{ChunkReader, ChunkWriter};
 use crate::{Container, ExecSession, Failure, Source, container};
 
-/// The file that names the task that a commit has paused. It is next to the containers' directories.
+/// The file that records which task a commit has paused. The file is next to the containers' directories.
 const COMMITTING: &str = "committing";
 /// The directory of all containers in a data directory.
 const CONTAINERS: &str = "containers";
@@ -26,8 +26,8 @@ pub(super) const CONSOLE: &str = "console";
 /// The directory with the sockets on which the daemon listens.
 pub(super) const WAITING: &str = "waiting";
 
-/// Sets the directories of a standalone container and of the volumes that it borrows. `tasks` is the directory of
-/// the run directories.
+/// Sets the directories of a standalone container and of the volumes that it borrows. `tasks` is the parent of the
+/// run directories.
 pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
     let Some(kept) = &mut spec.kept else { return Ok(()) };
     if spec.memory.is_some() {
@@ -62,7 +62,7 @@ impl KeptDir {
         File::open(path).map(Self)
     }
 
-    /// A path in it that is short enough for a socket.
+    /// A path to `name` in this directory that is short enough for a socket address.
     pub(super) fn path(&self, name: &str) -> PathBuf {
         format!("/proc/self/fd/{}/{name}", self.0.as_raw_fd()).into()
     }
@@ -105,7 +105,7 @@ impl KeptFiles {
     /// Deletes the files of a container.
     ///
     /// # Errors
-    /// When a task or a [`WritableLayer`] still uses them, or the disk fails. The call can be repeated.
+    /// When a task or a [`WritableLayer`] still uses the files, or the disk fails. The call can be repeated.
     pub fn remove(&self, service: ServiceId) -> io::Result<()> {
         let path = self.0.join(service.to_string());
         let dir = File::open(&path)?;
@@ -187,7 +187,8 @@ impl Attachment {
     pub async fn session(self) -> io::Result<ExecSession> {
         self.waiting.set_nonblocking(true)?;
         let running = UnixStream::connect(self.dir.path(CONSOLE)).await;
-        // If the program has started in the meantime, only this connection has the program's first output.
+        // If the program has started in the meantime, its supervisor has connected to `waiting`. Prefer that
+        // connection, because only it carries the program's first output.
         let stream = match (self.waiting.accept(), running) {
             (Ok((called, _unnamed)), _) => {
                 called.set_nonblocking(true)?;
@@ -211,7 +212,7 @@ pub(super) fn session_on(stream: UnixStream) -> ExecSession {
 
 impl Drop for Attachment {
     fn drop(&mut self) {
-        // The supervisor may have removed it.
+        // The supervisor may already have removed the socket.
         fs::remove_file(self.dir.path(&self.name)).ok();
     }
 }

@@ -118,7 +118,7 @@ fn others(launch: &Launch, spec: &Container, env: &[(String, String)]) -> Result
     Ok(Others { inits, pre, post, sidecars })
 }
 
-/// The container of a hook or sidecar, if it has its own.
+/// The container of a hook or sidecar, if the hook or sidecar runs in a separate container.
 fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
     let companion = launch.companions.get(which)?.clone();
     let Companion { image, layers, root, env, user, workdir, own } = companion;

@@ -4,9 +4,9 @@
 //! fully isolated. It therefore enters the container, drops its privileges, and only then forks into the pid
 //! namespace.
 //!
-//! The exception is a new container that shares the pid namespace of another one: it needs its privileges inside
-//! that namespace to mount `/proc`. In the meantime, the kernel keeps programs without `SYS_PTRACE` from accessing
-//! the new process.
+//! The exception is a new container that shares the pid namespace of another container. The new process needs its
+//! privileges inside that namespace to mount `/proc`. Until it drops them, the kernel keeps programs without
+//! `SYS_PTRACE` from accessing the new process.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -44,8 +44,8 @@ use crate::{Failure, Network};
 /// The supervisor's time limit is this much shorter than the daemon's, so that the supervisor can still report why
 /// a start failed.
 const AHEAD: Duration = Duration::from_secs(2);
-/// The marker byte that precedes a program's process id in the report. The supervisor's first fork sends it after
-/// forking the program as its own sibling.
+/// The marker byte that precedes a program's process id in the report. The supervisor's child forks the program as
+/// its own sibling, and then sends this byte.
 const SIBLING: u8 = u8::MAX;
 
 /// Starts the program; returns when it is executed. The calling process must have one thread.
@@ -99,7 +99,7 @@ fn join_peer(peer: ProcessRef, name: &str, kind: LinkNameSpaceType) -> Result<()
     move_into_link_name_space(namespace.as_fd(), Some(kind)).map_err(|it| failed(it.into()))
 }
 
-/// Waits until the program is executed, or returns why it is not.
+/// Waits until the program has been executed, or returns the reason why it could not be executed.
 fn hear(read: OwnedFd, child: Pid, until: Instant) -> Result<Pid, StartError> {
     let reap = |child| waitpid(Some(child), WaitOptions::empty()).ok();
     let mut said = Vec::new();
@@ -191,7 +191,8 @@ fn begin(
             let terminal = if terminal { container::terminal_path(&stdin).ok() } else { None };
             settle(launch, inside, None, terminal.as_deref())?;
         }
-        // Only the first process creates such a container. Later processes enter it, in the next arm.
+        // In a container that runs beside the task's container, only the first process creates the container.
+        // Later processes enter it, in the next match arm.
         Some(program) if inside.is_beside && first => settle(launch, inside, Some(program), None)?,
         Some(program) => {
             enter(program, first).map_err(|error| Step::Namespaces.failed(&error.into()))?;
@@ -260,8 +261,8 @@ fn tie(report: &OwnedFd) -> Result<(), StartError> {
     let failed = |error: Errno| Step::Bond.failed(&error.into());
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)?;
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    // If the supervisor has ended, its end of the pipe is closed. The pipe is checked because the supervisor's
-    // process is not visible from another pid namespace.
+    // If the supervisor has exited, its end of the pipe is closed. Check the pipe rather than the supervisor's
+    // process, because that process is not visible from another pid namespace.
     match poll(&mut [PollFd::new(report, PollFlags::empty())], Some(&at_once)) {
         Ok(0) => Ok(()),
         _ => Err(failed(Errno::PIPE)),
@@ -286,7 +287,7 @@ pub(super) fn set_up(
 }
 
 /// Creates the container and enters it, but does not mount `/proc` yet. Runs in the first process of the
-/// container. If `beside` is set, it is a program of another container, and the new container shares that
+/// container. If `beside` is set, it refers to a program in another container, and the new container shares that
 /// container's network, IPC namespace and host name.
 fn settle(
     launch: &LaunchRecord,

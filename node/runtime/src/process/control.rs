@@ -163,7 +163,7 @@ pub(super) async fn shut_down(inner: Arc<Inner>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Records for all running tasks that the machine's shutdown ends them, and returns these tasks. Blocking.
+/// Marks every running task as ended by the machine's shutdown, and returns these tasks. Blocking.
 fn note_shutdown(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
     let mut found = Vec::new();
     for task in known(inner)? {

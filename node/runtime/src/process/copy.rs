@@ -36,7 +36,8 @@ pub(super) enum Place {
 }
 
 /// Closes all other descriptors that were inherited from the keeper: the connections to the daemon and to the
-/// task, and the writing end of this process's own input. With that end open, the input would never end.
+/// task, and the write end of this process's own input pipe. If that write end stayed open, the input would never
+/// reach end of file.
 ///
 /// # Errors
 /// When the kernel has no free descriptors.

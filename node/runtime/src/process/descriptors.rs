@@ -37,9 +37,10 @@ pub(super) fn keep_from_children() {
 
 fn keep_one(fd: RawFd) {
     #[expect(unsafe_code, reason = "descriptors are known by their numbers")]
-    // SAFETY: it was open a moment ago, and no other code is running that could close it.
+    // SAFETY: the descriptor was open a moment ago, and no other code is running that could close it.
     let fd = unsafe { BorrowedFd::borrow_raw(fd) };
-    // Ignore errors: the list includes the descriptor that was used to read it, which is closed by now.
+    // Ignore errors: the list includes the descriptor that was used to read the list, and that descriptor is
+    // closed by now.
     fcntl_setfd(fd, FdFlags::CLOEXEC).ok();
 }
 

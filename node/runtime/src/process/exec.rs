@@ -28,9 +28,9 @@ pub(super) struct ExecRecord {
     pub(super) launch: LaunchRecord,
     /// The program of the task, or of the container that is entered. The keeper exits when this program ends.
     pub(super) task: ProcessRef,
-    /// The size of its terminal, if it has one.
+    /// The size of the new program's terminal, if it has one.
     pub(super) terminal: Option<Size>,
-    /// Whether it has input.
+    /// Whether the new program has standard input.
     pub(super) input: bool,
     /// Files to copy, instead of a program.
     pub(super) copy: Option<Transfer>,

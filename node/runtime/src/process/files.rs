@@ -134,7 +134,7 @@ pub(super) fn give(file: impl AsFd, (uid, gid): Owner) -> io::Result<()> {
     Ok(fchown(file, uid.map(Uid::from_raw), gid.map(Gid::from_raw))?)
 }
 
-/// The path without a leading `/`; an error if it leads out of the directory.
+/// The path without a leading `/`; an error if the path escapes the directory.
 pub(super) fn relative(path: &str) -> Result<PathBuf, Failure> {
     let trimmed = path.trim_start_matches('/');
     let mut parts = Path::new(trimmed).components();

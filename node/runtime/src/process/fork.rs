@@ -72,7 +72,7 @@ struct CloneArgs {
     cgroup: u64,
 }
 
-/// Both sides of a fork.
+/// The result of a fork, in the parent or in the child.
 pub(super) struct Forked {
     /// `None` in the child.
     pub(super) child: Option<Pid>,
@@ -124,9 +124,9 @@ fn outcome(pid: libc::c_long) -> io::Result<Option<Pid>> {
     }
 }
 
-/// Ends the child without running the exit handlers of the parent.
+/// Exits the child without running the parent's exit handlers.
 #[expect(unsafe_code, reason = "std's exit would run the parent's handlers in the child")]
 pub(super) fn leave(code: i32) -> ! {
-    // SAFETY: it ends the process at once; nothing is used afterwards.
+    // SAFETY: the call exits the process at once; nothing is used afterwards.
     unsafe { libc::_exit(code) }
 }

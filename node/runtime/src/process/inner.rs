@@ -1,4 +1,4 @@
-//! The state of the runtime that its operations share.
+//! The state that all operations of the runtime share.
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
@@ -46,7 +46,7 @@ impl Inner {
         self.config.secrets.join(format!("{task}.secrets"))
     }
 
-    /// The interface of a task, with the data plane of this node.
+    /// The network interface of a task, with its `data_plane` set to this node's data plane.
     pub(super) fn interface(&self, launch: &Launch) -> Option<Interface> {
         let Interface { addresses, data_plane: _ } = launch.interface.clone()?;
         Some(Interface { addresses, data_plane: self.config.data_plane.clone() })

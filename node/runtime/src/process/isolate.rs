@@ -30,7 +30,8 @@ const NAME: &std::ffi::CStr = c"task-init";
 #[derive(Debug)]
 pub(super) struct Init {
     pid: Pid,
-    /// The supervisor's end of the pipe to that process. The pipe closes when the supervisor ends for any reason.
+    /// The supervisor's end of a pipe to the namespace's first process. The pipe closes when the supervisor exits
+    /// for any reason.
     _tie: OwnedFd,
 }
 
@@ -44,7 +45,7 @@ impl Init {
         Self::fork(|| ())
     }
 
-    /// Forks the process, which begins by calling `first`. This also works without a new pid namespace.
+    /// Forks the init process, which begins by calling `first`. This also works without a new pid namespace.
     pub(super) fn fork(first: impl FnOnce()) -> io::Result<Self> {
         let (theirs, tie) = pipe_with(PipeFlags::CLOEXEC)?;
         match fork()? {
@@ -72,7 +73,7 @@ impl Init {
 
 impl Drop for Init {
     fn drop(&mut self) {
-        // The kernel ends all other processes in the namespace before it reports the end of the first one.
+        // The kernel kills all other processes in the namespace before it reports the exit of the first process.
         kill_process(self.pid, Signal::KILL).ok();
     }
 }
@@ -81,7 +82,7 @@ impl Drop for Init {
 fn be_init(theirs: OwnedFd) -> ! {
     thread::set_name(NAME).ok();
     reap_by_itself();
-    // This closes the supervisor's lock and its log, among others.
+    // This closes the descriptors inherited from the supervisor, including its lock and its log.
     descriptors::keep_input(theirs);
     let tie = rustix::stdio::stdin();
     while poll(&mut [PollFd::new(&tie, PollFlags::empty())], None) == Err(Errno::INTR) {}
@@ -133,14 +134,15 @@ pub(super) fn share_pids(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) ->
     move_into_thread_name_spaces(program.as_fd(), ThreadNameSpaceType::PROCESS_ID)
 }
 
-/// Runs in the child of such a keeper: joins the other private namespaces of the task's program.
+/// Runs in the child of a keeper: joins the private namespaces of the task's program, except for the pid
+/// namespace.
 ///
 /// # Errors
 /// When the kernel refuses it.
 pub(super) fn share(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) -> Result<(), Errno> {
     let asked = |one| namespaces.contains(&one);
     let mut kinds = ThreadNameSpaceType::empty();
-    // These must be the namespaces that `enter` has created.
+    // This selection must match the namespaces that `enter` has created.
     let mounts = asked(Namespace::Mount) || asked(Namespace::Pid) || asked(Namespace::Ipc);
     kinds.set(ThreadNameSpaceType::MOUNT, mounts);
     kinds.set(ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION, asked(Namespace::Ipc));

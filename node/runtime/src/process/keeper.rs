@@ -1,8 +1,9 @@
 //! The keeper: a small process that starts one additional program in a running task and forwards its input and
 //! output. It ends the program when the task or the daemon ends, or when the user disconnects.
 //!
-//! It is similar to a task's supervisor, but does not outlive the daemon: when the daemon is gone, the keeper's
-//! standard input closes. The keeper first reads which program to start. After that, `relay` forwards the data.
+//! The keeper is similar to a task's supervisor, but does not outlive the daemon: when the daemon is gone, the
+//! keeper's standard input closes. The keeper first reads which program to start. After that, `relay` forwards the
+//! data.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -23,9 +24,9 @@ use super::report::{StartError, Step};
 use super::{isolate, spawn, supervised_task, terminal};
 use crate::chunk::{Chunk, Ended};
 
-/// The first argument with which this binary becomes a keeper.
+/// The first argument that makes this binary run as a keeper.
 pub(super) const ARGUMENT: &str = "task-exec";
-/// The name of its process.
+/// The keeper's process name.
 const NAME: &std::ffi::CStr = c"task-exec";
 /// Bytes per read of the request.
 const PART: usize = 16 << 10;
@@ -72,7 +73,8 @@ fn asked() -> io::Result<(ExecRecord, BytesMut)> {
 fn start(record: &ExecRecord, incoming: BytesMut) -> Result<Relay, StartError> {
     let at = |step: Step| move |error: io::Error| step.failed(&error);
     supervised_task::shelter(&record.launch).map_err(at(Step::Refuge))?;
-    // Check this before the fork, because a program that starts after the task has ended is killed at once.
+    // Check before the fork that the task is still running, because a program that starts after the task has ended
+    // is killed at once.
     let task = record.task.open().ok_or_else(|| Step::Group.failed(&gone()))?;
     let (lines, options) = wire(record, &task).map_err(at(Step::Terminal))?;
     isolate::share_pids(&record.launch.namespaces, &task)

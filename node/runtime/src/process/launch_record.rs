@@ -63,7 +63,7 @@ pub(super) struct LaunchRecord {
     pub(super) post: Option<HookRecord>,
     #[serde(default)]
     pub(super) sidecars: Vec<SidecarRecord>,
-    /// How it is stopped if no daemon is running.
+    /// How the task is stopped if no daemon is running.
     #[serde(default)]
     pub(super) stop: Option<StopRecord>,
     /// The container's settings. If set, the first argument names the program, which is looked up in the image.
@@ -252,7 +252,7 @@ pub(super) struct Secrets {
     /// The directory that `SWARM_SECRETS_DIR` names.
     #[serde(with = "path_text")]
     pub(super) dir: PathBuf,
-    /// Their paths in it, owners and modes. The contents are not part of the record.
+    /// The files' paths within `dir`, their owners and their modes. The contents are not part of the record.
     pub(super) files: Vec<Mount>,
 }
 
@@ -263,7 +263,8 @@ pub(super) struct Inside {
     /// The user as given. Names are looked up in the image.
     pub(super) user: Option<String>,
     pub(super) groups: Vec<String>,
-    /// The task's run directory. For a container that runs beside the task's container, a subdirectory of it.
+    /// The task's run directory. A container that runs beside the task's container has a subdirectory of the run
+    /// directory instead.
     #[serde(with = "path_text")]
     pub(super) dir: PathBuf,
     /// The layer with the mount points that every container needs, if this node has one.
@@ -283,7 +284,8 @@ pub(super) struct Inside {
     pub(super) peers: Peers,
 }
 
-/// The programs of the containers whose namespaces a container shares.
+/// The peers of a container: it shares namespaces with other containers, and each of them is identified by its
+/// program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Peers {
     pub(super) network: Option<ProcessRef>,
@@ -305,7 +307,8 @@ pub(super) struct Apart {
     pub(super) workdir: PathBuf,
     /// Its directory, relative to the task's run directory.
     pub(super) dir: String,
-    /// Its own isolation, and the prefix of its mount targets.
+    /// The container's own isolation settings, and the prefix that selects its mount targets among the task's
+    /// mounts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) own: Option<(Box<Container>, String)>,
 }

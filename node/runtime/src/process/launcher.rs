@@ -62,9 +62,9 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
 
 /// Starts the supervisor. Returns its process id and the pipe for its report.
 ///
-/// The lock file becomes the supervisor's standard input, so the lock is held until the supervisor ends, even if
-/// this daemon ends earlier. Contents that must not be on a disk are passed in place of the supervisor's standard
-/// error.
+/// The lock file becomes the supervisor's standard input, so the lock is held until the supervisor exits, even if
+/// this daemon exits earlier. File contents that must not be written to disk are passed in a descriptor that takes
+/// the place of the supervisor's standard error.
 fn spawn(
     inner: &Inner,
     dir: &RunDir,

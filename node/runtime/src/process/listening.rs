@@ -28,7 +28,7 @@ const LISTENS: &str = "0A";
 pub(super) enum Hidden {
     /// Assume that it has no listening sockets.
     HoldsNone,
-    /// Assume that every listening socket may belong to it.
+    /// Assume that every listening socket may belong to the process.
     MayHoldAll,
 }
 
@@ -37,7 +37,7 @@ pub(super) enum Hidden {
 pub(super) struct Place {
     /// A process in the task's network.
     pub(super) pid: i32,
-    /// Its addresses in that network, the loopback address first.
+    /// The addresses that reach the sockets in that network, the loopback address first.
     pub(super) at: Vec<SocketAddr>,
 }
 
@@ -48,8 +48,8 @@ struct Listener {
     inode: u64,
 }
 
-/// Finds the sockets of a running task that listen on `port`, which is the number that its programs use.
-/// Blocking.
+/// Finds the sockets of a running task that listen on `port`. `port` is the port number as the task's programs see
+/// it. Blocking.
 ///
 /// # Errors
 /// [`Failure::NotListening`] if the task does not listen on the port. After any other error, it is unknown whether
@@ -148,8 +148,8 @@ fn sockets(pid: i32) -> io::Result<impl Iterator<Item = u64>> {
     }))
 }
 
-/// The listening sockets in the network of a process. The kernel lists them first, so the connected sockets need
-/// not be read. There may be a hundred thousand of those.
+/// The listening sockets in the network namespace of a process. The kernel lists them first, so the connected
+/// sockets need not be read. There may be a hundred thousand connected sockets.
 fn listeners(table: &str) -> Vec<Listener> {
     let Ok(file) = File::open(table) else { return Vec::new() };
     let lines = BufReader::new(file).lines().map_while(Result::ok);
@@ -172,7 +172,8 @@ fn listener(line: &str) -> Option<Listener> {
     Some(Listener { at: SocketAddr::new(address(addr)?, port), inode: inode.parse().ok()? })
 }
 
-/// Parses words of four bytes, each in the machine's byte order.
+/// Parses an IP address from the kernel's list. The address consists of four-byte words, each in the machine's
+/// byte order.
 fn address(text: &str) -> Option<IpAddr> {
     let word = |at: usize| {
         let word = u32::from_str_radix(text.get(at * 8..at * 8 + 8)?, 16).ok()?;
@@ -189,8 +190,9 @@ fn address(text: &str) -> Option<IpAddr> {
     }
 }
 
-/// The addresses at which a connection to `port` can reach one of the `own` sockets. Reaching it is not guaranteed
-/// if several sockets share an address (`SO_REUSEPORT`), because the kernel then chooses one of them.
+/// The addresses that a connection to `port` can use to reach one of the `own` sockets. If several sockets share
+/// an address (`SO_REUSEPORT`), the kernel chooses among them, so the connection may reach a socket that is not in
+/// `own`.
 fn ways(all: &[Listener], own: &BTreeSet<u64>, port: u16) -> Vec<SocketAddr> {
     let there = || all.iter().filter(|it| it.at.port() == port);
     let mine = there().filter(|it| own.contains(&it.inode));
@@ -262,7 +264,7 @@ mod tests {
             format!("  0: 0100007F:{port} 00000000:0000 {state} 0:0 00:0 0 0 0 77 1 0\n")
         };
         let text = ["sl\n".to_owned(), line("0050", "0A"), line("0051", "0A"), line("0052", "01")];
-        // Lines after the first socket that does not listen are not read.
+        // Reading stops at the first socket that is not listening.
         fs::write(&table, text.concat() + &line("0053", "0A")).unwrap();
         let ports: Vec<_> = listeners(&table).iter().map(|it| it.at.port()).collect();
         assert_eq!(ports, [80, 81]);

@@ -203,7 +203,7 @@ impl TaskRuntime for ProcessRuntime {
             tasks.retain(|task| adjust::is_paused(inner, *task));
             Ok(tasks.into_iter().collect())
         });
-        // The result is empty if the daemon is ending.
+        // The result is empty if the daemon is shutting down.
         async move { found.await.unwrap_or_default() }.boxed()
     }
 
@@ -229,7 +229,7 @@ impl TaskRuntime for ProcessRuntime {
             };
             Ok(names.into_iter().map(run).collect())
         });
-        // The result is empty if the daemon is ending.
+        // The result is empty if the daemon is shutting down.
         async move { found.await.unwrap_or_default() }.boxed()
     }
 
@@ -274,7 +274,7 @@ impl TaskRuntime for ProcessRuntime {
             // The semaphore is never closed; an error would only remove the limit.
             let _permit = inner.looks.acquire().await.ok();
             let sampled = blocking(move || Ok(usage::sample(&looking, &tasks))).await;
-            // The result is empty if the daemon is ending.
+            // The result is empty if the daemon is shutting down.
             sampled.unwrap_or_default()
         }
         .boxed()
@@ -309,7 +309,7 @@ impl TaskRuntime for ProcessRuntime {
 
     fn port_obstacle(&self) -> BoxFuture<'static, Option<String>> {
         let found = self.run(|inner| Ok(inner.cgroups().port_obstacle()));
-        // The result is empty if the daemon is ending.
+        // The result is empty if the daemon is shutting down.
         async move { found.await.unwrap_or_default() }.boxed()
     }
 

@@ -23,13 +23,13 @@ const FILES: [&str; 4] =
 /// The number of entries at the start of `FILES` that must exist.
 const NEEDED: usize = 2;
 
-/// The directory on which a file system with the replacement files is briefly mounted.
+/// The temporary mount point of the file system that holds the replacement files.
 const STAGE: &str = "/proc";
 
 /// Connects the network namespace of this process, if the task is in a network.
 ///
 /// # Errors
-/// When the data plane does not answer, or refuses it.
+/// When the data plane does not respond, or refuses the request.
 pub(super) fn connect(launch: &LaunchRecord) -> io::Result<()> {
     let Some(Interface { addresses, data_plane }) = &launch.interface else { return Ok(()) };
     Client::new(data_plane).attach(launch.task, addresses.clone())?;
@@ -70,7 +70,8 @@ pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     replace(&files.collect::<Vec<_>>())
 }
 
-/// Joins the network of the task's program, and its mount namespace so as to see the same files.
+/// Joins the network namespace of the task's program. Also joins the program's mount namespace, in order to see
+/// the same files.
 ///
 /// # Errors
 /// When the kernel refuses it.

@@ -1,4 +1,5 @@
-//! Finds the containers whose namespaces a container shares. Runs in the supervisor, just before the start.
+//! Finds a container's peers: the other containers that it shares namespaces with. Runs in the supervisor, just
+//! before the start.
 
 use std::fs;
 use std::io;
@@ -45,7 +46,7 @@ pub(super) fn resolve(launch: &mut LaunchRecord) -> io::Result<()> {
     Ok(())
 }
 
-/// The program and the record of the running container `id`. `tasks` is the directory of the run directories.
+/// The program and the record of the running container `id`. `tasks` is the parent of the run directories.
 fn find(tasks: &Path, id: &str) -> Option<(ProcessRef, LaunchRecord)> {
     fs::read_dir(tasks).ok()?.flatten().find_map(|entry| {
         let dir = RunDir::new(entry.path());

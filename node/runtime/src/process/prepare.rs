@@ -165,7 +165,7 @@ pub(super) fn without_nul(command: &[String], env: &[(String, String)]) -> Resul
     Err(Failure::NotExecutable { program, why })
 }
 
-/// The account that the program runs as, if it has to change, and the variables that describe the user.
+/// The account that the program runs as, if a change of user is needed, and the variables that describe the user.
 pub(super) fn whom(
     user: Option<&str>,
     more: &[String],

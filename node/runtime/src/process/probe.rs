@@ -66,8 +66,8 @@ pub(super) async fn probe(
     }
 }
 
-/// The possible connections to a port of the task, or the answer if there are none. This search does not count
-/// towards the time limit of the probe.
+/// The possible connections to a port of the task, or the probe's result if there are none. This search does not
+/// count towards the time limit of the probe.
 async fn ways(inner: &Arc<Inner>, task: TaskId, port: u16) -> Result<Vec<Way>, Answer> {
     let looking = Arc::clone(inner);
     // If the search fails, the probe must not report a healthy task as unhealthy.
@@ -120,7 +120,8 @@ async fn ask(
     let stdout = child.stdout.take().ok_or_else(ended)?;
     let mut line = Vec::new();
     stdout.take(ANSWER_MAX).read_to_end(&mut line).await?;
-    // `wait` closes the prober's standard input first, so it is called only after the answer.
+    // `wait` closes the prober's standard input first, which would cancel the probe. So call it only after reading
+    // the answer.
     child.wait().await?;
     if line.is_empty() {
         return Err(ended());

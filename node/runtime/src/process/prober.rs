@@ -27,7 +27,7 @@ use crate::Exit;
 use crate::container::Part;
 use crate::probe::{Answer, OUTPUT_MAX, late};
 
-/// The first argument with which this binary becomes a prober. It is followed by the run directory, the time limit
+/// The first argument that makes this binary run as a prober. It is followed by the run directory, the time limit
 /// in milliseconds, and the command.
 pub(super) const ARGUMENT: &str = "task-probe";
 /// The prober's process name. It differs from the daemon's, so that `killall swarm` does not kill the prober.

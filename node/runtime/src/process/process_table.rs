@@ -22,13 +22,13 @@ pub(super) struct ProcessTable {
 #[derive(Debug)]
 struct Resident {
     stat: Stat,
-    /// The tasks in its environment; read on first use.
+    /// The task ids in the process's environment; read on first use.
     marks: OnceCell<Vec<String>>,
 }
 
 impl ProcessTable {
-    /// The processes in the session that the program of `start` created, and those that have `task` in their
-    /// environment.
+    /// The processes of a task. These are the processes in the session of the program in `start`, and the
+    /// processes that have `task` in their environment.
     pub(super) fn related_processes(&self, start: &StartRecord, task: TaskId) -> BTreeSet<i32> {
         let (own, task) = (getpid().as_raw_pid(), task.to_string());
         let resident = |stat| Resident { stat, marks: OnceCell::new() };

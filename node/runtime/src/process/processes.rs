@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Part;
 
-/// Number of passes for finding processes that were forked while the others were being stopped.
+/// Number of passes for finding processes that were forked while the known processes were being stopped.
 const STOP_ROUNDS: usize = 50;
 
 /// Number of attempts to kill the remaining processes. The pause between attempts starts at 0.5 ms and doubles up
@@ -42,7 +42,7 @@ impl ProcessRef {
         Some(Self { pid: stat.pid, start_ticks: stat.start_ticks })
     }
 
-    /// Its state, if it is the main process of a sidecar.
+    /// The state of the sidecar that has this process as its main process.
     pub(super) fn sidecar_run(self) -> crate::SidecarRun {
         match Stat::read(self.pid) {
             Some(stat) if stat.start_ticks == self.start_ticks && !stat.zombie => {
@@ -56,7 +56,7 @@ impl ProcessRef {
         }
     }
 
-    /// A handle for it, if it still exists.
+    /// A pidfd for the process, if it still exists.
     pub(super) fn open(self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;
         // Check the start time after opening the handle, because from then on the handle cannot refer to another
@@ -84,7 +84,7 @@ pub(super) struct Stat {
     pub(super) zombie: bool,
     /// CPU time in user and kernel mode.
     pub(super) cpu_ticks: u64,
-    /// The same for its ended children and their descendants.
+    /// CPU time of the process's exited children and their descendants, in user and kernel mode.
     pub(super) children_ticks: u64,
     pub(super) resident_pages: u64,
 }
@@ -143,8 +143,8 @@ pub(super) fn descendants(root: i32) -> BTreeSet<i32> {
     }
 }
 
-/// Kills all processes that `find` returns. It first stops them, repeating until no new ones appear, so that none
-/// escapes by forking.
+/// Kills all processes that `find` returns. It first stops the processes, and repeats the search until no new
+/// process appears, so that none escapes by forking.
 pub(super) fn kill_all(find: impl Fn() -> BTreeSet<i32>) {
     let send = |pid: i32, signal| Pid::from_raw(pid).map(|pid| kill_process(pid, signal));
     let mut stopped = BTreeSet::new();
@@ -258,8 +258,7 @@ fn pause(round: u32) {
     rustix::event::poll(&mut [], Some(&pause)).ok();
 }
 
-/// The real current time. The small processes beside a task are not part of simulations, so they need no injected
-/// clock.
+/// The real current time. A task's helper processes are not part of simulations, so they need no injected clock.
 pub(super) fn now() -> Instant {
     #[expect(clippy::disallowed_methods, reason = "each of them is a process of its own")]
     Instant::now()

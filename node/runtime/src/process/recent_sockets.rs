@@ -18,7 +18,7 @@ const LIFETIME: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub(super) struct Sockets {
     pub(super) inodes: BTreeSet<u64>,
-    /// The addresses that lead to them.
+    /// The addresses that reach these sockets.
     pub(super) at: Vec<SocketAddr>,
 }
 

@@ -74,7 +74,7 @@ impl Stage {
 pub(super) enum End {
     /// Its program ended.
     Exited(Exit),
-    /// Its program did not start, after the supervisor had reported that the start is in progress.
+    /// The supervisor reported that the start was in progress, but the task's program then did not start.
     NotStarted { not_started: NotStarted },
 }
 
@@ -163,7 +163,7 @@ impl RunDir {
         create(&self.0.join("wanted")).map(drop)
     }
 
-    /// Prevents a program that waits for its pre hook from starting. It needs no disk space.
+    /// Prevents the start of a program that is waiting for its pre hook. The call needs no disk space.
     pub(super) fn unwant(&self) -> io::Result<()> {
         match fs::remove_file(self.0.join("wanted")) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -175,7 +175,8 @@ impl RunDir {
         self.0.join("wanted").exists()
     }
 
-    /// Records that the task ends because its machine is shutting down: it is started again after the next boot.
+    /// Records that the task ends because its machine is shutting down. Such a task is started again after the
+    /// next boot.
     pub(super) fn note_shutdown(&self) -> io::Result<()> {
         create(&self.0.join("shutdown")).map(drop)
     }

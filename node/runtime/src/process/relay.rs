@@ -285,7 +285,7 @@ impl Relay {
                         terminal::resize(master, size).ok();
                     }
                 }
-                // Input for a program that no longer reads, and keep-alives.
+                // Ignore keep-alives, and input for a program that no longer reads.
                 Ok(Some(Chunk::Input(_) | Chunk::Ping)) => {}
                 Ok(Some(
                     Chunk::Output(_)
@@ -333,7 +333,7 @@ impl Relay {
 /// How much unread data a pipe can hold.
 fn capacity(line: &Option<OwnedFd>) -> usize {
     let Some(line) = line else { return 0 };
-    // If it is not a pipe, it is a terminal.
+    // A descriptor that is not a pipe is a terminal.
     fcntl_getpipe_size(line).unwrap_or(TERMINAL_MAX)
 }
 

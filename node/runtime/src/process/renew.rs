@@ -1,8 +1,8 @@
 //! Replaces the configs and secrets of a running task.
 //!
 //! The configs of a host program are in an ordinary directory, which the daemon replaces itself. All other files
-//! are on mounts that only the task sees. To replace those, the daemon starts a renewer: a small single-threaded
-//! process that enters the mount namespaces of the task.
+//! are on mounts that only the task sees. To replace those files, the daemon starts a renewer: a small
+//! single-threaded process that enters the mount namespaces of the task.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -28,13 +28,13 @@ use super::{Inner, container_records, control, files, isolate};
 use crate::container::{self, Replacement};
 use crate::{Failure, Launch};
 
-/// The first argument with which this binary becomes a renewer; the second is the run directory.
+/// The first argument that makes this binary run as a renewer. The second argument is the run directory.
 pub(super) const ARGUMENT: &str = "task-renew";
 /// Number of passes for finding mount namespaces that were created in the meantime.
 const ROUNDS: usize = 20;
 
 /// Gives the files of `launch` to the running task, then sends `signal` to its program. Does nothing if the task
-/// has them already. Blocking.
+/// already has these files. Blocking.
 pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
     let failed = |source| Failure::at("read launch record in", dir.path(), source);

@@ -29,7 +29,7 @@ pub(super) enum Report {
 /// Why a program was not started. It is stored in the exit record, so it is a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum NotStarted {
-    /// It could not be started.
+    /// The program could not be started.
     Program(StartError),
     /// The program does not exist, although the pre hook succeeded. Perhaps the pre hook should have created it.
     Missing,
@@ -190,7 +190,7 @@ fn in_short(words: &[String]) -> String {
 }
 
 impl StartError {
-    /// Encodes the error for the pipe on which a child reports before it executes its program.
+    /// Encodes the error so that a child can report it through its pipe before it executes its program.
     pub(super) fn to_bytes(self) -> Vec<u8> {
         let step = u8::try_from(self.step as usize).expect("there are few steps");
         let mut bytes = vec![step];
@@ -201,7 +201,7 @@ impl StartError {
         bytes
     }
 
-    /// Decodes the report of such a child; `None` if it is empty.
+    /// Decodes an error that a child has reported; `None` if the report is empty.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (step, errno) = bytes.split_first()?;
         let step = Step::ALL.get(usize::from(*step)).copied().unwrap_or(Step::Fork);

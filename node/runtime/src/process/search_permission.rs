@@ -1,4 +1,4 @@
-//! Lets a task's user reach the task's own directory. The path leads through directories of the daemon that the
+//! Lets a task's user reach the task's own directory. The path passes through the daemon's directories, which the
 //! user must not read.
 //!
 //! The kernel requires search permission (`x`) on each directory of a path. Without it, a program can work in its
@@ -46,8 +46,8 @@ pub(super) fn make(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Lets other users pass through the data directory, but first removes their access to everything in it except
-/// `tasks`.
+/// Lets other users pass through the data directory. Before that, removes their access to all entries of the
+/// directory except `tasks`.
 ///
 /// The data directory's group gets no additional access, because the node's socket is open to members of the
 /// socket's group.

@@ -146,8 +146,8 @@ impl Secrets {
     }
 }
 
-/// Mounts a tmpfs that only this process and its descendants see. Later mounts on the host are still visible to
-/// them.
+/// Mounts a tmpfs that only this process and its descendants see. These processes still see mounts that the host
+/// adds later.
 fn mount_own(dir: &Path, size: u64) -> io::Result<()> {
     isolate::unshare(UnshareFlags::NEWNS)?;
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;

@@ -14,8 +14,8 @@ use super::launch_record::StopRecord;
 use super::processes::{now, send};
 use super::record::RunDir;
 
-/// If a program ends no more than this long before its supervisor gets SIGTERM, the shutdown is assumed to have
-/// ended the program too.
+/// If a program exits at most this long before its supervisor gets SIGTERM, the exit is attributed to the
+/// shutdown.
 const TOGETHER: Duration = Duration::from_secs(1);
 
 /// The state of one task's shutdown.
@@ -95,7 +95,8 @@ impl Shutdown {
     }
 }
 
-/// Whether the program still needs its stop signal. Many programs end at once when they get a second SIGTERM.
+/// Whether the program still needs its stop signal. It must not get SIGTERM twice, because many programs exit at
+/// once on a second SIGTERM.
 fn needs_signal(signal: Signal, reach: Reach) -> bool {
     match reach {
         Reach::Supervisor => true,

@@ -1,4 +1,4 @@
-//! Gives the daemon's new sockets to running containers that have mounted those of an earlier daemon.
+//! Mounts the daemon's new sockets in running containers that still have the sockets of an earlier daemon mounted.
 //!
 //! Like the files in `renew`, the sockets are mounted by a small single-threaded process that enters the mount
 //! namespaces of the task.
@@ -20,10 +20,11 @@ use super::{Inner, control, renew};
 use crate::container::{self, NewSocket};
 use crate::{Failure, Source};
 
-/// The first argument with which this binary mounts sockets. The run directory and the sockets follow.
+/// The first argument that makes this binary mount sockets. The run directory and the sockets follow.
 pub(super) const ARGUMENT: &str = "task-sockets";
 
-/// Replaces the old mounts of `sockets` in all running containers. A task that fails is logged. Blocking.
+/// Replaces the old mounts of `sockets` in all running containers. If that fails for a task, the failure is
+/// logged. Blocking.
 pub(super) fn remount(inner: &Inner, sockets: &[PathBuf]) -> Result<(), Failure> {
     for task in control::known(inner)? {
         if let Err(error) = remount_in(inner, task, sockets) {

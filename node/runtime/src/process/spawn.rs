@@ -40,8 +40,8 @@ pub(super) fn spawn(launch: &LaunchRecord, mut options: SpawnOptions) -> Result<
         let error = match prepare_child(launch, &options, late, supervisor) {
             Ok(()) => match options.copy.take() {
                 Some(transfer) => match copy::let_go(options) {
-                    // The error pipe has been closed along with all other descriptors. To the parent, that signals
-                    // success.
+                    // The error pipe has been closed along with all other descriptors. The parent interprets the
+                    // closed pipe as success.
                     Ok(()) => leave(copy::run(&transfer, copy::Place::Host)),
                     Err(error) => Step::Execute.failed(&error.into()),
                 },
@@ -134,7 +134,7 @@ fn prepare_child(
     if !launch.own_workdir {
         enter()?;
     }
-    // This is set after the change of user, because that change would clear it.
+    // Set the parent-death signal after the change of user, because that change would clear it.
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(at(Step::Bond))?;
     // In a private pid namespace, the parent process is not visible, so `getppid` returns `None` as long as the
     // parent runs.

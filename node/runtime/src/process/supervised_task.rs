@@ -24,7 +24,7 @@ use crate::{Exit, container};
 /// the pipe open.
 pub(super) const DRAIN: Duration = Duration::from_secs(2);
 
-/// The terminal size of a program to which no user is attached.
+/// The terminal size for a program that has no user attached.
 pub(super) const TERMINAL_SIZE: Size = Size { rows: 24, columns: 80 };
 
 /// How a supervisor was started.
@@ -117,8 +117,8 @@ pub(super) fn wall_clock() -> Timestamp {
     WallClock.now()
 }
 
-/// Detaches this process from everything that could end it together with the daemon, and sets the process name to
-/// `name`. Forks have to call it again.
+/// Detaches this process from everything that could terminate it together with the daemon, and sets the process
+/// name to `name`. Forks have to call this function again.
 pub(super) fn detach(name: &std::ffi::CStr) {
     // `setsid` is allowed, because this process is not a session leader yet. If one of these calls fails, the
     // process still works, but with less protection.
@@ -158,7 +158,7 @@ pub(super) fn record_start(
 pub(super) fn tell(report: &Report) {
     let mut line = serde_json::to_vec(report).unwrap_or_default();
     line.push(b'\n');
-    // If the daemon has died in the meantime, the next one finds the start record.
+    // If the daemon has died in the meantime, the next daemon finds the start record.
     let mut stdout = io::stdout().lock();
     stdout.write_all(&line).and_then(|()| stdout.flush()).ok();
     if let Ok(null) = File::options().write(true).open("/dev/null") {

@@ -34,7 +34,7 @@ use super::supervised_task::{
 use super::terminal::{self, Terminal};
 use super::{pump, spawn, staged};
 
-/// The first argument with which this binary becomes a supervisor; the second is the run directory.
+/// The first argument that makes this binary run as a supervisor. The second argument is the run directory.
 pub(super) const ARGUMENT: &str = "task-supervisor";
 /// The supervisor's process name. It differs from the daemon's, so that `killall swarm` does not kill the
 /// supervisor.
@@ -83,7 +83,7 @@ struct Running {
     program: Pid,
     at: Timestamp,
     launch: LaunchRecord,
-    /// The first process of its pid namespace.
+    /// The first process of the task's pid namespace.
     init: Option<Init>,
     exit_file: File,
     output: Receiver<()>,
@@ -117,7 +117,7 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
     match recorded {
         Ok(output) => Ok(Running { program, at: now, launch, init, exit_file, output }),
         Err(error) => {
-            // Without a record, no daemon could adopt the program, so end it.
+            // Without a record, no daemon could adopt the program, so kill the program.
             drop(init);
             end_tree(|| launch.group.kill());
             Err(Step::Record.failed(&error))
@@ -152,7 +152,7 @@ fn await_end(dir: &RunDir, children: &Children, running: Running) -> io::Result<
             Wake::Ended(..) => {}
             Wake::Terminated(reach) => shutdown.begin(dir, Some(program), reach),
             Wake::Late => shutdown.enforce(Some(program)),
-            // This cannot happen until the program has been reaped.
+            // The supervisor has no children. This cannot happen before the program has been reaped.
             Wake::Childless => break None,
         }
     };

@@ -27,14 +27,14 @@ pub(super) fn open(size: Size, account: Option<&Account>) -> io::Result<Terminal
     unlockpt(&master)?;
     let slave = ioctl_tiocgptpeer(&master, flags)?;
     if let Some(account) = account {
-        // Programs may open it again by its name.
+        // Programs may open the terminal again by its name.
         fchown(&slave, Some(Uid::from_raw(account.uid)), None::<Gid>)?;
     }
     resize(&master, size)?;
     Ok(Terminal { master, slave })
 }
 
-/// Changes its size; its programs are notified.
+/// Changes the terminal's size. The programs on the terminal are notified.
 pub(super) fn resize(master: impl AsFd, Size { rows, columns }: Size) -> io::Result<()> {
     Ok(tcsetwinsize(master, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })?)
 }

@@ -17,13 +17,13 @@ use super::report::NotStarted;
 use super::{Inner, blocking, files};
 use crate::{Exit, Failure, HookEnd, Started};
 
-/// Interval at which a supervisor that is starting or ending is checked.
+/// Interval for checking a supervisor that is starting or exiting.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 /// Interval for retries after a system error.
 const RETRY: Duration = Duration::from_millis(200);
 /// How long to delay reporting a task's end while its machine is shutting down. The daemon exits during the delay,
-/// so the cluster does not see a crash. If only the supervisor got the signal to end, the task is replaced after
-/// the delay.
+/// so the cluster does not see a crash. If the machine is not really shutting down and only the supervisor got
+/// SIGTERM, the task is replaced after the delay.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 
 /// The state of a task.
@@ -94,7 +94,7 @@ pub(super) async fn ended(inner: Arc<Inner>, task: TaskId) -> Exit {
 /// The end of a task.
 struct End {
     exit: Exit,
-    /// Whether the machine's shutdown has ended it.
+    /// Whether the machine's shutdown has ended the task.
     by_shutdown: bool,
 }
 

@@ -9,7 +9,7 @@ use swarm_model::probe::Check;
 use swarm_model::runtime::Signal;
 use swarm_runtime::{AdoptedState, Answer, Failure, HookEnd, Launch, TaskRuntime};
 
-/// No step may take longer.
+/// Time limit for each step of a test.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 const GRACE: Duration = Duration::from_secs(10);
 /// Grace period for programs that ignore the stop signal.
@@ -20,7 +20,7 @@ pub(crate) trait Bench {
     fn runtime(&self) -> Arc<dyn TaskRuntime>;
     /// Creates the runtime again, like a restarted daemon.
     fn restart(&mut self);
-    /// Ids in the order of their numbers, unique to this test.
+    /// The task id for `number`. Ids are unique to this test, and sort in the order of their numbers.
     fn task(&self, number: u128) -> TaskId;
     /// One run of a program of this runtime.
     fn launch(&self, number: u128, command: Vec<String>) -> Launch {

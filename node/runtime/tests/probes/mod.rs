@@ -87,7 +87,7 @@ async fn answers_for_itself(bench: ProcessBench, namespaces: &[Namespace]) {
     assert_eq!(asked(Check::Tcp { port }).await, Answer::Passed);
     let path = || "/".to_owned();
     assert_eq!(asked(Check::Http { path: path(), port }).await, Answer::Passed);
-    // This test process itself listens there.
+    // This port belongs to the test process itself, not to the task.
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap().port();
     let silence = format!("the task does not listen on port {taken}, only on {port}");

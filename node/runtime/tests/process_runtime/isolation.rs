@@ -22,8 +22,8 @@ fn own(kind: &str) -> String {
 /// Prints the namespaces of a program, one per line.
 pub(super) const KINDS: &str = "for kind in mnt pid net ipc; do readlink /proc/self/ns/$kind; done";
 
-/// Starts a task with all private namespaces. Returns the names of the namespaces, which are also in its file
-/// `ns`.
+/// Starts a task with all private namespaces. Returns the names of the namespaces, which the task also writes to
+/// its file `ns`.
 pub(super) async fn alone(bench: &ProcessBench) -> (TaskId, String) {
     let script = format!("({KINDS}) > ns; exec sleep 1000");
     let launch = apart(Namespace::ALL, &script);

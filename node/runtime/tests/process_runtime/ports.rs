@@ -111,7 +111,7 @@ async fn a_program_that_listens_on_the_published_port_itself_is_left_alone() {
     let task = started(&bench, launch).await;
     assert_eq!(bench.first_line(task).await, format!("{published} {published}"));
     assert!(is_open("127.0.0.1", published).await);
-    // A program of the machine that listens on the target port is still reached there.
+    // A program outside of the task that listens on the target port can still be reached at that port.
     assert!(reaches(&bench, task, "127.0.0.1", target).await);
     other.set_nonblocking(true).unwrap();
     assert!(other.accept().is_ok());
@@ -148,7 +148,7 @@ async fn without_a_cgroup_a_program_has_the_port_that_it_takes() {
     ends(&bench, task).await;
 }
 
-/// The answer of a web server, as soon as it answers.
+/// The response of a web server, as soon as the server responds.
 async fn page(port: u16) -> String {
     let ask = async || {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;

@@ -42,7 +42,7 @@ async fn renew(bench: &ProcessBench, launch: &Launch, version: u32) {
     within(bench.runtime.renew(launch, Signal::HUP)).await.unwrap();
 }
 
-/// Waits until this is the whole output.
+/// Waits until the task's whole output equals `expect`.
 async fn says(bench: &ProcessBench, task: TaskId, expect: &[&str]) {
     let until = tokio::time::Instant::now() + DEADLINE;
     loop {

@@ -11,7 +11,7 @@ use swarm_runtime::{AdoptedState, Launch, TaskRuntime as _};
 use super::hooks::{hook, pid_of};
 use super::{ProcessBench, conformance, is_alive, kill, shell, wait_until};
 
-/// Sends signals to all of these, like the last step of systemd's shutdown.
+/// Sends signals to all `pids`, as the last step of systemd's shutdown does.
 fn shut_down(pids: &[&str]) {
     let signals = ["STOP", "TERM", "CONT"].map(|name| name.parse::<Signal>().unwrap());
     for signal in signals {

@@ -46,7 +46,7 @@ pub(in crate::agent) fn complete(
         let named = !config.working_dir.is_empty();
         launch.workdir = Some(if named { config.working_dir.clone() } else { "/".to_owned() });
     }
-    // TERM is the default for a service that sets no stop signal, so the image's signal applies only if the launch
+    // A service that sets no stop signal gets TERM by default. So use the image's stop signal only if the launch
     // has TERM.
     if launch.stop_signal == Signal::TERM
         && let Some(signal) = config.stop_signal.as_deref().and_then(|text| text.parse().ok())
@@ -70,7 +70,8 @@ pub(in crate::agent) fn complete(
     Ok(Ready { launch, probes, lease, fresh: None })
 }
 
-/// Whether the service mounts nothing at `path`. An image volume at such a path needs a directory of its own.
+/// Whether the service mounts nothing at `path`. If the image declares a volume at such a path, that volume needs
+/// a directory of its own.
 fn is_free(path: &str, container: &Container) -> bool {
     let plain = |path: &str| path.trim_end_matches('/').to_owned();
     let is_whole = path.starts_with('/') && path.split('/').all(|part| part != "..");

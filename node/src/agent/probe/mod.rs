@@ -24,7 +24,7 @@ use swarm_runtime::{Answer, Started, TaskRuntime};
 
 /// The interval at which the companions of a running task are checked.
 const COMPANION_PAUSE: Duration = Duration::from_secs(1);
-/// The same until the task counts as running.
+/// The interval at which the companions are checked until the task counts as running.
 const COMPANION_PAUSE_FIRST: Duration = Duration::from_millis(250);
 /// Additional time for a runtime to end a probe after its time limit.
 const SLACK: Duration = Duration::from_secs(5);
@@ -278,7 +278,7 @@ impl Watcher {
         let status = self.status(seen);
         let is_well = status.health.as_ref().is_none_or(|health| is_well(health.status));
         if self.is_unasked(seen) && status.state == ObservedState::Running && is_well {
-            // There is no answer yet. The recorded status stays until the first one.
+            // No probe has answered yet. The recorded status stays until the first answer.
             return;
         }
         if let Some((before, at)) = &seen.posted {

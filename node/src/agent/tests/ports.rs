@@ -116,7 +116,8 @@ async fn a_port_that_another_program_takes_during_the_start_is_replaced_without_
     machine.runtime.crash(id(1), 1);
     let end = daemon.until(1, Some(ObservedState::Rejected)).await.expect("the task was assigned");
     assert!(end.error.contains("in use by another program"), "{}", end.error);
-    // If a program exits after running for a while, it did get its port, so the port is not the cause.
+    // A program that exits after running for a while has bound its port successfully, so the port is not the
+    // cause.
     daemon.assign(vec![publishes(2, &[port(81, ANY)], DesiredState::Running)]).await;
     let running = daemon.until(2, RUNNING).await.expect("the task was assigned");
     tokio::time::sleep(Duration::from_secs(90)).await;

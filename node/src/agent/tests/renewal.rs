@@ -30,7 +30,7 @@ fn uses(version: u64, on_change: OnChange) -> Assignment {
 }
 
 impl Machine {
-    /// The version of the config reaches the node's replica.
+    /// Delivers this version of the config to the node's replica.
     fn learn(&self, version: u64) {
         let name = "app".parse().expect("valid");
         let data = version.to_string().into_bytes().into();

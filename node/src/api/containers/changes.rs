@@ -54,8 +54,8 @@ impl Target {
             if_revision: None,
         };
         let applied = self.api.propose(&write, op).await.inspect_err(|error| {
-            // Reset the stop settings, so that a later stop does not use the signal of a user who was not allowed
-            // to stop the container.
+            // If the user was not allowed to stop the container, reset the stop settings, so that a later stop
+            // does not use that user's signal.
             if error.status == StatusCode::FORBIDDEN {
                 running.into_iter().for_each(|task| local.set_stop(task, Stop::default()));
             }

@@ -118,7 +118,7 @@ pub(in crate::api) async fn commit(
     target.api.tasks.spawn("container commit", async move {
         let result = async {
             let Some(task) = task else { return Blocking::Threads.run(store).await };
-            // Take turns, so that an earlier commit cannot unpause the container during this one.
+            // Run one commit at a time, so that an earlier commit cannot unpause the container during this commit.
             let _turn = commits.acquire().await.expect("the semaphore is never closed");
             let was_running = local.pause_for_commit(task).await.map_err(Error::Failed)?;
             let stored = Blocking::Threads.run(store).await;

@@ -31,7 +31,7 @@ fn stop_of(params: &Params) -> Result<Stop, ApiError> {
     Ok(Stop { signal: signal_of(params)?, grace })
 }
 
-/// The answer: whether the request has changed anything.
+/// The response, which tells whether the request has changed anything.
 fn changed(is_changed: bool) -> Result<Response, ApiError> {
     Ok(answer::json(StatusCode::OK, &is_changed))
 }

@@ -1,5 +1,5 @@
-//! `/v1/containers`: the containers of the node that answers. These are its standalone containers and the
-//! containers of its tasks.
+//! `/v1/containers`: the containers of the node that serves the request. These are the node's standalone
+//! containers and the containers of its tasks.
 //!
 //! A standalone container is a job (see [`swarm_model::standalone`]), so `/v1/services` changes its spec.
 //! `lifecycle` starts and stops containers, and `access` serves their output, input and files. `cgroups` pauses
@@ -101,7 +101,7 @@ fn job(
     let numbered = || format!("container-{}", id.short()).parse().expect("ids are valid in names");
     let mode = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 };
     let mut spec = ServiceSpec::new(name.unwrap_or_else(numbered), mode, template);
-    // Its name resolves to its own address, not to a virtual one.
+    // The container's name resolves to its own address, not to a virtual address.
     spec.endpoint.mode = EndpointMode::Dnsrr;
     Ok(spec)
 }

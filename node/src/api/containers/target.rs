@@ -1,4 +1,4 @@
-//! Finds the container that the path of a request names, and follows its changes.
+//! Finds the container that is named in a request's path, and follows the container's changes.
 
 use std::sync::Arc;
 

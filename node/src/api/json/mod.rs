@@ -1,4 +1,5 @@
-//! Reads the JSON of the API: requests are parsed strictly, while answers may contain fields from later versions.
+//! Reads the JSON of the API: requests are parsed strictly, while responses may contain fields from later
+//! versions.
 //!
 //! The API and all its clients use this one deserializer. Each additional deserializer would instantiate the code
 //! for all specs again, and make the binary larger.
@@ -26,7 +27,7 @@ pub fn strict<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
     refuse(&unknown).map(|()| value)
 }
 
-/// Parses an answer of a node, and ignores unknown fields.
+/// Parses a node's response, and ignores unknown fields.
 ///
 /// # Errors
 /// The position of a syntax error, or the path of a wrong value.

@@ -144,7 +144,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         deserialize_byte_buf() deserialize_unit() deserialize_unit_struct(&'static str));
 }
 
-/// Reads the value of a field or a list item. `step` is its segment in paths.
+/// Reads the value of a field or a list item. `step` is the value's segment in the path.
 fn below<'de, S: DeserializeSeed<'de>>(
     step: String,
     tree: Tree,

@@ -1,4 +1,4 @@
-//! The request and the answer of `/v1/apply` as JSON.
+//! The request and the response of `/v1/apply` as JSON.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -116,6 +116,7 @@ pub enum ObjectChange {
     Removed,
     /// It already matched the declaration.
     Unchanged,
-    /// It is no longer declared, but tasks that have not ended yet use it. Repeat the request to remove it.
+    /// The object is no longer declared, but is still used by tasks that have not ended yet. Repeat the request to
+    /// remove the object.
     Ending,
 }

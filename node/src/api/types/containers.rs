@@ -41,9 +41,9 @@ pub struct ContainerEntry {
     /// Its newest task.
     #[serde(rename = "TaskID")]
     pub task: Option<TaskId>,
-    /// The status of that task.
+    /// The status of the newest task.
     pub status: Option<TaskStatus>,
-    /// When that task was started.
+    /// When the newest task was started.
     pub started_at: Option<Timestamp>,
     /// The exit code of its last program, as a shell shows it; 0 while a program is running.
     pub exit_code: i32,
@@ -114,9 +114,9 @@ pub struct FileChange {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CommitRequest {
-    /// Its name; it has none when unset.
+    /// The image's name. If unset, the image has no name.
     pub name: Option<String>,
-    /// Its `Cmd`, `Env` and so on; those of the container's image when unset.
+    /// The image's `Cmd`, `Env` and so on. If unset, they are taken from the container's image.
     #[schema(value_type = Option<Object>)]
     pub config: Option<serde_json::Value>,
     /// Instructions of a Dockerfile that change these settings, like `ENV A=1`.

@@ -12,7 +12,7 @@ use swarm_model::units::Timestamp;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageEntry {
-    /// `sha256:…`: the digest of its manifest, or of the index that contains it.
+    /// `sha256:…`: the digest of the image's manifest, or of the index that contains the manifest.
     #[serde(rename = "ID")]
     pub id: String,
     /// Its names, such as `nginx:1.27`.
@@ -39,7 +39,7 @@ pub struct ImageDetails {
     pub config: ImageConfig,
     /// Digests of its uncompressed layers, the lowest one first.
     pub layers: Vec<String>,
-    /// The id of the image of the container that it was created from; missing for other images.
+    /// For an image that was created from a container, the id of that container's image. Missing for other images.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub parent: String,
     /// Its author, if it names one.

@@ -27,13 +27,13 @@ pub struct RunEntry {
     pub running: u32,
     /// Number of failed tasks across all slots.
     pub failures: u32,
-    /// The job's template version at its start.
+    /// The job's template version when the run started.
     pub template_version: Version,
     /// When it started.
     pub started_at: Timestamp,
     /// When it ended.
     pub ended_at: Option<Timestamp>,
-    /// The scheduled time, if the schedule started it.
+    /// The scheduled time, if the schedule started the run.
     pub due: Option<Timestamp>,
 }
 

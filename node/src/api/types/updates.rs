@@ -11,7 +11,7 @@ use swarm_model::units::Timestamp;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct UpdateStatus {
-    /// `updating`, `canary` (which has succeeded and waits for `promote`), `paused`, `completed`,
+    /// `updating`, `canary` (the canary has succeeded and waits for `promote`), `paused`, `completed`,
     /// `rollback_started`, `rollback_paused`, `rollback_completed`.
     pub state: String,
     /// When it started.
@@ -30,9 +30,9 @@ pub struct HistoryEntry {
     pub version: Version,
     /// The version of its template.
     pub template_version: Version,
-    /// When the service got it.
+    /// When the service got this spec.
     pub at: Timestamp,
-    /// The user who asked for it; empty if unknown.
+    /// The user who requested this spec; empty if unknown.
     pub by: String,
     /// `created`, `updated`, or `rolled back to VERSION`.
     pub cause: String,
@@ -62,10 +62,10 @@ pub struct SpecDiff {
 pub struct Difference {
     /// Its path, such as `TaskTemplate.Runtime.Process.Command`.
     pub field: String,
-    /// The value in the first one; `None` if it is not set there.
+    /// The value in the first spec; `None` if that spec does not set the field.
     #[schema(value_type = Object, nullable)]
     pub from: Option<serde_json::Value>,
-    /// The value in the second one; `None` if it is not set there.
+    /// The value in the second spec; `None` if that spec does not set the field.
     #[schema(value_type = Object, nullable)]
     pub to: Option<serde_json::Value>,
 }

@@ -38,6 +38,6 @@ pub struct VolumeCopy {
 pub enum VolumeTransfer {
     /// From the node.
     Export,
-    /// To the node, where the volume has no data yet.
+    /// Copy the files to the node. The volume has no data on that node yet.
     Import,
 }

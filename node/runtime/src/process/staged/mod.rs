@@ -95,8 +95,8 @@ impl Staged<'_> {
         Ok(Exit { post, ..exit })
     }
 
-    /// Runs the pre hook or an init container. An init container writes to its own marked pipes, at the index
-    /// `pipes`.
+    /// Runs the pre hook or an init container. An init container writes to its own pipes, whose lines are marked
+    /// in the log. `pipes` is the index of these pipes.
     fn before(&mut self, hook: &HookRecord, pipes: Option<usize>) -> Result<(), NotStarted> {
         self.check_wanted()?;
         let launch = self.launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[]);
@@ -212,7 +212,7 @@ impl Staged<'_> {
                         self.end_sidecar(place, &sidecars::how(status));
                     }
                 }
-                // There are no children, which cannot happen until the program has been reaped.
+                // The supervisor has no children. This cannot happen before the program has been reaped.
                 None if due.is_none() => return None,
                 None => {}
             }
@@ -357,7 +357,8 @@ impl Staged<'_> {
         Ok(at)
     }
 
-    /// Records the process of a sidecar or init container. If that fails, it runs but cannot be entered.
+    /// Records the process of a sidecar or init container. If recording fails, the container still runs, but
+    /// `exec` cannot enter it.
     fn record_companion(&self, name: &str, child: Pid) {
         if let Some(process) = ProcessRef::of(child) {
             self.dir.write_companion(name, process).ok();

@@ -31,26 +31,27 @@ use crate::process::terminal::{self, Terminal};
 
 /// The writer's process name. It differs from the daemon's, so that `killall swarm` does not kill the writer.
 const NAME: &std::ffi::CStr = c"task-output";
-/// If the writer ends within this time of its start, starting its replacement is delayed by this long too. Such an
-/// early end indicates a problem that constant forking would make worse.
+/// If the writer exits within this time of its start, its replacement is delayed by the same time. Such an early
+/// exit indicates a problem that constant forking would make worse.
 const SOON: Duration = Duration::from_secs(1);
 const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
 /// The line that is written to the log after the writer was killed.
 const REPLACED: &str = "the process that writes this log was killed: lines may be missing here";
 
-/// The two descriptors to which a program writes.
+/// The two output descriptors of a program.
 #[derive(Debug)]
 pub(super) struct Ends {
     pub(super) stdout: File,
     pub(super) stderr: File,
-    /// Its standard input, if attached clients write to a pipe.
+    /// The program's standard input, if attached clients write to it through a pipe.
     pub(super) stdin: Option<OwnedFd>,
 }
 
 /// The supervisor's ends of the pipes.
 #[derive(Debug)]
 pub(super) struct Output {
-    /// For the task's own program, then for the sidecars and the init containers in their order.
+    /// The descriptors for the task's own program, followed by those for the sidecars and the init containers, in
+    /// order.
     to: Vec<Ends>,
     /// For messages of the supervisor.
     notes: Option<File>,
@@ -206,7 +207,8 @@ impl Ends {
 /// Writes a short text if there is space for it: a supervisor never waits for a disk.
 fn put(mut pipe: &File, text: &str) {
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    // The pipe is reported as writable if it has space for a page, and no other process writes to it now.
+    // The write cannot block: `poll` reports a pipe as writable only if it has space for a page, and no other
+    // process writes to this pipe now.
     if poll(&mut [PollFd::new(pipe, PollFlags::OUT)], Some(&at_once)) == Ok(1) {
         pipe.write_all(text.as_bytes()).ok();
     }

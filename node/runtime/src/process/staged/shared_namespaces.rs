@@ -73,8 +73,8 @@ impl SharedNamespaces {
 
     /// Later forks of this process start in the private pid namespace again.
     pub(super) fn share_pids(&self) {
-        // This has worked before. It fails only if the process that keeps the namespaces has ended, and that ends
-        // the task anyway.
+        // The same call has succeeded before. It fails only if the process that keeps the namespaces has exited,
+        // and in that case the task ends anyway.
         isolate::share_pids(&[Namespace::Pid].into(), &self.door).ok();
     }
 

@@ -34,7 +34,7 @@ enum State {
         pid: Pid,
         since: Instant,
     },
-    /// It is started at this time.
+    /// The sidecar waits to be started at this time.
     Waits {
         until: Instant,
     },
@@ -97,7 +97,7 @@ impl Sidecar {
     }
 }
 
-/// The delay before a restart. As for tasks, there is none at first, and then it grows.
+/// The delay before a restart. As for tasks, the delay is zero at first and then grows.
 fn pause(streak: u32) -> Duration {
     match streak {
         0 => Duration::ZERO,

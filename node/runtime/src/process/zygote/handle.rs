@@ -38,7 +38,7 @@ pub(in crate::process) struct Zygote {
 #[derive(Debug)]
 struct Process {
     pid: Pid,
-    /// The zygote ends when this is closed.
+    /// The socket to the zygote. The zygote exits when this socket is closed.
     line: OwnedFd,
 }
 
@@ -123,7 +123,8 @@ impl Process {
     fn start(home: &Home<'_>) -> io::Result<Self> {
         let kind = SocketType::SEQPACKET;
         let (line, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        // Pad the arguments, because supervisors overwrite them with their own longer arguments.
+        // Pad the zygote's arguments. A forked supervisor overwrites them in place with its own arguments, which
+        // are longer.
         let space = " ".repeat(supervisor::ARGUMENT.len() - ARGUMENT.len() + ID_LEN);
         let child = Command::new(home.binary)
             .arg0("swarm")

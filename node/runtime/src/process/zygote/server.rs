@@ -15,7 +15,7 @@ use crate::process::processes::boot_id;
 use crate::process::supervised_task::{Origin, detach, protect};
 use crate::process::supervisor;
 
-/// The first argument with which this binary becomes a zygote.
+/// The first argument that makes this binary run as a zygote.
 pub(in crate::process) const ARGUMENT: &str = "task-zygote";
 /// The zygote's process name. It differs from the daemon's, so that `killall swarm` does not kill the zygote.
 const NAME: &std::ffi::CStr = c"task-zygote";
@@ -24,11 +24,12 @@ const NAME: &std::ffi::CStr = c"task-zygote";
 /// supervisor, this function returns once the task has ended.
 pub(in crate::process) fn run() -> ExitCode {
     descriptors::close_inherited();
-    // Block signals now, so that no signal can end a new supervisor before it has blocked them itself.
+    // Block signals now, so that no signal can kill a new supervisor before the supervisor has blocked signals
+    // itself.
     let _blocked = Children::watch();
     detach(NAME);
     protect();
-    // Compute these once here, so that the supervisors inherit them.
+    // Compute these values once in the zygote, so that the supervisors inherit them.
     container::compile_usual_filter();
     boot_id();
     let title = Title::find();

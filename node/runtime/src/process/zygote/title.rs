@@ -41,9 +41,9 @@ impl Title {
             *last = 0;
         }
         let to = with_exposed_provenance_mut(self.start);
-        // SAFETY: the kernel has put the arguments there, in memory that stays writable until the end of the
-        // process. This process has one thread. If std reads the arguments again, it finds terminated strings,
-        // because the last byte is a NUL.
+        // SAFETY: the kernel has put the arguments at this address, in memory that stays writable until the
+        // process exits. This process has one thread. If std reads the arguments again, it finds terminated
+        // strings, because the last byte is a NUL.
         unsafe { std::ptr::copy_nonoverlapping(text.as_ptr(), to, text.len()) };
     }
 }

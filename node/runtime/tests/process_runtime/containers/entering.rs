@@ -1,4 +1,4 @@
-//! Sessions with the other containers of a task, and with the input of its own program.
+//! Sessions that enter the other containers of a task, or attach to the input of the task's own program.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Programs beside a container's own: probes, additional programs, hooks and sidecars, and copies of files.
+//! Programs that run beside a container's main program: probes, additional programs, hooks and sidecars, and file
+//! copies.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -185,7 +186,7 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_share_network_memory_and_
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-/// The cgroup of such a task allows all devices.
+/// The cgroup of a privileged task allows all devices.
 #[tokio::test]
 async fn an_unprivileged_container_in_a_privileged_task_cannot_create_devices() {
     if !can_run() {
@@ -251,7 +252,7 @@ async fn a_container_sees_its_memory_limit_and_is_ended_by_it() {
     }
     let (bench, image) = (ProcessBench::new(), Image::new());
     let limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
-    // The places where programs look for it, in v2 and in v1.
+    // The files in which programs look for their memory limit, with cgroup v2 and with v1.
     let script = "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes 2>/dev/null; \
         exec tail /dev/zero";
     let launch = Launch { limits, ..image.shell(script) };

@@ -135,7 +135,7 @@ async fn nobody_can_write_to_the_binary_that_starts_containers() {
     let supervisor = pid_of(&bench, task, "supervisor");
     let held = File::open(format!("/proc/{supervisor}/exe")).unwrap();
     within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
-    // The runtime keeps a process of this binary running for further tasks.
+    // The runtime keeps a process of this binary running for further tasks. A restart ends that process.
     bench.restart();
     wait_until("no process runs the binary", || !is_alive(&supervisor)).await;
     let again = format!("/proc/self/fd/{}", held.as_raw_fd());
@@ -218,7 +218,7 @@ async fn device_nodes_that_a_container_creates_cannot_be_opened() {
         return;
     }
     let (bench, image) = (ProcessBench::new(), Image::new());
-    // The numbers of /dev/net/tun, which is harmless.
+    // 10 and 200 are the device numbers of /dev/net/tun, which is harmless.
     let script = "mknod /dev/x c 10 200 && cat /dev/x; mknod /etc/x c 10 200 && cat /etc/x; \
         echo >/dev/null && head -c 1 /dev/urandom | wc -c";
     let launch = image.shell(script);
