@@ -80,3 +80,15 @@ async fn a_wait_ends_when_no_node_can_start_the_program() -> Result<()> {
     ensure!(shown.contains("rejected this version"), "service explain shows {shown}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_that_is_rolled_back_shows_the_last_line_of_the_failed_program() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let create = ["service", "create", "--name", "web", "--monitor", "0s", "--runtime", "process"];
+    Swarm::at(&dir, &[&create[..], &["--", "/bin/sleep", "600"]].concat()).run().await?.ok()?;
+    let update = ["service", "update", "web", "--", "/bin/sh", "-c", "echo no-config >&2; exit 3"];
+    let output = Swarm::at(&dir, &update).run().await?;
+    fails(&output, 1, "was rolled back")?;
+    fails(&output, 1, "exit code 3: no-config (its output: `swarm service logs web.1`)")
+}

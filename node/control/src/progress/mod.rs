@@ -22,7 +22,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use self::convergence::{Verdict, judge, settles_in};
-use self::reasons::{downloads, ended, held_back};
+use self::reasons::{downloads, end, ended, held_back};
 use self::update::{UpdateProgress, is_replaced, update_progress};
 use crate::counts::{Counts, counts};
 use crate::holds::{is_overdue, waits_for_nodes};
@@ -76,7 +76,9 @@ fn of_service(
             return progress;
         }
         UpdateProgress::Failed(ending, message) => {
-            return updating(Phase::Ended(ending), message, counts);
+            let mut progress = updating(Phase::Ended(ending), message, counts);
+            progress.reasons.extend(last_crash(tasks, expect).map(|task| end(task, seen)));
+            return progress;
         }
         UpdateProgress::Rolling(phase, message) => {
             if let Some(late) = tasks.iter().find(|it| is_overdue(service, &it.task)) {
@@ -109,6 +111,15 @@ fn of_service(
         progress.look_again = settles_in(service, expect, seen);
     }
     progress
+}
+
+/// The newest task of the expected update whose program failed.
+fn last_crash(tasks: &[TaskSummary], expect: Expect) -> Option<&TaskSummary> {
+    let since = expect.since?;
+    let crashed = tasks.iter().filter(|it| {
+        it.task.status.failed_by_program() && it.task.update.is_some_and(|id| id.0 >= since.0)
+    });
+    crashed.max_by_key(|it| it.task.meta.created_at)
 }
 
 /// Whether a global service keeps its old tasks because it is still waiting for a node that suits its new version.
