@@ -7,6 +7,7 @@
 pub(crate) mod kube;
 #[cfg(test)]
 mod tests;
+mod typos;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -106,11 +107,13 @@ fn of(name: &str, fault: Fault) -> Failure {
 /// The first invalid line.
 fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequest, Fault> {
     let tree = match extension.map(str::to_lowercase).as_deref() {
-        Some("json") => json::parse(text)?,
-        Some("yaml" | "yml") => yaml::parse(text)?,
-        Some("toml") => toml::parse(text)?,
-        Some(_) | None => guess(text)?,
+        _ if text.trim().is_empty() => Ok(Node { line: 1, value: Value::Nothing }),
+        Some("json") => json::parse(text),
+        Some("yaml" | "yml") => yaml::parse(text),
+        Some("toml") => toml::parse(text),
+        Some(_) | None => guess(text),
     };
+    let tree = tree.map_err(|fault| typos::with_hint(text, fault))?;
     if tree.value == Value::Nothing {
         return Err(Fault::new(
             1,
@@ -125,11 +128,13 @@ fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequ
         return Err(Fault::new(field.line, reason));
     }
     let tree = listed(tree)?;
+    typos::refuse_decimal_modes(&tree)?;
     let manifest: Manifest = typed::read(&tree)?;
     let Manifest { configs, secrets, volumes, networks, services } = manifest;
     let has_objects = configs.is_some() || secrets.is_some() || volumes.is_some();
     if !has_objects && networks.is_none() && services.is_none() {
-        let reason = "the file has none of Services, Configs, Secrets, Volumes and Networks";
+        let reason = "the file has no list of Services, Configs, Secrets, Volumes or Networks: an empty list is \
+                      written as []";
         return Err(Fault::new(tree.line, reason));
     }
     let mut declared = ApplyRequest::default();
@@ -244,9 +249,9 @@ impl ConfigEntry {
         let data = match (data, file, content) {
             (Some(data), None, None) => data,
             (None, Some(file), None) => {
-                let path = folder.join(file);
-                let bytes = object::read::<ConfigSpec>(&path.to_string_lossy());
-                bytes.map_err(|failure| format!("config {name}: {failure}"))?.into()
+                let bytes = object::read::<ConfigSpec>(&folder.join(&file).to_string_lossy());
+                let hint = typos::of_path(&file);
+                bytes.map_err(|failure| format!("config {name}: {failure}{hint}"))?.into()
             }
             (None, None, Some(content)) => content.into_bytes().into(),
             _ => {
@@ -271,8 +276,9 @@ impl SecretEntry {
             ));
         }
         let file = file.ok_or_else(|| format!("secret {name} needs a File with its content"))?;
-        let data = object::read::<SecretSpec>(&folder.join(file).to_string_lossy());
-        let data = data.map_err(|failure| format!("secret {name}: {failure}"))?;
+        let data = object::read::<SecretSpec>(&folder.join(&file).to_string_lossy());
+        let hint = typos::of_path(&file);
+        let data = data.map_err(|failure| format!("secret {name}: {failure}{hint}"))?;
         Ok(SecretSpec { name, labels, data: data.into() })
     }
 }

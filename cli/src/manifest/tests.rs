@@ -159,16 +159,42 @@ fn a_syntax_error_is_refused_at_its_line() {
     for empty in ["", "# nothing\n", "null"] {
         refused(empty, "yaml", &["the file is empty"]);
     }
-    refused(
-        "Services:\n",
-        "yaml",
-        &["the file has none of Services, Configs, Secrets, Volumes and Networks"],
-    );
-    refused(
-        "{}",
-        "json",
-        &["the file has none of Services, Configs, Secrets, Volumes and Networks"],
-    );
+    refused("Services:\n", "yaml", &["the file has no list of Services"]);
+    refused("{}", "json", &["the file has no list of Services"]);
+}
+
+#[test]
+fn common_slips_get_a_hint() {
+    for (text, extension, hint) in [
+        ("{“Services”: []}", "json", "typographic quotes"),
+        ("{\n\"Services\": [],\n}", "json", "remove the comma"),
+        ("{\n// none\n}", "json", "no comments"),
+        ("```json\n{}\n```", "json", "remove the lines with"),
+        (" \n", "json", "the file is empty"),
+        (r#"{"Configs": [{"File": "conf\app"}]}"#, "json", "in paths, use /"),
+        (r#"Configs: [{File: "C:\Users"}]"#, "yaml", "in paths, use /"),
+        (r"Configs: [{Name: a, File: conf\a}]", "yaml", "separate folders with /"),
+        ("Services:\n- Name: a\n\tMode: global", "yaml", "indent with spaces"),
+        ("Services =\u{a0}[]", "toml", "no-break space"),
+    ] {
+        refused(text, extension, &[hint]);
+    }
+}
+
+#[test]
+fn a_file_mode_without_its_leading_zero_is_refused() {
+    let file = |mode: &str| {
+        format!(
+            "Services:\n- Name: a\n  Mode: global\n  TaskTemplate:\n    Runtime:\n      Process:\n        \
+             Command: [x]\n        Env: {{MODE: 644}}\n        Configs: [{{Name: c, Mode: {mode}}}]"
+        )
+    };
+    refused(&file("644"), "yaml", &["line 9: Mode 644 would be a decimal number: write \"0644\""]);
+    // `inspect` shows the mode as 420.
+    for mode in ["0644", "\"0644\"", "420"] {
+        let declared = parsed(&file(mode), "yaml").expect(mode);
+        assert_eq!(declared.services[0].task_template.runtime.program().configs[0].mode, 0o644);
+    }
 }
 
 #[test]

@@ -35,6 +35,8 @@ pub fn text_with(bytes: &[u8], syntax: Syntax) -> Result<String, String> {
         }
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
+        // The NUL byte is the better explanation than any invalid byte, and is reported below.
+        _ if bytes.contains(&0) => String::from_utf8_lossy(bytes).into_owned(),
         _ => utf8(bytes, syntax.is_comment)?,
     };
     if let Some(at) = text.find('\0') {
@@ -123,6 +125,7 @@ mod tests {
             (&b"A=1\nB=gr\xf6\xdfe\n"[..], "line 2: the byte 0xf6 is not UTF-8"),
             (b"A=1\rB=2\r\nC=\xf6\r", "line 3: the byte 0xf6 is not UTF-8"),
             (b"A=1\nB\0=\0", "line 2: a NUL byte"),
+            (b"\xfc\0=\0", "line 1: a NUL byte"),
             (&cut, "line 2: it is saved as UTF-16 and damaged"),
             (b"\xff\xfe\0\0A\0\0\0", "line 1: it is saved as UTF-32"),
         ] {

@@ -331,7 +331,11 @@ fn secure(spec: &mut ContainerSpec, option: &str) -> Result<(), Failure> {
         ("seccomp", "default") => spec.seccomp = None,
         ("seccomp", "unconfined") => spec.seccomp = Some(Seccomp::Unconfined {}),
         ("seccomp", file) => {
-            spec.seccomp = Some(Seccomp::Profile(text_file::read(file.as_ref())?));
+            let profile = text_file::read(file.as_ref())?;
+            swarm_manifest::json::parse(&profile).map_err(|fault| {
+                Failure::usage(format!("{file}, line {}: {}", fault.line, fault.reason))
+            })?;
+            spec.seccomp = Some(Seccomp::Profile(profile));
         }
         _ => {
             return Err(Failure::usage(format!(
