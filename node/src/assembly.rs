@@ -76,18 +76,18 @@ pub struct Parts {
     pub store: Store,
     /// Calls and streams to other nodes.
     pub transport: Arc<dyn Transport>,
-    /// The member list for the transport. It reads from the replica once the replica is open.
+    /// The member list for the transport. The list reads from the replica once the replica is open.
     pub members: Arc<ReplicaMembers>,
     /// The transport's handler. It is filled in later, because the transport needs a handler before the node is
     /// fully assembled.
     pub handler: LateHandler,
-    /// The runtimes for its tasks.
+    /// The runtimes for the node's tasks.
     pub runtimes: Registry,
     /// The images of containers; `None` if there is no disk for them.
     pub images: Option<NodeImages>,
     /// Replaces the node's program; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
-    /// The output of its tasks.
+    /// The output of the node's tasks.
     pub logs: LogStore,
     /// The timeouts of elections.
     pub timing: Timing,
@@ -101,9 +101,9 @@ pub struct Parts {
     pub work: Blocking,
     /// Seed for random choices that need not be secret.
     pub seed: u64,
-    /// The reason why the disk cannot be written, or `None` if it can. A read-only node refuses changes with this
-    /// message, and its tasks keep running. Its transport must not reach other nodes, because everything that the
-    /// node acknowledges is lost when this process ends.
+    /// The reason why the disk cannot be written, or `None` if the disk is writable. A read-only node refuses
+    /// changes with this message, and its tasks keep running. The transport of a read-only node must not reach
+    /// other nodes, because everything that the node acknowledges is lost when this process exits.
     pub read_only: Option<String>,
 }
 
@@ -135,7 +135,7 @@ pub enum AssemblyError {
 /// # Errors
 /// See [`AssemblyError`].
 pub fn assemble(parts: Parts) -> BoxFuture<'static, Result<Node, AssemblyError>> {
-    // Boxed, so that programs that start a node do not have to compile the node's parts again.
+    // The future is boxed, so that programs that start a node do not have to compile the node's parts again.
     Box::pin(start_parts(parts))
 }
 
@@ -210,8 +210,8 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     Ok(Node::new(core))
 }
 
-/// Starts the loops of a member, lets its replica take part in the group, and founds the cluster if there is none
-/// yet.
+/// Starts the loops of a member, lets the member's replica take part in the consensus group, and founds the
+/// cluster if no cluster exists yet.
 async fn join_group(
     core: &Arc<Core>,
     handler: &LateHandler,
@@ -229,8 +229,8 @@ async fn join_group(
     }
 }
 
-/// A node without a mesh: it serves local reads and can leave the cluster. If it has an agent, its tasks keep
-/// running.
+/// Runs a node without a mesh. The node serves local reads and can leave the cluster. If the node has an agent,
+/// its tasks keep running.
 async fn stand_alone(
     core: Arc<Core>,
     agent: Option<(AgentTable, Devices)>,
@@ -266,8 +266,8 @@ struct Notes {
     loss: Option<Loss>,
 }
 
-/// Reads the records about earlier starts. Sets the epoch of the node before it communicates. Removes the peers of
-/// a node that is fenced or cannot write.
+/// Reads the records about earlier starts. Sets the node's epoch before the node communicates with other nodes. If
+/// the node is fenced or cannot write, its list of peers is cleared.
 async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
     let (dir, writes) = (parts.data_dir.clone(), parts.read_only.is_none());
     let files = move || {
@@ -330,7 +330,7 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
 /// through the checks in `readmission`.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
     let voters = core.consensus.status_now().voters;
-    // There is no other node, or this node was never a voter.
+    // A replica counts as new if there is no other node, or if this node was never a voter.
     let alone = peers.is_empty() && voters.iter().all(|voter| *voter == core.id);
     let new = alone || (voters.is_empty() && core.incarnation.boot() == 1);
     if quarantine.is_none() && new {

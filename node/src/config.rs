@@ -1,4 +1,4 @@
-//! A node's own settings, which `init` and `join` write into its data directory.
+//! A node's own settings, which `init` and `join` write into the node's data directory.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -18,8 +18,8 @@ use crate::agent::offers::Offers;
 
 /// The file name of the settings.
 pub const CONFIG_FILE: &str = "node.json";
-/// The file with the last known addresses of the other nodes. It is used at startup, when no other node has been
-/// reached yet.
+/// The file with the last known addresses of the other nodes. The file is used at startup, when no other node has
+/// been reached yet.
 const PEERS_FILE: &str = "peers.json";
 
 /// A node's own settings.
@@ -32,17 +32,18 @@ pub struct NodeConfig {
     /// The node.
     #[serde(rename = "NodeID")]
     pub node_id: NodeId,
-    /// The UDP address on which it listens.
+    /// The UDP address on which the node listens.
     pub listen: SocketAddr,
-    /// The address at which peers reach it.
+    /// The address at which peers reach the node.
     pub advertise: SocketAddr,
-    /// The cluster's snapshot interval when the node joined. It determines how many old log entries are kept.
+    /// The cluster's snapshot interval at the time when the node joined. The interval determines how many old log
+    /// entries are kept.
     pub snapshot_interval: u64,
     /// The settings of a new cluster. Set only on the node that ran `swarm init`, and only until the cluster
     /// exists.
     #[serde(default)]
     pub bootstrap: Option<Bootstrap>,
-    /// Its own labels, and its resources besides CPU and memory.
+    /// The node's own labels, and its resources besides CPU and memory.
     #[serde(flatten)]
     pub offers: Offers,
 }
@@ -118,7 +119,8 @@ impl NodeConfig {
         }
     }
 
-    /// Applies `changes` to the settings, and stores them in `dir` if they differ. Blocks on the disk.
+    /// Applies `changes` to the settings, and stores the settings in `dir` if they have changed. Blocks on the
+    /// disk.
     ///
     /// # Errors
     /// See [`ConfigError`]; nothing was changed.
@@ -186,8 +188,8 @@ pub(crate) fn save<T: Serialize>(path: &Path, value: &T) -> Result<(), ConfigErr
     swarm_file::write(path, &bytes).map_err(failed)
 }
 
-/// Adds checksums to the small files in `dir` that an older program wrote without them. Makes the other files in
-/// `dir` private. Blocks on the disk.
+/// Adds checksums to the small files in `dir` that an older version of the program wrote without checksums. Makes
+/// the other files in `dir` private. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) {
     let entries = fs::read_dir(dir).into_iter().flatten().filter_map(Result::ok);
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file())) {

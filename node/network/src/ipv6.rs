@@ -17,7 +17,7 @@ pub const LABEL: &str = "swarm.ipv6";
 /// The networks that have IPv6.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ipv6 {
-    /// The prefix of all their addresses.
+    /// The prefix of all IPv6 addresses in these networks.
     pub prefix: Prefix,
     /// Their ids.
     pub networks: BTreeSet<ObjectId>,

@@ -26,7 +26,7 @@ struct Current {
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     current: RwLock<Current>,
-    /// The local tasks in the newest topology. Starting containers wait for their entry.
+    /// The local tasks in the newest topology. A starting container waits until its task is in this list.
     known: Mutex<Vec<TaskId>>,
     changed: Condvar,
     turns: AtomicUsize,
@@ -74,7 +74,7 @@ impl Shared {
         self.current.read().unwrap_or_else(PoisonError::into_inner).zone.clone()
     }
 
-    /// All names. Waits until `asker` is known, at most for `timeout`.
+    /// All DNS names. Waits up to `timeout` for the address `asker` to become known.
     pub(crate) fn zone_for(&self, asker: Ipv4Addr, timeout: Duration) -> Arc<Zone> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let is_missing = |_: &mut Vec<TaskId>| !self.zone().knows(asker);
@@ -98,7 +98,7 @@ impl Shared {
         self.turns.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Waits until the topology contains a task. Returns whether it does.
+    /// Waits up to `timeout` until the topology contains `task`. Returns whether the task was found.
     pub(crate) fn wait_for(&self, task: TaskId, timeout: Duration) -> bool {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let is_missing = |known: &mut Vec<TaskId>| !known.contains(&task);

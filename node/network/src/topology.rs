@@ -1,4 +1,5 @@
-//! The desired state of a node's networks, as plain data. The daemon computes it from its replica.
+//! The desired state of a node's networks, as plain data. The daemon computes this state from its replica of the
+//! cluster state.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,7 +122,7 @@ pub struct Network {
     /// Whether the network's containers are barred from reaching each other.
     #[serde(default)]
     pub is_isolated: bool,
-    /// The services in it.
+    /// The services in the network.
     #[serde(default)]
     pub services: Vec<Service>,
 }
@@ -159,7 +160,7 @@ impl Service {
 /// A task of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Its slot in the service, as in its name.
+    /// The task's slot in the service, as it appears in the task's name.
     pub slot: String,
     /// Its address.
     pub address: Ipv4Addr,
@@ -198,16 +199,16 @@ pub struct PublishedPort {
     /// Whether other programs of the node must not take the port.
     #[serde(default)]
     pub is_reserved: bool,
-    /// How it chooses a container.
+    /// How the port chooses a container.
     #[serde(default)]
     pub balance: Balance,
-    /// The containers that can serve, on any node, with the ports on which they listen.
+    /// The addresses and listening ports of the containers that can serve this port, on any node.
     pub targets: Vec<SocketAddrV4>,
 }
 
 /// The default host name of a task.
 pub fn hostname(service: &str, slot: &str) -> String {
-    /// The longest label of a name.
+    /// The maximum length of a label in a DNS name.
     const LONGEST: usize = 63;
     let most = LONGEST.saturating_sub(slot.len() + 1);
     let name = format!("{}-{slot}", &service[..service.len().min(most)]);

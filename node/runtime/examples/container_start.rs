@@ -28,7 +28,7 @@ fn main() -> ExitCode {
     process::run_if_asked(std::env::args_os()).unwrap_or_else(measure)
 }
 
-/// CPU time of this process and of all its ended descendants.
+/// CPU time of this process and of all its descendants that have exited.
 fn used() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(4);
@@ -60,7 +60,7 @@ fn measure() -> ExitCode {
         walls.push(began.elapsed());
     }
     walls.sort_unstable();
-    // The CPU time of the process that forks supervisors is counted only after that process has ended.
+    // The CPU time of the process that forks supervisors is counted only after that process has exited.
     drop(runtime);
     let each = (used() - before) / u32::try_from(count).unwrap();
     println!("processor time {each:?} each, wall time {:?} (median)", walls[walls.len() / 2]);

@@ -1,8 +1,8 @@
-//! Chunks: the messages between a user and a program in a task, which carry the program's input and output.
+//! Chunks: the messages between a user and a program in a task. Chunks carry the program's input and output.
 //!
 //! On byte streams (an upgraded API connection, the pipes of a keeper), a chunk consists of kind (u8), length
 //! (u32, big endian) and body. The mesh frames its messages itself, so a chunk on the mesh has no length field.
-//! Other modules handle the chunks.
+//! This module only encodes and decodes chunks.
 
 use std::io;
 
@@ -35,7 +35,7 @@ pub enum Chunk {
     Errors(Bytes),
     /// No more output follows, but input is still accepted.
     OutputEnd,
-    /// The program has ended; nothing follows.
+    /// The program has exited. No chunk follows.
     Ended(Ended),
     /// The program to start. Only a daemon sends this chunk, to its keeper.
     Start(Bytes),
@@ -95,7 +95,7 @@ pub enum ChunkError {
 }
 
 impl Chunk {
-    /// The number of its kind on the wire. Never reuse a number.
+    /// The number of the chunk's kind on the wire. Never reuse a number.
     fn kind(&self) -> u8 {
         match self {
             Self::Input(_) => 0,
@@ -153,7 +153,7 @@ impl Chunk {
         stream.put_slice(&body);
     }
 
-    /// Takes the first chunk of a byte stream; `None` if it is not complete yet.
+    /// Removes the first chunk from a byte stream and returns it; `None` if the chunk is not complete yet.
     ///
     /// # Errors
     /// When the chunk is invalid. The stream is then unusable.
@@ -171,7 +171,7 @@ impl Chunk {
         Self::new(kind, stream.split_to(length).freeze()).map(Some)
     }
 
-    /// Encodes it as a message of the mesh.
+    /// Encodes the chunk as a message of the mesh.
     pub fn to_message(&self) -> Bytes {
         let body = self.body();
         let mut message = BytesMut::with_capacity(1 + body.len());
@@ -183,7 +183,7 @@ impl Chunk {
     /// Reads a message of the mesh.
     ///
     /// # Errors
-    /// When it is not a valid chunk.
+    /// When the message is not a valid chunk.
     pub fn of_message(mut message: Bytes) -> Result<Self, ChunkError> {
         if message.is_empty() {
             return Err(ChunkError::Cut);

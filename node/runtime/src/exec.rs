@@ -1,4 +1,5 @@
-//! Additional actions that run inside a task beside its own program, and the sessions that communicate with them.
+//! Additional actions that run inside a task beside the task's main program, and the sessions that communicate
+//! with these actions.
 
 use std::fmt;
 
@@ -19,9 +20,9 @@ pub struct ExecRequest {
     pub user: Option<String>,
     /// Replaces the task's directory; absolute.
     pub workdir: Option<String>,
-    /// The size of its terminal, if it has one.
+    /// The size of the action's terminal, if it has one.
     pub terminal: Option<Size>,
-    /// Whether it has input.
+    /// Whether the action has standard input.
     pub input: bool,
 }
 
@@ -39,7 +40,8 @@ pub enum Errand {
 pub enum Entrance {
     /// The input and output of the task's program. Dropping the session does not end the program.
     Console,
-    /// An action in a running sidecar or init container, with its files, processes, user and privileges.
+    /// An action in a running sidecar or init container. The action has that container's files, processes, user
+    /// and privileges.
     Companion {
         /// The name of the container.
         name: String,

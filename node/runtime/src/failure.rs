@@ -90,7 +90,7 @@ pub enum Failure {
     /// The pre hook failed. The program was not started.
     #[error("pre hook \"{command}\" failed: {end}")]
     PreHook {
-        /// Its program and arguments.
+        /// The hook's program and arguments.
         command: String,
         /// Its result.
         end: HookEnd,
@@ -101,7 +101,7 @@ pub enum Failure {
         /// The task.
         task: TaskId,
     },
-    /// A task runs only once, and this one has been started before.
+    /// The task has been started before. A task runs only once.
     #[error("task {task} was already started: a task runs only once")]
     AlreadyStarted {
         /// The task.
@@ -118,7 +118,7 @@ pub enum Failure {
     NotRunning {
         /// The task.
         task: TaskId,
-        /// Its state, and since when.
+        /// The task's state, and the time at which the task entered that state.
         state: String,
     },
     /// The task does not listen on the port.
@@ -128,7 +128,7 @@ pub enum Failure {
         task: TaskId,
         /// The requested port.
         port: u16,
-        /// The ports on which it listens.
+        /// The ports on which the task listens.
         ports: BTreeSet<u16>,
     },
     /// The runtime does not support the operation.

@@ -29,7 +29,7 @@ const LOG: LogLimits = LogLimits { max_file: Bytes(256 << 10), max_files: 2 };
 /// Maximum size of the writable layer of a container in memory.
 const ROOT: Bytes = Bytes(128 << 20);
 
-/// Two runtimes behind one interface. Clones share them.
+/// Two runtimes behind one interface. Clones share the same two runtimes.
 #[derive(Debug, Clone)]
 pub struct Fallback(Arc<Inner>);
 
@@ -43,7 +43,7 @@ struct Inner {
 }
 
 impl Fallback {
-    /// New tasks use `disk` if it is `writable`.
+    /// Creates the runtime. New tasks use `disk` if `writable` is true, and `memory` otherwise.
     pub fn new(disk: Arc<dyn TaskRuntime>, memory: Arc<dyn TaskRuntime>, writable: bool) -> Self {
         Self(Arc::new(Inner { disk, memory, writable, in_memory: Mutex::default() }))
     }
@@ -63,8 +63,8 @@ impl Fallback {
         *self.in_memory() = tasks.clone();
         for mut adopted in self.0.disk.adopt().await? {
             if !self.0.writable && matches!(adopted.state, AdoptedState::Lost { .. }) {
-                // Treat the loss as a reboot, so that the task runs here again. If the loss were reported, the
-                // leader would replace the task.
+                // Treat the loss as a reboot, so that the task runs on this node again. If the loss were reported,
+                // the leader would replace the task.
                 adopted.state = AdoptedState::Lost { rebooted: true };
             }
             if !tasks.contains(&adopted.task) {

@@ -1,6 +1,6 @@
 //! Free ports of this machine, for tasks that publish a port without a number.
 //!
-//! The agent decides which of them a task gets.
+//! The agent decides which port a task gets.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -8,11 +8,11 @@ use std::ops::RangeInclusive;
 
 use swarm_model::port::{HostPort, Protocol};
 
-/// The usual range. It ends where the kernel's usual range for outgoing connections begins.
+/// The default range for tasks. It ends where the kernel's default range for outgoing connections begins.
 pub(crate) const USUAL: RangeInclusive<u16> = 30_000..=32_767;
 /// The kernel's range for outgoing connections.
 const OUTGOING: &str = "/proc/sys/net/ipv4/ip_local_port_range";
-/// Lower ports often belong to well-known services.
+/// The lowest port for tasks. Lower ports often belong to well-known services.
 const LOWEST: u16 = 10_000;
 
 /// The ports for tasks. Outgoing connections do not use these ports, so a task's port is still free when the task
@@ -26,10 +26,10 @@ pub(crate) fn range() -> RangeInclusive<u16> {
     }
 }
 
-/// Chooses the ports for tasks; `first..=last` is the range of outgoing connections. If the usual range overlaps
-/// with the outgoing range, returns a range of the same size directly above or below the outgoing range. If
-/// neither fits, returns the usual range anyway. If a connection then takes a task's port, the task gets another
-/// port.
+/// Chooses the ports for tasks; `first..=last` is the range of outgoing connections. If the default range overlaps
+/// with the outgoing range, returns a range of the same size directly above or below the outgoing range. If there
+/// is no room on either side, returns the default range anyway. An outgoing connection may then take a task's
+/// port, and the task gets another port.
 fn beside(first: u16, last: u16) -> RangeInclusive<u16> {
     let (start, end) = USUAL.into_inner();
     let more = end - start;

@@ -1,6 +1,6 @@
 //! A launch: one task's program and everything it needs, with all templates expanded.
 //!
-//! Nothing here is checked against this machine; [`TaskRuntime::prepare`](super::TaskRuntime) does that.
+//! Nothing here is checked against this machine. [`TaskRuntime::prepare`](super::TaskRuntime) makes those checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,9 +28,9 @@ pub(super) const STOP_GRACE: Duration = Duration::from_secs(10);
 pub struct Launch {
     /// The task.
     pub task: TaskId,
-    /// Name of its service, for messages.
+    /// The name of the task's service, for messages.
     pub service_name: String,
-    /// Its slot, for messages.
+    /// The task's slot, for messages.
     pub slot: u64,
     /// Program and arguments. The program is searched in the task's own `PATH`.
     pub command: Vec<String>,
@@ -48,7 +48,8 @@ pub struct Launch {
     pub namespaces: BTreeSet<Namespace>,
     /// Its resource limits.
     pub limits: Limits,
-    /// Its interface in the networks of the cluster. A task with an interface has its own network namespace.
+    /// The task's interface in the networks of the cluster. A task with an interface has its own network
+    /// namespace.
     pub interface: Option<Interface>,
     /// The published ports. A program that listens on the target port is bound to the published port instead.
     pub ports: Vec<Port>,
@@ -59,19 +60,19 @@ pub struct Launch {
     /// Identifies the versions of the configs and secrets. The runtime treats the value as opaque, and only
     /// compares it.
     pub files_version: String,
-    /// Init containers. They run one after the other, before the pre hook. Each has to succeed.
+    /// Init containers. They run one after the other, before the pre hook. Each init container has to succeed.
     pub inits: Vec<Sidecar>,
     /// Runs before the program.
     pub pre: Option<Hook>,
     /// Runs after the program.
     pub post: Option<Hook>,
-    /// Programs that run beside the main program, and are restarted when they end.
+    /// Programs that run beside the main program, and are restarted when they exit.
     pub sidecars: Vec<Sidecar>,
-    /// The signal that stops it.
+    /// The signal that stops the program.
     pub stop_signal: Signal,
     /// Time between the stop signal and SIGKILL.
     pub stop_grace: Duration,
-    /// How much of its output is kept.
+    /// How much of the task's output is kept.
     pub log: LogLimits,
     /// The standard input of a container's program. For a standalone container, this setting is in
     /// [`StandaloneState`](crate::StandaloneState) instead.
@@ -123,7 +124,8 @@ pub struct Companion {
     /// Working directory.
     pub workdir: Option<String>,
     /// The companion's own isolation settings, without layers and mounts. If set, the companion shares no files
-    /// with the task's container. It gets the task's mounts below [`swarm_model::companion::directory`] instead.
+    /// with the task's container. Instead, the companion gets the task's mounts below
+    /// [`swarm_model::companion::directory`].
     pub own: Option<Box<Container>>,
 }
 

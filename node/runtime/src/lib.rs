@@ -63,10 +63,10 @@ pub use sample::{CpuTimes, ProcessSample, Samples};
 /// exceptions. `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with each other. `stop`
 /// may overlap with the start of a task that has a pre hook.
 ///
-/// Order: `prepare`, `start`, `wait` (with `signal` and `stop` during it), `remove`. After a restart of the
-/// daemon: `adopt` first, then continue from the state that it reports.
+/// The order of calls is `prepare`, `start`, `wait`, `remove`. `signal` and `stop` are called during `wait`. After
+/// a restart of the daemon, call `adopt` first, and continue from the state that `adopt` reports.
 pub trait TaskRuntime: Send + Sync + Debug + 'static {
-    /// Its name for `--runtime`.
+    /// The runtime's name for `--runtime`.
     fn name(&self) -> &'static str;
 
     /// The directories in which the task finds its configs and secrets.
@@ -85,7 +85,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// After an error, nothing is running. A second start of a task is [`Failure::AlreadyStarted`].
     ///
     /// # Cancel safety
-    /// A dropped start may still happen: `wait` or `stop` the task afterwards.
+    /// The task may still start after the future is dropped, so call `wait` or `stop` afterwards.
     fn start(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<Started, Failure>>;
 
     /// Waits for the result of a start that an earlier daemon process began ([`AdoptedState::Starting`]).
@@ -124,14 +124,14 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     }
 
     /// Waits until the whole task has ended. May be called again, and by several callers at once. A task that is
-    /// unknown or was never started counts as lost at once.
+    /// unknown or was never started is immediately reported as lost.
     ///
     /// # Cancel safety
     /// Safe.
     fn wait(&self, task: TaskId) -> BoxFuture<'static, Exit>;
 
-    /// Waits until the task's own program has ended; its post hook may still be running. In all other respects it
-    /// behaves like `wait`, except that only `wait` reports the result of the post hook.
+    /// Waits until the task's own program has exited. The post hook may still be running, so its result is not
+    /// reported. In all other respects, this method behaves like `wait`.
     ///
     /// # Cancel safety
     /// Safe.
@@ -139,8 +139,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         self.wait(task)
     }
 
-    /// Sends `signal` to the task's program (not to its children), or to its running pre hook. It is not an error
-    /// if the task has ended.
+    /// Sends `signal` to the task's program (not to the program's children), or to the task's running pre hook. It
+    /// is not an error if the task has ended.
     ///
     /// # Errors
     /// When the task is unknown or the system refuses.
@@ -160,7 +160,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async move { Err(Failure::Unsupported { what: "pause", runtime }) })
     }
 
-    /// Those of `tasks` that are paused.
+    /// The subset of `tasks` that is paused.
     fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
         let _running = tasks;
         Box::pin(async { BTreeSet::new() })
@@ -203,14 +203,15 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     }
 
     /// Sends `signal`, waits up to `grace`, then kills everything that the task has started. The post hook has a
-    /// time limit of its own. If the program is still waiting for its pre hook, it is never started. Returns when
-    /// the whole task has ended; it is not an error if the task had already ended.
+    /// time limit of its own. A program that is still waiting for its pre hook is never started. Returns when the
+    /// whole task has ended; it is not an error if the task had already ended.
     ///
     /// # Errors
     /// When the task is unknown or cannot be killed.
     ///
     /// # Cancel safety
-    /// A dropped stop may have sent the signal but will not kill: call it again.
+    /// If the future is dropped, the signal may have been sent, but the task will not be killed. Call `stop`
+    /// again.
     fn stop(
         &self,
         task: TaskId,
@@ -218,7 +219,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         grace: Duration,
     ) -> BoxFuture<'static, Result<(), Failure>>;
 
-    /// Stops a task that is now known only to the runtime, with the signal and the grace period of its launch.
+    /// Stops a task that only the runtime still knows. Uses the stop signal and the grace period of the task's
+    /// launch.
     ///
     /// # Errors
     /// The same as for `stop`.
@@ -229,8 +231,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         self.stop(task, Signal::TERM, launch::STOP_GRACE)
     }
 
-    /// Removes everything that an ended (or never started) task left, except its logs. An unknown task is not an
-    /// error.
+    /// Removes everything that a task has left behind, except its logs. The task must have ended or never have
+    /// started. An unknown task is not an error.
     ///
     /// # Errors
     /// [`Failure::StillRunning`], or an error that names what could not be removed.
@@ -242,8 +244,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// When the runtime's directory cannot be read.
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>>;
 
-    /// Mounts each of the Unix `sockets` into the running containers that had mounted an earlier socket with the
-    /// same path. May be repeated, and may overlap with any other call.
+    /// Mounts each of the Unix `sockets` into the running containers that have an earlier socket with the same
+    /// path mounted. May be repeated, and may overlap with any other call.
     ///
     /// # Errors
     /// When the runtime's directory cannot be read.
@@ -275,13 +277,13 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async move { Err(Failure::Unsupported { what: "forward", runtime }) })
     }
 
-    /// Whether tasks can have an [`Interface`]. That needs root.
+    /// Whether tasks can have an [`Interface`]. Interfaces require root.
     fn has_interfaces(&self) -> bool {
         true
     }
 
-    /// Connects to an address of a task's [`Interface`], within three seconds. The connection
-    /// neither reaches nor comes from a loopback address.
+    /// Connects to an address of a task's [`Interface`], within three seconds. Neither end of the connection has a
+    /// loopback address.
     ///
     /// # Errors
     /// Why the connection failed.

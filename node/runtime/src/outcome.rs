@@ -31,45 +31,45 @@ pub struct Started {
 pub enum SidecarRun {
     /// The sidecar is running. Each of its runs has a different number.
     Running(u64),
-    /// It has ended, and waits for its restart.
+    /// The sidecar has exited, and waits for its restart.
     Ended,
-    /// It has never been started, or its record cannot be read.
+    /// The sidecar has never been started, or its record cannot be read.
     Unknown,
 }
 
 /// How a run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {
-    /// Its exit code, unless a signal ended it.
+    /// The program's exit code, unless a signal killed the program.
     pub code: Option<i32>,
-    /// The signal that ended it. A run with neither code nor signal is lost, see [`Exit::is_lost`].
+    /// The signal that killed the program. A run with neither code nor signal is lost, see [`Exit::is_lost`].
     pub signal: Option<i32>,
-    /// Whether the kernel killed one of its processes because memory was exhausted.
+    /// Whether the kernel killed one of the task's processes because memory was exhausted.
     pub oom_killed: bool,
     /// Whether the kill was caused by the whole machine running out of memory, rather than by the task's limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oom_machine: bool,
-    /// When it ended (for a lost run: when that was discovered).
+    /// When the run ended. For a lost run, this is when the loss was discovered.
     pub at: Timestamp,
-    /// The failure of its post hook, if any.
+    /// The failure of the task's post hook, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub post: Option<HookEnd>,
 }
 
-/// The failure of a hook. It is stored in the exit record, so it is a disk format.
+/// The failure of a hook. This type is stored in the exit record, so it is a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HookEnd {
-    /// It exited with this code.
+    /// The hook exited with this code.
     Code(i32),
-    /// It was ended by this signal.
+    /// The hook was killed by this signal.
     Signal(i32),
-    /// It was killed because of the task's memory limit.
+    /// The hook was killed because of the task's memory limit.
     OutOfMemory,
-    /// It was killed at its time limit, in milliseconds.
+    /// The hook was killed at its time limit. Contains the limit in milliseconds.
     Late(u64),
     /// The hook could not be started. Contains the system's error number.
     NotExecuted(i32),
-    /// Its end is unknown: its supervisor was killed.
+    /// The hook's result is unknown, because the supervisor was killed.
     Lost,
 }
 
@@ -100,13 +100,13 @@ impl Exit {
         Self { code: None, signal: None, oom_killed: false, oom_machine: false, at, post: None }
     }
 
-    /// Whether it exited with code 0.
+    /// Whether the program exited with code 0.
     pub fn is_success(&self) -> bool {
         self.code == Some(0)
     }
 
-    /// Whether the end of the run is unknown: its supervisor was killed, or the machine went down. None of its
-    /// processes is running.
+    /// Whether the result of the run is unknown, because the supervisor was killed or the machine went down. No
+    /// process of a lost run is still running.
     pub fn is_lost(&self) -> bool {
         self.code.is_none() && self.signal.is_none()
     }
@@ -154,19 +154,19 @@ pub struct Adopted {
 /// prepared again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AdoptedState {
-    /// Its program does not run yet: its pre hook is running, or has failed in the meantime.
+    /// The program is not running yet: the pre hook is running, or has failed in the meantime.
     /// [`started`](super::TaskRuntime::started) returns the result.
     Starting,
-    /// It is running; `wait`, `signal` and `stop` work as if this daemon had started it.
+    /// The program is running. `wait`, `signal` and `stop` work as if this daemon had started the task.
     Running {
         /// Its process id.
         pid: u32,
         /// When it started.
         started_at: Timestamp,
     },
-    /// Its program has ended with this result, and its post hook is running; `wait` reports the end.
+    /// The program has exited with this result, and the post hook is running. `wait` reports the end of the task.
     Outlives(Exit),
-    /// It ended while no daemon was running; record its end, then `remove` it.
+    /// The task ended while no daemon was running. Record the result, then `remove` the task.
     Exited(Exit),
     /// The run had started, but has no result: its supervisor ended without leaving a record, or the machine shut
     /// down. Remaining processes were killed. After `remove` the task may be prepared and started again.

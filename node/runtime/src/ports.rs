@@ -1,8 +1,8 @@
-//! Published ports of tasks that share the network of their node: a program that listens on its target port is
-//! bound to the published port instead.
+//! Published ports of tasks that share the network of their node. When a program binds to its target port, the
+//! socket is bound to the published port instead.
 //!
 //! BPF programs of the task's cgroup change the port of each `bind`, so no packet is copied or changed. The kernel
-//! removes these programs together with the group. A task with its own network does not need them. See
+//! removes these programs together with the group. A task with its own network needs no such programs. See
 //! docs/design/runtime.md.
 
 use std::fmt;
@@ -19,8 +19,8 @@ use crate::bpf::{self, Assembler, Hook, Instruction, Label, Memory, Refused, Reg
 use crate::cgroup::Group;
 
 /// The hooks for all protocols. The `bind` hooks are attached last, because the other programs do nothing until a
-/// `bind` to a target port has been translated. With this order, a task's translation is either complete or has no
-/// effect.
+/// `bind` to a target port has been translated. If attaching fails halfway, the programs that are already attached
+/// therefore have no effect.
 const ALL: [(Hook, Change, Address); 6] = [
     (Hook::Name4, Change::Show, Address::Any),
     (Hook::Name6, Change::Show, Address::Any),

@@ -68,7 +68,7 @@ impl ProcessBench {
         Self::with_cgroup("swarm-test")
     }
 
-    /// Like a machine without writable cgroups.
+    /// A bench that behaves like a machine without writable cgroups.
     fn without_cgroup() -> Self {
         Self::with_cgroup("no/such/parent")
     }
@@ -154,7 +154,7 @@ impl Drop for ProcessBench {
     }
 }
 
-/// The groups of a task below the group `parent`: in the only hierarchy, or in each of several.
+/// The groups of a task below the group `parent`, one for each cgroup hierarchy.
 fn groups(parent: &str, task: TaskId) -> Vec<PathBuf> {
     let root = PathBuf::from("/sys/fs/cgroup");
     let others = fs::read_dir(&root).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -174,7 +174,8 @@ fn supervisor() -> PathBuf {
     // target/debug/deps/<this test> → target/debug/examples/task_supervisor
     let own = std::env::current_exe().unwrap();
     let supervisor = own.ancestors().nth(2).unwrap().join("examples/task_supervisor");
-    // An old binary would not support containers, and would run their programs on the host.
+    // Check that the example binary is up to date. An old binary might not support containers, and would run their
+    // programs on the host.
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let is_new = changed(&supervisor).is_some_and(|built| Some(built) >= newest(&source));
     assert!(is_new, "build it first: cargo build -p swarm-runtime --example task_supervisor");

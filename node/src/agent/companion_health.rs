@@ -9,9 +9,11 @@ use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
 use swarm_runtime::SidecarRun;
 
-/// How long the first run of a companion has to last. Most broken programs end within this time.
+/// How long the first run of a companion has to last before the companion counts as steady. Most broken programs
+/// exit within this time.
 const FIRST_RUN: Duration = Duration::from_secs(2);
-/// How long each later run of a companion has to last. This keeps a task from becoming ready between two crashes.
+/// How long each later run has to last before the companion counts as steady. The longer time keeps a task from
+/// becoming ready between two crashes.
 const LATER_RUN: Duration = Duration::from_secs(10);
 /// The prefix of the health message for a task with crashing companions. The companions' names follow.
 const CRASHING: &str = "containers have crashed or cannot start: ";
@@ -32,7 +34,7 @@ enum Standing {
 #[derive(Debug)]
 struct Companion {
     standing: Standing,
-    /// Its current run, and when that was first seen.
+    /// The companion's current run, and when that run was first seen.
     run: Option<(u64, Duration)>,
 }
 
@@ -45,7 +47,7 @@ pub(super) struct CompanionHealth {
 }
 
 impl CompanionHealth {
-    /// The initial state. `recorded` is the status of a task that an earlier daemon has started.
+    /// The initial state. If an earlier daemon has started the task, `recorded` is the task's last status.
     pub(super) fn new(names: &[String], recorded: Option<&TaskStatus>) -> Self {
         let has_run = recorded.is_some_and(|it| it.state == ObservedState::Running);
         let crashing = recorded.map(crashing_companions).unwrap_or_default();
@@ -109,7 +111,7 @@ impl Companion {
             (SidecarRun::Unknown, None) if self.standing == Standing::Starting => {
                 self.standing = Standing::Crashing;
             }
-            // A problem of the node must not take its tasks out of service.
+            // An unknown run indicates a problem of the node, which must not take the node's tasks out of service.
             (SidecarRun::Unknown, _) => {}
         }
     }

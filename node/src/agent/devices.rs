@@ -6,9 +6,9 @@ use swarm_model::resources::DEVICE_PREFIX;
 
 use crate::agent::offers::Devices;
 
-/// Chooses the devices for a task that needs `needs`. For each class, it picks the first devices in `offered` that
-/// exist and are not `taken`. `there` lists the devices that exist. If the node has only a count for a class and
-/// no paths, no devices are chosen for it.
+/// Chooses the devices for a task that needs `needs`. For each class, the function picks the first devices in
+/// `offered` that exist and are not `taken`. `there` lists the devices that exist. If the node has only a count
+/// for a class and no paths, no devices are chosen for that class.
 ///
 /// # Errors
 /// When a class has too few devices. The error gives the state of each device.

@@ -31,8 +31,8 @@ use super::task::Beginning;
 use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, REWRITE};
 use crate::agent::offers::Devices;
 
-/// How long to wait for an assignment's configs to reach the replica. They usually arrive within a heartbeat or
-/// two.
+/// How long to wait for an assignment's configs to reach the replica. The configs usually arrive within a
+/// heartbeat or two.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Waits until the agent may start its stored assignments without hearing from the leader.
@@ -111,7 +111,8 @@ impl Agent {
         }
     }
 
-    /// Starts all tasks that have been waiting since the restart, or only `task`.
+    /// Starts the tasks that are held, for example since the daemon's restart. If `task` is given, only that task
+    /// is started.
     pub(super) async fn release(&mut self, task: Option<TaskId>) {
         let held: Vec<_> = self
             .entries
@@ -226,7 +227,8 @@ impl Agent {
         self.options.work.run(move || paths.into_iter().filter(there).collect()).await
     }
 
-    /// Chooses devices for a new task from the paths in `there`, skipping those that other tasks hold.
+    /// Chooses devices for a new task from the existing paths in `there`. Devices that other tasks hold are
+    /// skipped.
     fn hand_out(
         &self,
         assignment: &Assignment,
@@ -238,17 +240,18 @@ impl Agent {
         devices::choose(&self.options.devices, needs, &taken.cloned().collect(), there)
     }
 
-    /// The records for which `uses` returns true, excluding those of tasks that have ended.
+    /// The records for which `uses` returns true. Records of tasks that have ended are left out.
     fn holders(&self, uses: impl Fn(&Record) -> bool) -> impl Iterator<Item = (TaskId, &Record)> {
-        // The status table (`board`) may show that a task has ended before the task's record does.
+        // Check the status table (`board`) too, because it may show a task's end earlier than the task's record
+        // does.
         let over = |task| self.options.board.status(task).is_some_and(|it| it.state.is_terminal());
         let all = self.entries.iter().map(|(task, entry)| (*task, &entry.record));
         all.filter(move |(task, it)| uses(it) && it.ended.is_none() && !over(*task))
     }
 
     /// Chooses numbers for the ports that `assignment` publishes without a number. The result is empty if there
-    /// are no such ports. `runs` means that an earlier daemon started the task. In that case, only the cluster's
-    /// state records which ports were chosen.
+    /// are no such ports. `runs` means that an earlier daemon started the task. In that case, the ports are taken
+    /// from the cluster's state, which is the only remaining record of the earlier choice.
     fn choose_ports(&self, assignment: &Assignment, runs: bool) -> Result<Vec<Port>, String> {
         let wanted = &assignment.template.ports;
         let runtime = self.options.runtime_of(assignment);
@@ -302,8 +305,8 @@ impl Agent {
         self.write(writes).await;
     }
 
-    /// Waits until the replica has all configs in `assignments`. It waits for all of them together, because the
-    /// agent handles nothing else in the meantime.
+    /// Waits until the replica has all configs in `assignments`. One time limit covers all configs together,
+    /// because the agent handles nothing else in the meantime.
     async fn await_configs(&self, assignments: &[Assignment]) {
         let mut views = self.options.views.clone();
         let complete = views.wait_for(|view| assignments.iter().all(|it| has_configs(view, it)));
@@ -312,7 +315,7 @@ impl Agent {
         }
     }
 
-    /// The contents of the configs in `assignment`, if this node's replica has all of them.
+    /// The contents of the configs in `assignment`; `None` if this node's replica lacks one of the configs.
     ///
     /// # Errors
     /// When one of the configs is an invalid template.

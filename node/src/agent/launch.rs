@@ -77,7 +77,7 @@ pub(super) fn context(
     }
 }
 
-/// The host name of a task. A task in a network has its own host name, which other tasks use to find it.
+/// The host name of a task. A task in a network has its own host name, and other tasks find the task by that name.
 fn hostname(assignment: &Assignment, context: &Context) -> Result<Option<String>, template::Error> {
     let program = assignment.template.runtime.program();
     match &program.hostname {
@@ -126,14 +126,15 @@ fn environment(
     env.extend(devices::variables(devices));
     let mut ports = record.ports().to_vec();
     if !process.networks.is_empty() {
-        // In a network of its own, the program listens on its target ports.
+        // A program that has its own network listens on its target ports.
         ports.iter_mut().for_each(|port| port.published = port.target);
     }
     // If several ports have the same target, the first one is used.
     for port in ports.iter().rev() {
         env.insert(format!("SWARM_PORT_{}", port.target), port.published.to_string());
     }
-    // Standalone containers get no `PORT`: Docker does not set it, and images may give it another meaning.
+    // Standalone containers get no `PORT` variable: Docker does not set that variable, and images may give it
+    // another meaning.
     if let Some(first) = ports.first().filter(|_first| assignment.template.standalone().is_none()) {
         env.entry("PORT".to_owned()).or_insert_with(|| first.published.to_string());
     }
@@ -216,7 +217,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
     })
 }
 
-/// The standard input of a task. It is set by a label of the container.
+/// The standard input of a task, as set by a label of the task's container.
 fn input(template: &TaskTemplate) -> Input {
     let container = template.runtime.container().filter(|it| it.standalone.is_none());
     match container.and_then(|it| it.labels.get(STDIN_LABEL)).map(String::as_str) {
@@ -226,7 +227,7 @@ fn input(template: &TaskTemplate) -> Input {
     }
 }
 
-/// The container of a task of `service` for the runtime, with expanded templates.
+/// Builds the runtime's container settings for a task of `service`, with expanded templates.
 ///
 /// # Errors
 /// When a template cannot be expanded.
@@ -308,7 +309,7 @@ pub(super) struct SecretFile {
 pub(super) fn secrets(assignment: &Assignment) -> Vec<SecretFile> {
     let references = assignment.template.runtime.program().secrets.iter();
     let file = |it: &SecretReference| {
-        // The assignment has the version of each secret that exists.
+        // The assignment has the version of every secret that still exists.
         let version = assignment.configs.get(&it.secret).copied().or(it.version);
         let (path, content) = (it.target.clone(), bytes::Bytes::new());
         SecretFile {

@@ -1,6 +1,6 @@
 //! The agent: runs the tasks that are assigned to this node, whether or not a leader can be reached.
 //!
-//! It stores its assignments on disk before it acts on them, and makes no decisions about other nodes.
+//! The agent stores its assignments on disk before it acts on them, and makes no decisions about other nodes.
 
 pub mod companion_health;
 pub mod container;
@@ -67,7 +67,7 @@ const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 pub struct Options {
     /// This node.
     pub node: NodeId,
-    /// Its host name, for templates.
+    /// The node's host name, for templates.
     pub hostname: String,
     /// The table for assignments.
     pub table: AgentTable,
@@ -101,7 +101,7 @@ pub struct Options {
 /// Why an agent does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Its table cannot be read.
+    /// The agent's table cannot be read.
     #[error("cannot read this node's assignments")]
     Table(#[from] swarm_state::store::Error),
     /// A record cannot be read.
@@ -146,7 +146,7 @@ type Pipe<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 pub struct Agent {
     options: Options,
     entries: BTreeMap<TaskId, Entry>,
-    /// Changed assignments of running tasks. Each is held here until its new configs reach this node.
+    /// Changed assignments of running tasks. Each assignment is held here until its new configs reach this node.
     late: BTreeMap<TaskId, Assignment>,
     /// Tasks whose record on disk is outdated because a write failed.
     unwritten: BTreeSet<TaskId>,
@@ -252,8 +252,8 @@ impl Agent {
         }
     }
 
-    /// Stops a task that is not assigned to this node. This runs in the background, because the grace period and
-    /// the post hook take time.
+    /// Stops a task that is not assigned to this node. The stop runs in the background, because the grace period
+    /// and the post hook take time.
     fn clear_stray(&self, task: TaskId, runtime: Arc<dyn TaskRuntime>) {
         tracing::warn!(task_id = %task, "ending a task that is not assigned to this node");
         let cancel = self.options.tasks.token();
@@ -329,8 +329,8 @@ impl Agent {
         }
     }
 
-    /// Removes all data of ended tasks except their logs. This runs in the background, because a slow disk must
-    /// not delay the stop of other tasks.
+    /// Removes all data of ended tasks except their logs. The removal runs in the background, because a slow disk
+    /// must not delay the stop of other tasks.
     async fn clear(&mut self, tasks: Vec<TaskId>) {
         // Remove the records first, so that a task that has ended does not start again after a daemon restart.
         self.write(tasks.iter().copied().map(AgentWrite::Remove).collect()).await;
@@ -392,8 +392,8 @@ impl Agent {
     }
 }
 
-/// How long a task keeps running after it stops getting new connections, before it gets its stop signal. If the
-/// task is in a network, the other nodes need a moment to learn that the task is stopping.
+/// The time between the moment when a task stops getting new connections and its stop signal. If the task is in a
+/// network, the other nodes need a moment to learn that the task is stopping.
 fn drain_delay(assignment: &Assignment) -> Duration {
     const TOLD_WITHIN: Duration = Duration::from_millis(500);
     let wanted = Duration::from_millis(assignment.template.drain_delay_ms);

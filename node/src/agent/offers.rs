@@ -1,6 +1,6 @@
 //! A node's own settings for scheduling: counted resources, devices by path, and labels.
 //!
-//! The leader only counts devices; the agent assigns them to tasks.
+//! The leader only counts devices. The agent assigns individual devices to tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,8 @@ const PATH_MAX: usize = 255;
 /// Paths of devices, by class.
 pub type Devices = BTreeMap<String, Vec<String>>;
 
-/// The settings, or changes to them. In a change, 0, an empty list of paths or an empty value removes an entry.
+/// The settings, or a change to the settings. In a change, an entry is removed if its value is 0, an empty list of
+/// paths or an empty text.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Offers {

@@ -1,4 +1,4 @@
-//! Detects that a task's program exited because another program on the node uses its published port. Pure.
+//! Detects that a task's program exited because another program on the node uses the task's published port. Pure.
 //!
 //! Another program can take a port at any time until the task's program listens on it, and the kernel cannot
 //! reserve a port for a program. A conflict can therefore only be detected when the task's program exits.

@@ -1,4 +1,4 @@
-//! The agent's record of one task on disk. A restarted node uses it to continue without the leader.
+//! The agent's record of one task on disk. A restarted node uses the record to continue without the leader.
 
 use serde::{Deserialize, Serialize};
 use swarm_model::assignment::{Assignment, AssignmentMessage};
@@ -19,29 +19,30 @@ use crate::agent::offers::Devices;
 pub(super) struct Record {
     /// The leader's last assignment.
     pub(super) assignment: Assignment,
-    /// The contents of the task's configs when it was accepted.
+    /// The contents of the task's configs at the time when the task was accepted.
     pub(super) configs: Configs,
-    /// The task's final status. It is stored until the leader removes the task, so that the task never runs again.
+    /// The task's final status. The status is stored until the leader removes the task, so that the task never
+    /// runs again.
     pub(super) ended: Option<TaskStatus>,
     /// The devices that are reserved for the task until it has ended.
     #[serde(default)]
     pub(super) devices: Devices,
-    /// All published ports of the task. Empty unless this node chose at least one of their numbers.
+    /// All published ports of the task. Empty unless this node has chosen the number of at least one port.
     #[serde(default)]
     pub(super) ports: Vec<Port>,
 }
 
 impl Record {
-    /// Applies a changed assignment, with the contents of its configs if they have reached this node. If the
-    /// configs have not arrived, the task keeps the old versions, and the assignment is returned so that it can be
-    /// applied later.
+    /// Applies a changed assignment, together with the contents of its configs. If the configs have not reached
+    /// this node yet, the task keeps the old versions, and the assignment is returned so that it can be applied
+    /// later.
     pub(super) fn take(
         &mut self,
         mut assignment: Assignment,
         configs: Option<Configs>,
     ) -> Option<Assignment> {
         let mut late = None;
-        // Tasks without `OnChange::Signal` keep the config contents that they were accepted with.
+        // A task without `OnChange::Signal` keeps the config contents that it had when it was accepted.
         if assignment.template.on_change == OnChange::Signal {
             match configs {
                 Some(configs) => self.configs = configs,

@@ -26,7 +26,7 @@ pub(super) struct Renewer {
     pub(super) records: watch::Receiver<Arc<Record>>,
     /// This node, for templates.
     pub(super) node: NodeId,
-    /// Its host name, for templates.
+    /// The node's host name, for templates.
     pub(super) hostname: String,
     /// The secrets of this node's tasks.
     pub(super) secrets: Secrets,

@@ -1,7 +1,7 @@
 //! The secrets of this node's tasks.
 //!
-//! They are stored on disk, encrypted with a key of this node, so that tasks can start after a reboot without the
-//! leader. They are decrypted only when a task starts.
+//! The secrets are stored on disk, encrypted with a key of this node, so that tasks can start after a reboot
+//! without the leader. A secret is decrypted only when a task starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,7 +23,7 @@ const PURPOSE: &str = "secrets of tasks";
 /// How long the start of a task waits for a secret from the leader.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The secrets. Clones share them.
+/// The secrets of this node's tasks. Clones share the same secrets.
 #[derive(Debug, Clone)]
 pub struct Secrets(Arc<Inner>);
 

@@ -19,7 +19,7 @@ use crate::dispatch::wire::{REPORTS_PER_MESSAGE, StatusBatch};
 
 /// How long intermediate states are delayed, so that several are reported together.
 const LINGER: Duration = Duration::from_millis(50);
-/// Pause before a session is opened again. It doubles after each failure, up to [`RETRY_MAX`].
+/// Initial pause before a session is opened again. The pause doubles after each failure, up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_millis(20);
 /// See [`RETRY_MIN`].
 const RETRY_MAX: Duration = Duration::from_millis(500);

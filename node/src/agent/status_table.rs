@@ -1,4 +1,4 @@
-//! The newest status of each task on this node, and which statuses the leader does not have yet.
+//! Holds the newest status of each task on this node, and tracks which statuses the leader does not have yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};

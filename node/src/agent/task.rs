@@ -43,8 +43,8 @@ pub(super) enum Beginning {
     Outlives(Exit),
     /// An earlier daemon started the task, and the task has ended in the meantime.
     Ended(Exit),
-    /// The task died when the machine went down. It is started again under the same id, because the leader may not
-    /// be there to replace it.
+    /// The task died when the machine went down. The task is started again under the same id, because there may be
+    /// no leader to replace it.
     Rebooted,
     /// Another program took a port of the task, so the task starts again with another port.
     Moved,
@@ -76,7 +76,7 @@ pub(super) struct TaskActor {
     pub(super) order: Option<Order>,
     /// The proxy, if it connects the task to its networks.
     pub(super) proxy: Option<Proxy>,
-    /// How long the task gets no new traffic before its stop signal.
+    /// How long the task gets no new traffic before it receives its stop signal.
     pub(super) drain_delay: Duration,
     /// The published ports that this node chose.
     pub(super) chosen_ports: Vec<HostPort>,
@@ -269,7 +269,7 @@ impl TaskActor {
         }
     }
 
-    /// Prepares the task and waits until it may start. Returns the final status if it must not start.
+    /// Prepares the task and waits until it may start. Returns the final status if the task must not start.
     async fn prepare(&mut self) -> Option<TaskStatus> {
         if self.wanted() >= DesiredState::Shutdown {
             return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
@@ -289,8 +289,8 @@ impl TaskActor {
             return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
         }
         if let Err(failure) = self.runtime.prepare(self.launch.clone()).await {
-            // A failure is not posted until the task is allowed to start. Posting it earlier would bypass the
-            // restart delay.
+            // Do not post the failure until the task is allowed to start. Otherwise the leader would replace the
+            // task at once, which would bypass the restart delay.
             self.wait_for(DesiredState::Running).await;
             return Some(self.ends_with(ObservedState::Rejected, &failure));
         }
@@ -395,7 +395,7 @@ impl TaskActor {
             let asked = self.clock.now();
             let stopped = self.stop().await;
             let exit = end.await;
-            // The program may have ended before the stop, while its post hook was still running.
+            // The program may have exited by itself before the stop, so that only its post hook was still running.
             let by_itself = self.launch.post.is_some() && exit.at < asked;
             return self.ended(exit, (!by_itself).then_some(stopped));
         };
@@ -420,8 +420,8 @@ impl TaskActor {
         self.ended(self.runtime.wait(self.launch.task).await, None)
     }
 
-    /// Drains a task before its stop: marks it as not ready and waits for the service's drain delay. Returns the
-    /// task's result if it ends before the delay is over.
+    /// Drains a task before it is stopped: marks the task as not ready and waits for the service's drain delay.
+    /// Returns the task's result if the task ends before the delay is over.
     async fn drain(&self, watcher: &Watcher, end: &mut BoxFuture<'_, Exit>) -> Option<Exit> {
         if self.drain_delay.is_zero() || !watcher.drain() {
             return None;

@@ -36,7 +36,7 @@ impl PublishStatus for Nobody {
     fn retract(&self, _: TaskId) {}
 }
 
-/// A machine with its disk, on which successive daemons run.
+/// A machine with its disk. Successive daemons run on the same machine.
 struct Machine {
     disk: MemDisk,
     runtime: MockRuntime,

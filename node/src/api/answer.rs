@@ -39,8 +39,8 @@ pub(super) fn written_json(body: &'static str) -> Response {
     response
 }
 
-/// One line per value, until the stream ends, the client disconnects or the daemon stops. An error becomes the
-/// last line.
+/// Streams one line per value, until the stream ends, the client disconnects or the daemon stops. An error becomes
+/// the last line.
 pub(super) fn lines<T, S>(values: S, ending: &CancellationToken) -> Response
 where
     T: Serialize,

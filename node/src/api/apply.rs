@@ -37,7 +37,7 @@ use super::{image_pins, node_ids, plan, services};
 use crate::api::backend::ProposeError;
 use crate::clock::RandomIds;
 
-/// Size limit of a request. It exceeds the size limit of a command, because the command omits unchanged objects.
+/// Size limit of a request. A request may be larger than a command, because the command omits unchanged objects.
 const BODY_MAX: usize = 16 << 20;
 /// How many times the change is recomputed if other users change the same objects at the same time.
 const TRIES: usize = 5;
@@ -45,12 +45,12 @@ const TRIES: usize = 5;
 /// A request whose services are in the stored form.
 struct Complete {
     declared: Declared,
-    /// The secrets, not encrypted yet. Their encryption depends on which of them already exist.
+    /// The secrets, not encrypted yet. How a secret is encrypted depends on whether it already exists.
     secrets: Vec<SecretSpec>,
 }
 
-/// Creates missing objects and updates those that differ, in one atomic change. Repeating the request changes
-/// nothing.
+/// Creates missing objects and updates the objects that differ, in one atomic change. Repeating the request
+/// changes nothing.
 ///
 /// New objects belong to `set`. With `prune`, objects of the set that are no longer declared are removed, except
 /// volumes.
@@ -381,7 +381,7 @@ async fn warnings(api: &Api, steps: &Steps, revision: Revision) -> Vec<String> {
     join_all(asked).await.concat()
 }
 
-/// The warnings about one service, with its name.
+/// The warnings about one service. Each warning includes the service's name.
 async fn warnings_of(api: &Api, view: &View, service: &Service) -> Vec<String> {
     let mut warnings = services::warnings(view, service);
     warnings.extend(image_pins::warnings(api, &service.spec).await);

@@ -15,8 +15,8 @@ const CHUNKS: usize = 8;
 /// The size of the chunks of a response.
 const CHUNK: usize = 128 << 10;
 
-/// A request's body, for a thread that reads it. The last chunk is empty. If that chunk never arrives, the
-/// connection has broken.
+/// A request's body, for a thread that reads it. An empty chunk marks the end of the body. If the empty chunk
+/// never arrives, the connection has broken.
 #[derive(Debug)]
 pub(super) struct BodyReader {
     chunks: mpsc::Receiver<io::Result<Bytes>>,

@@ -49,7 +49,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The id of this node.
     fn node_id(&self) -> NodeId;
 
-    /// Facts about this node. This reads several files of `/proc`, which costs more than most requests.
+    /// Facts about this node. The call reads several files of `/proc`, and is therefore more expensive than most
+    /// requests.
     fn facts(&self) -> Facts;
 
     /// The images of this node, and access to the images of other nodes; `None` if this node has no disk for
@@ -67,8 +68,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The newest state that was applied on this node.
     fn view(&self) -> Arc<View>;
 
-    /// A channel with the newest state. [`Backend::events`] has the events of a revision before its view is
-    /// published here.
+    /// A channel with the newest state. The events of a revision are available from [`Backend::events`] before
+    /// that revision's view is published on this channel.
     fn views(&self) -> watch::Receiver<Arc<View>>;
 
     /// The state of consensus, as far as this node knows.
@@ -93,29 +94,29 @@ pub trait Backend: Debug + Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// Asks the leader for the lag of each replica, in log entries. This takes at most about a second. The result
-    /// is empty if the leader does not answer. Replicas whose lag is unknown are left out.
+    /// Asks the leader for the lag of each replica, in log entries. The call takes at most about a second. The
+    /// result is empty if the leader does not respond. Replicas whose lag is unknown are left out.
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>>;
 
-    /// The reason why this node does not translate published ports; `None` if it does.
+    /// The reason why this node does not translate published ports; `None` if translation works.
     fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
         async { None }.boxed()
     }
 
-    /// The wall clocks of the other members that answer. This takes at most about two seconds.
+    /// The wall clocks of the other members that respond. The call takes at most about two seconds.
     fn clocks(&self) -> BoxFuture<'_, Vec<PeerClock>> {
         async { Vec::new() }.boxed()
     }
 
-    /// The network paths that container traffic takes to the other nodes, or the reason why they are unknown.
+    /// The network paths that container traffic takes to the other nodes, or the reason why the paths are unknown.
     /// Measuring the paths takes at most half a second.
     fn paths(&self) -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>> {
         async { Ok(BTreeMap::new()) }.boxed()
     }
 
-    /// Proposes a change to the leader, for at most `patience`. With `if_revision`, the change is refused if a
-    /// spec, node or config has changed since that revision. A retry with the same `request` returns the same
-    /// answer and changes nothing.
+    /// Proposes a change to the leader, and keeps trying for at most `patience`. With `if_revision`, the change is
+    /// refused if a spec, node or config has changed since that revision. A retry with the same `request` returns
+    /// the same result and changes nothing.
     fn propose_if(
         &self,
         if_revision: Option<Revision>,
@@ -125,7 +126,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
         patience: Duration,
     ) -> BoxFuture<'_, Result<Applied, ProposeError>>;
 
-    /// Proposes a change without a revision guard, with the default patience.
+    /// Proposes a change without a revision guard, and with the default time limit.
     fn propose(
         &self,
         caller: Actor,
@@ -135,8 +136,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         self.propose_if(None, caller, request, op, PATIENCE)
     }
 
-    /// Waits until [`Backend::view`] contains everything that was committed when this was called. The caller
-    /// limits the wait by dropping the future.
+    /// Waits until [`Backend::view`] contains everything that was committed before this call. The caller limits
+    /// the wait by dropping the future.
     fn read_barrier(&self) -> BoxFuture<'_, Result<Revision, ReadError>>;
 
     /// The events after a revision, oldest first; all stored events for `None`.
@@ -177,7 +178,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// Encrypts the content of a secret for storage.
     ///
     /// # Errors
-    /// When no leader can encrypt it, or the caller may not store secrets.
+    /// When no leader can encrypt the content, or the caller may not store secrets.
     fn seal(&self, secret: ObjectId, data: Data) -> BoxFuture<'_, Result<Data, ProposeError>> {
         let _ = (secret, data);
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
@@ -207,7 +208,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// node. The caller must have checked that there is no quorum.
     ///
     /// # Errors
-    /// The reason why this is impossible. Nothing was changed.
+    /// The reason why the recovery is impossible. Nothing was changed.
     fn recover(&self, lost: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ProposeError>> {
         let _ = lost;
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
@@ -224,8 +225,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Opens a session with a task on `node`, which may be this one. The stream carries [`swarm_runtime::chunk`]s.
-    /// Dropping it ends everything that was started.
+    /// Opens a session with a task on `node`, which may be this node. The stream carries
+    /// [`swarm_runtime::chunk`]s. Dropping the stream kills everything that the session has started.
     ///
     /// # Errors
     /// The reason why no session was opened. Nothing was started.
@@ -235,10 +236,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ReachError::Unreachable { reason }) }.boxed()
     }
 
-    /// The resource usage of the processes of `tasks` on `node`, which may be this one. This takes half a second.
+    /// The resource usage of the processes of `tasks` on `node`, which may be this node. The measurement takes
+    /// half a second.
     ///
     /// # Errors
-    /// The reason why the node does not answer.
+    /// The reason why the node does not respond.
     fn top(
         &self,
         node: NodeId,
@@ -249,9 +251,9 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ReachError::Unreachable { reason }) }.boxed()
     }
 
-    /// Log lines of `tasks` that run or ran on `node`, merged by time. `node` may be this one. `query.tail` limits
-    /// the lines of each task. Ends after the first error. Dropping the stream also ends the request on the other
-    /// node. See [`super::local_logs`] for the implementation on a node.
+    /// Log lines of `tasks` that run or ran on `node`, merged by time. `node` may be this node. `query.tail`
+    /// limits the lines of each task. The stream ends after the first error. Dropping the stream also ends the
+    /// request on the other node. See [`super::local_logs`] for the implementation on a node.
     fn logs(
         &self,
         node: NodeId,
@@ -260,29 +262,29 @@ pub trait Backend: Debug + Send + Sync + 'static {
     ) -> BoxStream<'static, Result<TaskLine, LogsError>>;
 }
 
-/// Facts that a node knows about itself without asking others.
+/// Facts that a node knows about itself without asking other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Facts {
     /// Its id.
     pub node_id: NodeId,
     /// Its cluster.
     pub cluster_id: ClusterId,
-    /// The address at which peers reach it, `ip:port`.
+    /// The address at which peers reach the node, `ip:port`.
     pub addr: String,
     /// Its host name.
     pub hostname: String,
-    /// Its role, according to its certificate.
+    /// The node's role, according to its certificate.
     pub role: Role,
     /// Its data directory.
     pub data_dir: PathBuf,
-    /// When its certificate expires.
+    /// When the node's certificate expires.
     pub certificate_expires_at: Timestamp,
     /// The control groups for tasks: `cgroup v2`, `cgroup v1`, `cgroup v1 and v2`, or `none`.
     pub cgroup: String,
     /// A message about a rival cluster, which is a cluster that was split off from this cluster by a second
     /// recovery. `None` unless this node has had contact with a node of the rival cluster.
     pub rival: Option<String>,
-    /// A message about replicas with different histories, while it is unknown which history is right.
+    /// A message about replicas with diverging histories. Only set while it is unknown which history is right.
     pub difference: Option<String>,
     /// A message about revisions that this node once had but the cluster has lost. Only set if the loss was
     /// detected recently.
@@ -323,7 +325,7 @@ pub struct Applied {
 /// Why a change was not made, or why its result is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// The state does not allow the change. Nothing was changed; repeating the request gives the same answer.
+    /// The state does not allow the change. Nothing was changed, and repeating the request gives the same result.
     #[error(transparent)]
     Rejected(#[from] Rejection),
     /// No majority of the voters accepted the change in time. Retry later with the same request id.
@@ -341,10 +343,11 @@ pub enum ProposeError {
     /// The caller lacks the permission. Nothing was changed.
     #[error("{reason}")]
     Forbidden {
-        /// The reason, and which node has the permission.
+        /// The reason for the refusal, and which node has the permission.
         reason: String,
     },
-    /// A member runs a program that cannot read the change. Nothing was changed: upgrade that node first.
+    /// A member runs a version of the program that cannot read the change. Nothing was changed. Upgrade that
+    /// member first.
     #[error("{reason}")]
     Unreadable {
         /// The node, and what it cannot read.
@@ -353,7 +356,7 @@ pub enum ProposeError {
     /// The change exceeds the size limit of a log entry. Nothing was changed.
     #[error("{size} bytes are over the limit of {limit} bytes for one change")]
     TooLarge {
-        /// Its size in bytes.
+        /// The size of the change in bytes.
         size: usize,
         /// The size limit in bytes.
         limit: usize,
@@ -369,7 +372,7 @@ pub enum ProposeError {
 /// Why a linearizable read is impossible now. The local view can still be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// There is no leader, or it has no majority.
+    /// There is no leader, or the leader has no majority.
     #[error("no leader with a majority can be reached")]
     NoQuorum,
     /// This node cannot ask the leader now.

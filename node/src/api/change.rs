@@ -48,7 +48,7 @@ impl Change {
         &self.write
     }
 
-    /// Finds the service and proposes `op` for it.
+    /// Finds the service and proposes `op` for that service.
     pub(super) async fn service(
         &self,
         op: impl FnOnce(ServiceId) -> Op,
@@ -61,7 +61,7 @@ impl Change {
         self.apply(find, op).await
     }
 
-    /// Finds the object of that kind and proposes `op` for it.
+    /// Finds the object of the given kind and proposes `op` for that object.
     pub(super) async fn object(
         &self,
         kind: Kind,
@@ -70,7 +70,7 @@ impl Change {
         self.apply(|view| self.object_in(view, kind), op).await
     }
 
-    /// Finds the object of that kind.
+    /// Finds the object of the given kind.
     pub(super) async fn find(&self, kind: Kind) -> Result<ObjectId, ApiError> {
         self.api.settle(&self.reference, |view| self.object_in(view, kind)).await
     }

@@ -1,7 +1,7 @@
 //! Shuts down the API's server: new requests are refused, and clients with pending requests are told to retry.
 //!
-//! A stopping node cannot wait for the cluster's answer. A retry is safe: the cluster executes a request once for
-//! each `Idempotency-Key`.
+//! A stopping node cannot wait for the cluster's response. A retry is safe: the cluster executes a request only
+//! once for each `Idempotency-Key`.
 
 use std::time::Duration;
 

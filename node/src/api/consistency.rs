@@ -1,5 +1,5 @@
-//! The consistency of a response. Reads are linearizable by default. They come from the local replica if the
-//! client asks for that, or if there is no quorum.
+//! The consistency of a response. Reads are linearizable by default. A read is served from the local replica
+//! instead if the client asks for a stale read, or if there is no quorum.
 //!
 //! The header `Swarm-Revision` has the response's revision. `Swarm-Stale: true` means that newer changes may be
 //! missing; `Swarm-Leader-Silent-Ms` then has the time since the last contact with the leader.
@@ -25,8 +25,8 @@ use super::request::Params;
 use super::state::{Api, ELECTING};
 use crate::api::backend::Consensus;
 
-/// The state for a read. `?stale=true` uses the local replica at once. By default the local replica is used if
-/// there is no quorum; with `?stale=false` the read fails in that case.
+/// The state for a read. With `?stale=true`, the local replica is used at once. Without the parameter, the local
+/// replica is used only if there is no quorum. With `?stale=false`, the read fails if there is no quorum.
 #[derive(Debug, Clone)]
 pub(super) struct Read {
     /// The state.
@@ -49,7 +49,7 @@ impl FromRequestParts<Api> for Read {
 }
 
 impl Read {
-    /// The state for a read whose parameter `stale` is `wanted`.
+    /// The state for a read. `wanted` is the value of the request's `stale` parameter.
     pub(super) async fn new(api: &Api, wanted: Option<bool>) -> Result<Self, ApiError> {
         let asked = wanted == Some(true);
         let stale = asked || api.barrier().await.is_err();
@@ -85,7 +85,7 @@ impl Read {
         consensus.leader.filter(|_| !self.lost)
     }
 
-    /// One document, with the headers.
+    /// A response with one JSON document and the consistency headers.
     pub(super) fn answer<T: Serialize>(&self, value: &T) -> Response {
         self.mark(answer::json(StatusCode::OK, value))
     }
@@ -105,8 +105,8 @@ impl Read {
     }
 }
 
-/// A copy of the view in which each node's reachability comes from gossip. This is needed without a quorum, when
-/// the recorded reachability is no longer updated.
+/// A copy of the view in which each node's reachability comes from gossip. Without a quorum, the recorded
+/// reachability is no longer updated, so gossip is the only current source.
 fn as_heard(view: &View, heard: &BTreeSet<NodeId>) -> View {
     let mut seen = view.clone();
     for (id, node) in &view.nodes {

@@ -19,7 +19,7 @@ const SAMPLES_MAX: usize = 7;
 const SPAN_LEAST: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Samples of the written bytes. Clones share them.
+/// Samples of the number of written bytes. Clones share the same samples.
 #[derive(Debug, Clone, Default)]
 pub(super) struct DiskWrites {
     /// Samples, oldest first: their times, and the bytes written since the start of the daemon.

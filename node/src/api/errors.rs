@@ -51,7 +51,7 @@ impl ApiError {
         Self::new(StatusCode::CONFLICT, "conflict", message)
     }
 
-    /// Another object uses the object.
+    /// The object is in use by another object.
     pub(super) fn in_use(message: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, "in_use", message)
     }
@@ -81,12 +81,12 @@ impl ApiError {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "invalid", message)
     }
 
-    /// No majority of the voters answers.
+    /// No majority of the voters responds.
     pub(super) fn no_quorum(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "no_quorum", message)
     }
 
-    /// This node cannot answer now.
+    /// This node cannot serve the request now.
     pub(super) fn unavailable(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message)
     }

@@ -1,9 +1,9 @@
 //! `/v1/events`: streams events from a position in the history, then new ones as they happen.
 //!
 //! Whenever the view changes, the stream continues from the last event that it sent, so no event is missed. If the
-//! history no longer has the next event, the stream ends with an error line with the code `gone`. A client whose
-//! filter matches few events can ask for periodic position markers. It can then resume from the last marker
-//! instead of an old event.
+//! history no longer has the next event, the stream ends with an error line that has the code `gone`. A client
+//! whose filter matches few events can ask for periodic position markers. The client can then resume from the last
+//! marker, instead of from an old event that the history may have dropped.
 //!
 //! A revision may have several events. The cursor of an event is its revision and its number within that revision.
 //! A stream that resumes from a cursor gets every later event exactly once. A stream that resumes from a revision
@@ -196,7 +196,7 @@ struct Watch {
     from: Option<Timestamp>,
     until: Option<Point>,
     filter: EventFilter,
-    /// Whether the client wants positions.
+    /// Whether the client wants position markers.
     positions: bool,
     /// The last position that was sent, and the time when it was sent.
     told: Option<(Revision, Instant)>,
@@ -238,11 +238,12 @@ impl Watch {
         }
     }
 
-    /// When the next position marker is due. None is due until all events that were read have been sent.
+    /// When the next position marker is due. No marker is due until all events that were read have been sent.
     fn position_due(&self, now: Instant) -> Option<Instant> {
         // A stream that starts in the future sends no positions before its start.
         let is_early = self.from.is_some_and(|from| from > self.backend.now());
-        // While this node is behind the client, its positions would be older than the client's.
+        // Send no positions while this node is behind the client, because they would be older than the client's
+        // own position.
         let is_behind = self.had.is_some_and(|had| Cursor::behind(self.after) < had);
         match self.told {
             _ if is_behind || is_early || !self.positions => None,
@@ -347,8 +348,8 @@ struct EventFilter {
     filters: Filters,
     /// The node ids for each node name. Several nodes may have the same name.
     node_ids: BTreeMap<String, Vec<String>>,
-    /// Maps each reference to the services that it matches, including removed ones. Several services may have had
-    /// the same name.
+    /// Maps each reference to the services that match it, including removed services. Several services may have
+    /// had the same name.
     services: BTreeMap<String, BTreeSet<ServiceId>>,
 }
 

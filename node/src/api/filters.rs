@@ -1,7 +1,7 @@
 //! `filters=` for lists and events: Docker's JSON formats, the keys of each noun, and their meaning.
 //!
-//! An object must match every key. A key matches if any of its values does, except for labels, where all values
-//! must match. Pure.
+//! An object must match every key. A key matches if any of its values matches. Labels are the exception: all their
+//! values must match. Pure.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -49,7 +49,7 @@ impl Filters {
         Ok(Self(given.filter(|(_, values)| !values.is_empty()).collect()))
     }
 
-    /// The values of a key; empty if it was not given.
+    /// The values of a key; empty if the key was not given.
     pub(super) fn values(&self, key: &str) -> &[String] {
         self.0.get(key).map_or(&[], Vec::as_slice)
     }
@@ -65,7 +65,7 @@ impl Filters {
         Err(ApiError::invalid(format!("filter {key}: \"{value}\" is not one of: {words}")))
     }
 
-    /// Whether a value of `key` matches, or none was given.
+    /// Whether any value of `key` matches. Also true if no value was given.
     pub(super) fn any(&self, key: &str, matches: impl Fn(&str) -> bool) -> bool {
         let values = self.values(key);
         values.is_empty() || values.iter().any(|value| matches(value))

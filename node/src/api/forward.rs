@@ -88,8 +88,8 @@ pub(super) async fn to_service(
     }
 }
 
-/// Runs `tries` until one of them succeeds, and returns its result. The next attempt starts after [`HEAD_START`],
-/// or at once if an attempt fails. If all of them fail, returns the errors.
+/// Runs the attempts in `tries` until one succeeds, and returns that attempt's result. The next attempt starts
+/// after [`HEAD_START`], or at once if an attempt fails. If all attempts fail, returns the errors.
 async fn first<T, E>(
     mut tries: impl Iterator<Item = impl Future<Output = Result<T, E>>>,
 ) -> Result<T, Vec<E>> {
@@ -141,7 +141,7 @@ pub(super) async fn to_task(
     Ok(client.forward(&api, stream, place))
 }
 
-/// Waits until the task has accepted.
+/// Waits until the task has accepted the connection.
 async fn connect(
     api: &Api,
     view: &View,

@@ -31,8 +31,8 @@ pub(super) async fn with_images<T: Send + 'static>(
     Blocking::Threads.run(move || work(&images)).await
 }
 
-/// The image that `text` refers to. `text` is a name, an id, or the first digits of an id. An id
-/// becomes a name with a digest.
+/// The image that `text` refers to. `text` is a name, an id, or the first digits of an id. An id is converted to a
+/// name with a digest.
 ///
 /// # Errors
 /// When this node has no such image, or several.

@@ -14,8 +14,8 @@ use super::registry_access::Access;
 use super::state::Api;
 use crate::images::not_provided;
 
-/// Time limit for resolving a name. It must stay below 20 s, because the CLI reports after 20 s that the node does
-/// not answer.
+/// Time limit for resolving a name. The limit must stay below 20 s, because the CLI reports after 20 s that the
+/// node does not respond.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
@@ -45,7 +45,7 @@ pub(super) async fn pin(
     Ok(spec)
 }
 
-/// The error for a registry that has not answered in time.
+/// The error for a registry that has not responded in time.
 fn silent(name: &Reference) -> Error {
     let why = format!("no answer within {} s", PATIENCE.as_secs());
     Error::Unreachable { registry: name.registry().to_owned(), why }

@@ -47,8 +47,8 @@ pub(super) async fn pull(
     let access = Access::of(&api, &write.caller);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, move |report| async move {
-        // A pull with the request's own login would also use this machine's logins for mirrors. So accept that
-        // login only from callers who may use the machine's logins.
+        // A pull with the request's own login would also use this machine's logins for mirrors. The request's
+        // login is therefore accepted only from callers who may use the machine's logins.
         let how = match own_login(wanted, &name).filter(|_login| access == Access::Logins) {
             Some(login) => images.pull_as(&name, Login::Given(login)),
             None => access.pull(&images, &name).await,
@@ -85,7 +85,7 @@ pub(super) async fn push(
     }))
 }
 
-/// The login in a request, if it is for the registry of `name`.
+/// The login in a request, if that login is for the registry of `name`.
 fn own_login(request: ImageRequest, name: &Reference) -> Option<Credentials> {
     request.login.filter(|login| login.registry == name.registry()).map(credentials)
 }

@@ -169,7 +169,7 @@ fn removed(removed: Removed) -> Response {
 
 /// Removes a name of an image from this node. Removing the last name also removes the image.
 ///
-/// An id removes the image with all its names. An image that a service or a task needs stays.
+/// If an id is given, the image is removed with all its names. An image is kept if a service or a task needs it.
 #[utoipa::path(delete, path = "/v1/images", tag = "images",
     params(("name" = String, Query, description = "name, id, or unique prefix of the id")),
     responses((status = 200, description = "removed", body = ImagesRemoved),

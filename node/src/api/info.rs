@@ -34,7 +34,7 @@ use super::types::{
 /// The version of the routes and their JSON.
 const API_VERSION: &str = "1";
 
-/// The version of the program that answers.
+/// The version of the program that serves the request.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct VersionInfo {
@@ -56,7 +56,7 @@ pub(super) async fn ping(params: Params) -> Result<Response, ApiError> {
     Ok(answer::json(StatusCode::OK, &"OK"))
 }
 
-/// Shows the version of the program that answers.
+/// Shows the version of the program that serves the request.
 #[utoipa::path(get, path = "/v1/version", tag = "info",
     responses((status = 200, description = "the versions", body = VersionInfo)))]
 pub(super) async fn version(params: Params) -> Result<Response, ApiError> {
@@ -128,14 +128,15 @@ pub(super) async fn status(
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let consensus = api.backend.consensus();
-    // A successful linearizable read proves that there is a quorum. A stale read has not checked that.
+    // A successful linearizable read proves that there is a quorum. If the client asked for a stale read, the
+    // quorum has to be checked here.
     let quorum = !read.stale || (params.text("stale").is_some() && api.barrier().await.is_ok());
     let lag = if quorum { api.backend.lag().await } else { BTreeMap::new() };
     let consensus = Consensus { leader: read.leader(&consensus), ..consensus };
     Ok(read.answer(&gather_status(&api, &read.view, &consensus, quorum, &lag)))
 }
 
-/// Shows the offsets of the other members' clocks. Members that do not answer are left out.
+/// Shows the offsets of the other members' clocks. Members that do not respond are left out.
 #[utoipa::path(get, path = "/v1/clocks", tag = "info",
     responses((status = 200, description = "the clocks", body = Vec<PeerClock>)))]
 pub(super) async fn clocks(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
@@ -194,7 +195,7 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
         let counts = services::counts(view, service);
         let name = service.spec.name.to_string();
         if service.spec.mode.is_job() {
-            // A job counts as missing tasks only if its run has failed.
+            // A job is listed as short of tasks only if its run has failed.
             let run = view.current_run(service.id)?;
             let failed = matches!(run.phase, RunPhase::Failed { .. });
             let reason = run.phase.reason().to_owned();

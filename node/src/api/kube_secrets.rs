@@ -1,4 +1,5 @@
-//! Which secrets the Kubernetes API may read: those that hold a key of a Kubernetes Secret.
+//! Decides which secrets the Kubernetes API may read. It may read only the secrets that hold a key of a Kubernetes
+//! Secret.
 //!
 //! No route of the native API returns the content of a secret.
 
@@ -9,7 +10,7 @@ use swarm_model::secret::SecretSpec;
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
 
-/// The label on a native object that names the Kubernetes object it was made from, like `Secret/default/db`.
+/// The label that links a native object to its source, a Kubernetes object like `Secret/default/db`.
 pub const KUBE_OWNER_LABEL: &str = "kubernetes.io/object";
 
 /// The secret `name`, if it was made from the Kubernetes object `owner`.
@@ -26,7 +27,7 @@ pub(super) fn find<'a>(
 /// Checks an update that keeps the content of a secret.
 ///
 /// # Errors
-/// When the update would make that content readable.
+/// When the update would make the existing content readable through the Kubernetes API.
 pub(super) fn check_labels(before: &SecretSpec, after: &SecretSpec) -> Result<(), SpecError> {
     match after.labels.get(KUBE_OWNER_LABEL) {
         Some(owner) if before.labels.get(KUBE_OWNER_LABEL) != Some(owner) => {

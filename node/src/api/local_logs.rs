@@ -1,4 +1,4 @@
-//! This node's part of a logs request: the lines of several of its tasks as one stream.
+//! This node's part of a logs request: the lines of several local tasks as one stream.
 //!
 //! This module serves both the local API and calls from other nodes. It does not know about services.
 
@@ -12,7 +12,8 @@ use swarm_runtime::logs::{LogQuery, LogStore, merge_by_time};
 
 use crate::api::backend::{LogsError, TaskLine};
 
-/// How long one silent task may delay the lines of the others: longer than the ring's poll interval.
+/// How long one silent task may delay the lines of the other tasks. This time is longer than the ring's poll
+/// interval.
 const WINDOW: Duration = Duration::from_millis(150);
 
 /// The lines of `tasks` from the rings in `store`, merged by time; `query.tail` limits the lines of each task.

@@ -31,8 +31,8 @@ type Position = (Timestamp, usize);
 pub(super) struct LogLane {
     backend: Arc<dyn Backend>,
     node: NodeId,
-    /// The names of the tasks. They are kept here because the cluster may remove a task while its log still
-    /// exists.
+    /// The names of the tasks. The names are kept here because the cluster may remove a task while the task's log
+    /// still exists.
     tasks: BTreeMap<TaskId, String>,
     hostname: String,
     hostname_shared: bool,
@@ -110,7 +110,7 @@ impl LogLane {
         None
     }
 
-    /// Opens the stream. After a failure, it continues after the last line that was sent.
+    /// Opens the stream. After a failure, the stream continues after the last line that was sent.
     async fn open(&mut self) {
         let mut query = self.query;
         if self.failed {

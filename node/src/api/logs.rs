@@ -1,6 +1,7 @@
 //! `/v1/services/{ref}/logs` and `/v1/tasks/{ref}/logs`: output of tasks, merged from all nodes.
 //!
-//! One stream per node (see [`super::log_lane`]). Followers also get the lines of later tasks.
+//! Each node has its own stream (see [`super::log_lane`]). Clients in follow mode also get the lines of tasks that
+//! start later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use super::state::Api;
 use super::types::{ErrorBody, LogEntry};
 use crate::api::backend::Backend;
 
-/// How long a silent node may delay the lines of the others.
+/// How long a silent node may delay the lines of the other nodes.
 const WINDOW: Duration = Duration::from_millis(300);
 /// How long a line may take to reach the client. When following, new lines are read every 100 ms and then merged.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
@@ -139,7 +140,7 @@ fn merged(
     merge_by_time(by_node.into_iter().map(lane).collect(), WINDOW, |entry: &LogEntry| entry.at)
 }
 
-/// Detects tasks of a service that are assigned to a node after the stream began.
+/// Detects the tasks of a service that get assigned to a node after the stream has begun.
 struct Newer {
     backend: Arc<dyn Backend>,
     views: watch::Receiver<Arc<View>>,

@@ -78,7 +78,8 @@ pub(super) fn completed(
     }
     let service = of.and_then(|of| resolve::service(view, of).ok());
     let mut before = service.map(|service| service.template.placement.clone()).unwrap_or_default();
-    // Constraints of the previous spec stay as they are: an outdated one must not prevent other changes.
+    // Constraints that the previous spec already had stay as they are, so that an outdated constraint does not
+    // prevent other changes.
     let known: Vec<&Constraint> = rules(&mut before).map(|rule| &*rule).collect();
     let placement = &mut spec.task_template.placement;
     for rule in rules(placement).filter(|rule| !is_whole(rule) && !known.contains(&&**rule)) {
@@ -89,8 +90,7 @@ pub(super) fn completed(
         let ids: Result<Vec<_>, _> = parts(rule).map(id).collect();
         rule.value = ids.map_err(|error| unclear(rule, &error))?.join(",");
     }
-    // After completion, different references to the same node yield identical constraints. Keep only the first of
-    // them.
+    // After completion, different references to the same node yield identical constraints. Drop the duplicates.
     let mut seen = Vec::new();
     placement.constraints.retain(|rule| {
         let again = rule.attribute == NodeAttribute::Id && seen.contains(rule);
@@ -122,7 +122,8 @@ fn rules(placement: &mut Placement) -> impl Iterator<Item = &mut Constraint> {
     placement.constraints.iter_mut().chain(preferred)
 }
 
-/// Whether `rule` needs no completion: it compares with complete ids, or does not compare ids.
+/// Whether `rule` needs no completion. That is the case if the rule has only complete ids, or does not compare ids
+/// at all.
 fn is_whole(rule: &Constraint) -> bool {
     rule.attribute != NodeAttribute::Id || parts(rule).all(|one| whole(one).is_some())
 }

@@ -170,15 +170,15 @@ pub(super) async fn update(
     Err(ApiError::internal("no attempt was made"))
 }
 
-/// Warnings about tasks that a drain stops but cannot move, because their data is on `node`.
+/// Warnings about tasks that a drain stops but cannot move, because the tasks' data is on `node`.
 fn stranded(view: &View, node: NodeId) -> Vec<String> {
     let tell =
         |(task, why)| format!("{task} stops and waits until the node accepts tasks again: {why}");
     swarm_control::bound_to(view, node).into_iter().map(tell).collect()
 }
 
-/// Builds the command that applies `update` to a node, and returns it with its warnings. The command succeeds only
-/// if the node still has `version`, which defaults to the current version.
+/// Builds the command that applies `update` to a node. Also returns the warnings about the update. The command
+/// succeeds only if the node still has `version`, which defaults to the current version.
 pub(super) fn op(
     node: &Node,
     update: &NodeUpdate,
@@ -212,7 +212,7 @@ fn change(node: &Node, update: &NodeUpdate, now: Timestamp) -> Result<Changed, A
     Ok((spec, span.map(|span| now.after(span)), warnings))
 }
 
-/// Removes a node permanently. It must be down, unless the removal is forced.
+/// Removes a node permanently. The node must be down, unless the removal is forced.
 #[utoipa::path(delete, path = "/v1/nodes/{ref}", tag = "nodes",
     params(("ref" = String, Path, description = "id, host name, or unique prefix of the id"),
         ("force" = Option<bool>, Query, description = "also remove a node that is not down, and disconnect \

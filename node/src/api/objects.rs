@@ -1,7 +1,7 @@
 //! `/v1/configs` and similar routes: named objects that services use.
 //!
-//! The handlers are the same for all kinds. Their descriptions are written for configs, and the OpenAPI document
-//! adapts them to the other kinds.
+//! The handlers are the same for all kinds. The handlers' descriptions are written for configs, and the OpenAPI
+//! document adapts the descriptions to the other kinds.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -241,10 +241,10 @@ pub(super) async fn update<S: Declaration>(
     Ok(answer::json(StatusCode::OK, &done))
 }
 
-/// Marks configs in `spec` so that the cluster fills in their newest version. The marked configs are those that
-/// `spec` adds, or all configs if the update is forced. The service keeps the chosen versions until its next
-/// update. `of` is the service being updated. After a rollback, that service may use a config that has been
-/// removed. Such a config has no newer version, so a forced update does not mark it.
+/// Marks configs in `spec` so that the cluster fills in their newest version. Normally only the configs that
+/// `spec` adds are marked. A forced update marks all configs that still exist; after a rollback, a service may use
+/// a config that has been removed. The service keeps the chosen versions until its next update. `of` is the
+/// service being updated.
 pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpec) -> ServiceSpec {
     let reads = |node: &Arc<Node>| Format::of_program(&node.description.version);
     if view.nodes.values().any(|node| reads(node) < Format::Fourth) {
@@ -261,8 +261,8 @@ pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpe
     spec
 }
 
-/// A warning if services keep using an earlier version of the object. The warning explains how to give them the
-/// new version.
+/// A warning if services keep using an earlier version of the object. The warning explains how to give those
+/// services the new version.
 fn left_behind(view: &View, id: ObjectId) -> Option<String> {
     let object = view.objects.get(&id)?;
     let services = view.service_names.iter().filter_map(|(name, id)| {

@@ -128,7 +128,7 @@ struct Document;
 /// The complete document.
 ///
 /// # Errors
-/// When it is not valid JSON.
+/// When the document is not valid JSON.
 fn whole() -> serde_json::Result<Value> {
     let mut document = Document::openapi();
     let schemas = Kind::NAMED.iter().flat_map(|kind| kind.schemas());

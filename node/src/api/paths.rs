@@ -1,4 +1,4 @@
-//! `/v1/paths`: the network paths that container traffic takes from this node to the others.
+//! `/v1/paths`: the network paths that container traffic takes from this node to the other nodes.
 
 use std::net::SocketAddr;
 

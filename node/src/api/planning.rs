@@ -12,7 +12,7 @@ use swarm_runtime::blocking::Blocking;
 /// How long a plan waits for earlier plans.
 const PATIENCE: Duration = Duration::from_secs(8);
 
-/// The lock for plans. Clones share it.
+/// The lock for plans. Clones share the same lock.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Planning(Arc<Mutex<()>>);
 

@@ -2,9 +2,9 @@
 //! `/v1/nodes/{ref}/progress` does the same for the drain of a node, and `/v1/ca/progress` for a new certificate
 //! authority (CA).
 //!
-//! Level-triggered: each line is the current state. If the stream breaks, the client opens a new one.
-//! `swarm_control` evaluates the progress. This module adds the output of failed tasks, and watches for the loss
-//! of the quorum.
+//! The streams are level-triggered: each line has the whole current state. If a stream breaks, the client simply
+//! opens a new one. `swarm_control` evaluates the progress. This module adds the output of failed tasks, and
+//! watches for the loss of the quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,12 +45,12 @@ const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
 const OUTPUT_PATIENCE: Duration = Duration::from_secs(1);
 /// Maximum number of failed tasks whose output is read at the same time.
 const READ_AT_ONCE: usize = 10;
-/// Default time for which every task has to run, in milliseconds.
+/// The default for how long every task has to keep running, in milliseconds.
 const MONITOR_MS: usize = 1000;
-/// Maximum time for which every task can be required to run: one day.
+/// The maximum for how long every task has to keep running: one day.
 const MONITOR_MS_MAX: usize = 24 * 3600 * 1000;
 
-/// Reports whether a service is in its desired state, and if not, why. Sends a line for each change, until the
+/// Reports whether a service is in its desired state, and if not, why not. Sends a line for each change, until the
 /// state is `done`, `failed` or `rolled_back`.
 #[utoipa::path(get, path = "/v1/services/{ref}/progress", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
@@ -196,13 +196,15 @@ impl Watch {
         None
     }
 
-    /// The current state, and the time after which it may change even if the view stays the same.
+    /// Returns the current state, and the delay until the next check. The state may change after that delay even
+    /// if the view stays the same.
     ///
     /// # Errors
     /// When the service or the node was removed.
     async fn look(&mut self, view: &View) -> Result<(ProgressEntry, Duration), ApiError> {
         let silence = self.api.backend.consensus().leader_silent;
-        // A leader that is the only voter hears from no other node, but it still has a quorum.
+        // Silence alone does not prove that the quorum is lost: a leader that is the only voter hears from no
+        // other node. The read barrier decides.
         let is_silent = silence.is_some_and(|silence| silence > ELECTING);
         if is_silent && self.api.barrier().await.is_err() {
             return Ok((self.without_quorum(), LOOK_PAUSE_MAX));
@@ -235,8 +237,8 @@ impl Watch {
         }
     }
 
-    /// The last known state, with the reason why there is no newer state. Without a quorum, the client's wait
-    /// never finishes, because this node's state may be outdated.
+    /// The last known state, with the reason why there is no newer state. Without a quorum, the state is never
+    /// reported as final, because this node's state may be outdated.
     fn without_quorum(&self) -> ProgressEntry {
         let reason = ProgressReason {
             code: "no_quorum".to_owned(),

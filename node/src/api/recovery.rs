@@ -1,4 +1,5 @@
-//! `/v1/recovery` and `/v1/backup`: continuing without a majority, and the data for restoring a cluster.
+//! `/v1/recovery` and `/v1/backup`: recovers a cluster that has lost its majority, and returns the data for
+//! restoring a cluster.
 
 use std::collections::BTreeSet;
 

@@ -15,7 +15,7 @@ use super::request::{Json, Params};
 use super::state::Api;
 use super::types::{ErrorBody, RegistryLogin};
 
-/// Maximum time for the registry's answer.
+/// Maximum time for the registry's response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The credentials of a login.
@@ -26,7 +26,7 @@ pub(super) fn credentials(login: RegistryLogin) -> Credentials {
     }
 }
 
-/// Asks a registry whether it accepts a login. Stores nothing.
+/// Asks a registry whether it accepts a login. The login is not stored.
 #[utoipa::path(post, path = "/v1/registries/check", tag = "images", request_body = RegistryLogin,
     responses((status = 200, description = "the registry accepts it, or needs none"),
         (status = 403, description = "the registry does not accept it", body = ErrorBody),

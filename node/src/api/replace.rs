@@ -1,4 +1,4 @@
-//! `/v1/tasks/{ref}/replace`: stops one task. The leader then starts another one in its slot.
+//! `/v1/tasks/{ref}/replace`: stops one task. The leader then starts another task in the same slot.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ pub(super) async fn replace(
     Ok(answer::json(StatusCode::OK, &is_changed))
 }
 
-/// Makes the task `id` give up its slot. Returns `false` if it was stopping already, or has ended.
+/// Makes the task `id` give up its slot. Returns `false` if the task was stopping already, or has ended.
 pub(super) async fn give_up(
     api: &Api,
     write: &Write,
@@ -84,7 +84,7 @@ pub(super) async fn give_up(
     Err(ApiError::unavailable("the tasks of the service keep changing: try again"))
 }
 
-/// Checks that the service keeps its `MinAvailable` without `task`. Only ready tasks count.
+/// Checks that the service still meets its `MinAvailable` without `task`. Only ready tasks count.
 fn check_minimum(view: &View, task: &Task) -> Result<(), ApiError> {
     let Some(spec) = view.services.get(&task.service).map(|it| &it.spec) else { return Ok(()) };
     let serves = |it: &Task| {

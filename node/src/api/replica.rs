@@ -1,5 +1,5 @@
-//! Read access to this node's replica for translators. They get the entries of the native API without a round trip
-//! through JSON, and all entries come from the same revision. Changes still go through the native API.
+//! Read access to this node's replica for translators. A translator gets the entries of the native API without a
+//! round trip through JSON, and all entries come from the same revision. Changes still go through the native API.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -72,7 +72,8 @@ impl Replica {
         Reading { api: self.api.clone(), read }
     }
 
-    /// A per-node singleton of type `T`, in which a translator caches data that it derives from the state.
+    /// A per-node singleton of type `T`. A translator uses the singleton to cache data that is derived from the
+    /// state.
     pub fn cache<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
         caches.get_or_insert_default::<Arc<T>>().clone()

@@ -31,7 +31,7 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(super) struct Write {
     /// The caller.
     pub(super) caller: Actor,
-    /// The request id. Retries have the same one.
+    /// The request id. Retries have the same id.
     pub(super) request: RequestId,
     /// The deadline for the response.
     pub(super) deadline: Instant,

@@ -18,11 +18,12 @@ use super::errors::{AMBIGUOUS, ApiError};
 
 /// Maximum number of candidates in an error.
 const CANDIDATES_MAX: usize = 8;
-/// Minimum length of an id prefix in a request that removes an object, or changes it without reading it first.
+/// Minimum length of an id prefix in a request that removes an object, or that changes an object without reading
+/// the object first.
 const PREFIX_MIN: usize = 3;
 
-/// Refuses a `reference` that matches the object `name` only by the first one or two characters of its id. Without
-/// this check, `service rm e` could remove an unrelated service whose id happens to begin with `e`.
+/// Refuses a `reference` that matches the object `name` only by the first one or two characters of the object's
+/// id. Without this check, `service rm e` could remove an unrelated service whose id happens to begin with `e`.
 pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), ApiError> {
     if reference.len() >= PREFIX_MIN || reference == name {
         return Ok(());
@@ -105,7 +106,7 @@ pub(super) fn object<'a>(
 }
 
 /// Resolves `reference` to a task. A slot name, such as `web.1` or (for a job) `batch.run3.7`, refers to the
-/// newest active task of that slot. If the slot has no active task, the name refers to its newest task.
+/// newest active task of that slot. If the slot has no active task, the name refers to the slot's newest task.
 pub(super) fn task<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Task>, ApiError> {
     if let Some(task) = reference.parse().ok().and_then(|id: TaskId| view.tasks.get(&id)) {
         return Ok(task);

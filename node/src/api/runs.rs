@@ -27,7 +27,7 @@ use super::request::{GUARD, Params};
 use super::resolve;
 use super::types::{ErrorBody, RunEntry, Written};
 
-/// Data about a job's runs, collected from its tasks once for all runs.
+/// Data about a job's runs. The data is collected in one pass over the job's tasks.
 pub(super) struct Tally {
     /// Number of running tasks per run.
     running: BTreeMap<u64, u32>,
@@ -118,7 +118,7 @@ pub(super) async fn start(change: Change, params: Params) -> Result<Response, Ap
     Ok(answer::json(StatusCode::OK, &done))
 }
 
-/// Stops a run of a job, or all its active runs. Their tasks get their stop signal.
+/// Stops a run of a job, or all active runs of the job. The tasks of these runs get their stop signal.
 #[utoipa::path(post, path = "/v1/services/{ref}/stop-run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("run" = Option<u64>, Query, description = "number of the run; default: all active runs"),

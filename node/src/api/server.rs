@@ -61,8 +61,8 @@ impl Server {
         Ok(Self { sockets: vec![native], closing: Closing::default() })
     }
 
-    /// Also serves another API, on a socket in the same directory. If that socket cannot be created, this is
-    /// logged, and the node works without that API.
+    /// Also serves another API, on a socket in the same directory. If that socket cannot be created, the failure
+    /// is logged, and the node works without that API.
     pub fn offer(&mut self, translator: Arc<dyn Translator>) {
         let native = self.sockets.first().map(|socket| &socket.path);
         let path = native.map(|path| path.with_file_name(translator.socket_name()));
@@ -80,7 +80,7 @@ impl Server {
         }
     }
 
-    /// The paths of its sockets.
+    /// The paths of the server's sockets.
     pub fn paths(&self) -> Vec<PathBuf> {
         self.sockets.iter().map(|socket| socket.path.clone()).collect()
     }
@@ -90,8 +90,8 @@ impl Server {
         self.closing.clone()
     }
 
-    /// Serves until it is closed or `tasks` is shut down. Then the socket file is removed, streams end, and
-    /// clients whose requests cannot be answered in time are told to retry.
+    /// Serves until the server is closed or `tasks` is shut down. Then the socket file is removed and streams end.
+    /// If a pending request cannot be completed in time, its client is told to retry.
     pub async fn run(self, backend: Arc<dyn Backend>, tasks: TaskGroup) {
         let Self { sockets, closing } = self;
         let facts = backend.facts();

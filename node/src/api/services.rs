@@ -147,7 +147,8 @@ pub(super) fn declared(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     Ok(spec)
 }
 
-/// Refuses names that no node accepts, so that a typo is reported immediately, instead of later by every node.
+/// Refuses the names of capabilities and kernel parameters that no node accepts. A typo is then reported
+/// immediately, instead of later by every node.
 fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
     let Some(spec) = spec.task_template.runtime.container() else { return Ok(()) };
     let names = runtime::Container {
@@ -306,7 +307,7 @@ fn obstacle(view: &View, service: &Service) -> Option<String> {
     None
 }
 
-/// A warning if the service's minimum of running tasks is so high that none of them can ever be replaced.
+/// A warning if the service's minimum of running tasks is so high that no task can ever be replaced.
 fn stalemate(spec: &ServiceSpec) -> Option<String> {
     let (share, ServiceMode::Replicated { replicas }) = (spec.min_available?, spec.mode) else {
         return None;
@@ -322,7 +323,7 @@ fn stalemate(spec: &ServiceSpec) -> Option<String> {
     })
 }
 
-/// Removes a service: its tasks are stopped, then it is deleted. Its name can be used again at once.
+/// Removes a service: its tasks are stopped, then the service is deleted. The name can be used again at once.
 #[utoipa::path(delete, path = "/v1/services/{ref}", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),

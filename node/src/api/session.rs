@@ -1,5 +1,5 @@
 //! A session with a task over an upgraded connection: forwards chunks between the client and the task's node until
-//! either disconnects.
+//! either side disconnects.
 //!
 //! The chunks are not examined here. After the 101 response, the connection no longer carries HTTP.
 
@@ -100,7 +100,7 @@ impl Client {
         Ok(self.forward(api, stream, place))
     }
 
-    /// Answers 101 and then forwards chunks. `place` names the node in messages to the client.
+    /// Responds with status 101, and then forwards chunks. `place` names the node in messages to the client.
     pub(super) fn forward(self, api: &Api, stream: MessageStream, place: NodeName) -> Response {
         let (ending, tasks) = (api.ending.clone(), api.tasks.clone());
         let backend = Arc::clone(&api.backend);
@@ -132,7 +132,7 @@ impl Client {
 /// Starts a session with a node.
 ///
 /// # Errors
-/// When this node lacks the permission, or the other node does not answer.
+/// When this node lacks the permission, or the other node does not respond.
 pub(super) async fn to_node(
     api: &Api,
     place: &NodeName,
@@ -149,7 +149,7 @@ pub(super) async fn to_node(
 /// Sends a request to a node and waits for the result. The request transfers no further data.
 ///
 /// # Errors
-/// When the request does not reach the node, or the node is lost before it answers.
+/// When the request does not reach the node, or the node is lost before it responds.
 pub(super) async fn call(api: &Api, place: &NodeName, ask: Reach) -> Result<Ended, ApiError> {
     let (_sender, mut receiver) = to_node(api, place, ask).await?.split();
     let answer = tokio::select! {
@@ -185,8 +185,8 @@ pub(super) async fn reach(
     }
 }
 
-/// Refuses a task that does not run. A starting task is accepted, because its program may already run without
-/// being healthy. If the program does not run, the task's node reports that.
+/// Refuses a task that is not running. A starting task is accepted, because its program may already be running
+/// without being healthy. If the program is not running, the task's node reports the error.
 pub(super) fn running<'a>(api: &Api, view: &View, task: &'a Task) -> Result<&'a Task, ApiError> {
     match task.status.state {
         ObservedState::Starting | ObservedState::Running => Ok(task),
@@ -250,8 +250,8 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
         };
         let Ok(Some(chunk)) = chunk else { return };
         let mut sending = pin!(to.send(chunk.to_message()));
-        // While the send is blocked, nothing reads the client's stream, so its end would go unnoticed. Poll the
-        // socket for a hang-up instead.
+        // While the send is blocked, nothing reads the client's stream, so a disconnect would go unnoticed. Poll
+        // the socket for a hang-up instead.
         let sent = loop {
             tokio::select! {
                 sent = &mut sending => break sent,
@@ -294,8 +294,8 @@ async fn hung_up(socket: &OwnedReadHalf) -> bool {
     matches!(now, Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
-/// Forwards the other node's chunks until the session ends. Also checks whether the node is lost, because the
-/// connection would time out much later.
+/// Forwards the other node's chunks until the session ends. Also checks whether the node is lost, because waiting
+/// for the connection to time out would take much longer.
 async fn answer(
     mut from: MessageReceiver,
     mut to: ChunkWriter<OwnedWriteHalf>,

@@ -1,4 +1,5 @@
-//! The Unix socket file: created with the right mode, and never taken from a running daemon.
+//! The Unix socket file. The file is created with the right mode, and never replaces the socket of a running
+//! daemon.
 
 use std::fs;
 use std::io;
@@ -71,7 +72,8 @@ pub enum BindError {
 pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let failed = |source| BindError::Io { path: path.to_owned(), source };
     if let Some(parent) = path.parent() {
-        // Other users may have access to files in the directory, so they need permission to traverse it.
+        // Other users may have access to files in the directory, so those users need permission to traverse the
+        // directory.
         fs::DirBuilder::new().recursive(true).mode(0o711).create(parent).map_err(failed)?;
     }
     refuse_if_in_use(path)?;

@@ -1,4 +1,4 @@
-//! The state of every handler: the node, and functions for changing and reading it.
+//! The state of every handler: the node, and functions for changing and reading the cluster's state.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -22,8 +22,8 @@ use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeE
 
 /// How long a read waits for a majority before it falls back to the local replica.
 const READ_PATIENCE: Duration = Duration::from_millis(1800);
-/// The shorter wait that applies once the leader has been silent for [`LOST_AFTER`]. A majority is unlikely to
-/// answer by then.
+/// The shorter wait that applies once the leader has been silent for [`LOST_AFTER`]. After such a long silence, a
+/// majority is unlikely to respond.
 const READ_PATIENCE_LOST: Duration = Duration::from_millis(150);
 /// If the leader has been silent for this long, the quorum is considered lost. A shorter silence may be an
 /// election.
@@ -33,11 +33,11 @@ const LOST_AFTER: Duration = Duration::from_secs(5);
 pub(super) const ELECTING: Duration = Duration::from_secs(3);
 /// How long a user waits for a change if there is no quorum. This includes the read before the change.
 const WRITE_BUDGET: Duration = Duration::from_secs(9);
-/// Minimum time for trying a change, however long the leader has been silent.
+/// Minimum time for trying a change, no matter how long the leader has been silent.
 const WRITE_LEAST: Duration = Duration::from_secs(2);
 /// Pause before a failed read barrier is repeated.
 const BARRIER_PAUSE: Duration = Duration::from_millis(25);
-/// How long a response is delayed until the local replica contains the change.
+/// Maximum time that a response waits for the local replica to contain the change.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// Maximum number of concurrent sessions with tasks through one node's API.
@@ -56,7 +56,7 @@ pub(super) struct Api {
     pub(super) tasks: TaskGroup,
     /// Limits the number of concurrent sessions.
     pub(super) sessions: Arc<Semaphore>,
-    /// Limits commits that pause their container to one at a time.
+    /// Allows only one container at a time to be paused for a commit to an image.
     pub(super) commits: Arc<Semaphore>,
     /// Limits plans to one at a time.
     pub(super) planning: Planning,
@@ -140,7 +140,7 @@ impl Api {
         loop {
             let barrier = timeout_at(end, self.backend.read_barrier());
             match barrier.await.unwrap_or(Err(ReadError::NoQuorum)) {
-                // The node may give up before `patience` is over.
+                // The backend may report a missing quorum before `patience` is over. Retry until the time is up.
                 Err(ReadError::NoQuorum) if Instant::now() < end => sleep(BARRIER_PAUSE).await,
                 settled => return settled,
             }
@@ -177,14 +177,14 @@ impl Api {
     pub(super) async fn view_at(&self, revision: Revision) -> Arc<View> {
         let mut views = self.backend.views();
         // If the wait times out or the node is stopping, the newest available view is good enough. Drop the result
-        // before the next line: it holds a read lock, and taking a second one could deadlock with a waiting
-        // writer.
+        // before the next line. The result holds a read lock, and taking a second read lock could deadlock with a
+        // waiting writer.
         drop(timeout(CATCH_UP, views.wait_for(|view| view.revision >= revision)).await);
         self.backend.view()
     }
 }
 
-/// Runs the steps of a change. Each step has its own time limit; all of them end by `deadline`.
+/// Runs the steps of a change. Each step has its own time limit, and `deadline` limits all steps together.
 pub(super) async fn in_time<T>(
     deadline: Instant,
     steps: impl Future<Output = Result<T, ProposeError>>,
@@ -208,7 +208,7 @@ pub(super) fn write_deadline() -> Instant {
 mod tests {
     use super::*;
 
-    /// A read that finds no quorum waits for one. It waits longer while an election may be in progress.
+    /// A read that finds no quorum waits for a quorum. The read waits longer while an election may be in progress.
     #[test]
     fn a_read_and_the_change_after_it_take_less_than_ten_seconds_together() {
         for millis in (0..20_000).step_by(100) {

@@ -64,7 +64,7 @@ pub(super) async fn remove(
     Err(ApiError::unavailable("the task keeps changing: try again"))
 }
 
-/// Why the cluster still needs `task`; `None` if it is only history.
+/// Why the cluster still needs `task`; `None` if the task is only kept as history.
 fn why_needed(view: &View, task: &Task) -> Option<&'static str> {
     let Some(number) = task.slot.run().filter(|_| task.template.standalone().is_none()) else {
         return Some("it does not belong to a job");

@@ -25,7 +25,7 @@ use super::types::{ErrorBody, Outlook, TaskEntry};
 /// several nodes, all of them are selected.
 const FILTERS: &[&str] = &["desired-state", "id", "label", "name", "node", "service"];
 
-/// The result of a task as text; empty if it has not ended, or if its result is unknown.
+/// The result of a task as text; empty if the task has not ended, or if its result is unknown.
 pub(super) fn end(task: &Task) -> String {
     if !task.status.error.is_empty() {
         return task.status.error.clone();

@@ -70,13 +70,13 @@ pub(super) async fn rotate(
     Ok(answer::json(StatusCode::OK, &token_answer(&view, role, token)))
 }
 
-/// Replaces the permanent token of `role`. Returns the new one and a view that has it.
+/// Replaces the permanent token of `role`. Returns the new token, and a view that includes the replacement.
 async fn replace(
     api: &Api,
     write: &Write,
     role: Role,
 ) -> Result<(Arc<View>, String), ProposeError> {
-    // A caller that may not see the new token must not invalidate the old one.
+    // Check the permission first: a caller that may not see the new token must not invalidate the old token.
     api.backend.join_token(role).await?;
     let draw = |rotation| api.backend.draw_token(&write.caller, role, rotation);
     draw(rotation(&api.backend.view(), role) + 1).await?;

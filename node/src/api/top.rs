@@ -42,10 +42,10 @@ pub struct TopEntry {
     #[serde(rename = "NodeID")]
     #[schema(value_type = String)]
     pub node_id: NodeId,
-    /// Why its processes are unknown or incomplete.
+    /// Why the task's processes are unknown or incomplete.
     #[serde(default)]
     pub error: Option<String>,
-    /// Its processes, by id.
+    /// The task's processes, sorted by process id.
     pub processes: Vec<TopProcess>,
 }
 
@@ -53,13 +53,13 @@ pub struct TopEntry {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TopProcess {
-    /// Its process id on its node.
+    /// The process id on the task's node.
     #[serde(rename = "PID")]
     pub pid: u32,
     /// The process id of its parent.
     #[serde(rename = "ParentPID")]
     pub parent: u32,
-    /// The user that runs it.
+    /// The user that runs the process.
     pub user: String,
     /// CPU use over the last half second, in thousandths of one CPU.
     #[serde(rename = "CPUMilli")]

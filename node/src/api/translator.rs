@@ -1,5 +1,5 @@
-//! Additional APIs, each on its own socket. They translate their requests into requests to the native API, so that
-//! every rule is implemented only once.
+//! Additional APIs, each on its own socket. These APIs translate their requests into requests to the native API,
+//! so that every rule is implemented only once.
 
 use std::fmt::Debug;
 use std::io;
@@ -36,8 +36,8 @@ pub type Body = UnsyncBoxBody<Bytes, BodyError>;
 
 /// Another API of the node.
 pub trait Translator: Debug + Send + Sync + 'static {
-    /// The name of its socket, which is in the same directory as the native API's socket and has the same access
-    /// rights.
+    /// The file name of the translator's socket. That socket is in the same directory as the native API's socket,
+    /// and has the same access rights.
     fn socket_name(&self) -> &'static str;
 
     /// Answers a request. `native` has the rights of the client.
@@ -92,8 +92,8 @@ impl Native {
         self.backend.now()
     }
 
-    /// The version and the content of the secret `name`; `None` unless it was made from the Kubernetes Secret
-    /// `owner`, like `Secret/default/db`.
+    /// The version and the content of the secret `name`; `None` unless the secret was made from the Kubernetes
+    /// Secret `owner`, like `Secret/default/db`.
     ///
     /// # Errors
     /// [`ProposeError::Forbidden`] on a worker, and for a client that is not privileged. Another error if no

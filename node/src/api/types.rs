@@ -98,7 +98,7 @@ pub struct Info {
     /// Its cluster.
     #[serde(rename = "ClusterID")]
     pub cluster_id: ClusterId,
-    /// The address at which peers reach it, `ip:port`.
+    /// The address at which peers reach the node, `ip:port`.
     pub node_addr: String,
     /// Its host name.
     pub hostname: String,
@@ -107,20 +107,20 @@ pub struct Info {
     /// Process id of its daemon.
     #[serde(rename = "DaemonPID")]
     pub daemon_pid: u32,
-    /// Whether it is a manager.
+    /// Whether the node is a manager.
     pub control_available: bool,
     /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
     /// The Raft term.
     pub term: Term,
-    /// Number of the cluster's epoch, from 1; each recovery adds one. 0 while this node does not know it.
+    /// Number of the cluster's epoch, from 1; each recovery adds one. 0 while this node does not know the epoch.
     #[serde(default)]
     pub epoch: u64,
     /// The newest revision that was applied here.
     pub revision: Revision,
-    /// Whether it is a voter.
+    /// Whether the node is a voter.
     pub voter: bool,
-    /// The reason why its replica does not take part in consensus; `None` if it does.
+    /// The reason why the node's replica does not take part in consensus; `None` if the replica takes part.
     #[serde(default)]
     pub quarantine: Option<String>,
     /// A warning about a rival cluster, which is a cluster that was split off from this cluster by a second
@@ -130,8 +130,8 @@ pub struct Info {
     /// A warning that replicas have diverging histories and that no history has a majority.
     #[serde(default)]
     pub difference: Option<String>,
-    /// Revisions that were committed on this node and that the cluster no longer has. They are shown for 30 days
-    /// after their loss was detected.
+    /// Revisions that were committed on this node and that the cluster no longer has. The revisions are shown for
+    /// 30 days after their loss was detected.
     #[serde(default)]
     pub lost: Option<String>,
     /// Members that another node tried to impersonate within the last day, using a certificate for a different
@@ -142,7 +142,7 @@ pub struct Info {
     pub data_dir: String,
     /// The program's version.
     pub version: String,
-    /// When its certificate expires.
+    /// When the node's certificate expires.
     pub certificate_expires_at: Timestamp,
     /// The control groups for tasks: `cgroup v2`, `cgroup v1`, `cgroup v1 and v2`, or `none`.
     pub cgroup: String,
@@ -165,9 +165,9 @@ pub struct ReplicaStatus {
     pub node_id: NodeId,
     /// Its host name.
     pub hostname: String,
-    /// Whether it is a voter.
+    /// Whether the node is a voter.
     pub voter: bool,
-    /// Lag behind the leader in log entries; `None` if the leader does not know it.
+    /// Lag behind the leader in log entries; `None` if the leader does not know the lag.
     pub lag: Option<u64>,
 }
 
@@ -191,7 +191,7 @@ pub struct ShortService {
 pub struct ClusterStatus {
     /// This node.
     pub info: Info,
-    /// Whether a majority of the voters answers.
+    /// Whether a majority of the voters responds.
     pub quorum: bool,
     /// Number of voters.
     pub voters: u32,
@@ -220,7 +220,7 @@ pub struct ClusterStatus {
     pub disk_bytes_per_day: Option<u64>,
 }
 
-/// A node whose disk is full. It does not lead the cluster.
+/// A node whose disk is full. Such a node does not lead the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct FullDisk {
@@ -233,7 +233,8 @@ pub struct FullDisk {
     pub reason: String,
 }
 
-/// A node whose replica is excluded from the consensus group until it is readmitted. Its tasks keep running.
+/// A node whose replica is excluded from the consensus group until the replica is readmitted. The node's tasks
+/// keep running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct QuarantinedNode {
@@ -249,13 +250,13 @@ pub struct QuarantinedNode {
 /// The consensus state of a manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum ManagerStatus {
-    /// It is the leader.
+    /// The manager is the leader.
     Leader,
-    /// It is a voter and reachable.
+    /// The manager is a voter and is reachable.
     Reachable,
-    /// It is unreachable, whether it is a voter or not.
+    /// The manager is unreachable. It may or may not be a voter.
     Unreachable,
-    /// It is reachable and has a complete replica, but is not a voter. It replaces a voter that is lost.
+    /// The manager is reachable and has a complete replica, but is not a voter. It takes over if a voter is lost.
     Standby,
 }
 
@@ -266,14 +267,14 @@ pub struct NodeEntry {
     /// The node.
     #[serde(flatten)]
     pub node: Node,
-    /// Its consensus state; only set for managers.
+    /// The node's consensus state; only set for managers.
     pub manager_status: Option<ManagerStatus>,
-    /// Whether it is a voter.
+    /// Whether the node is a voter.
     pub voter: bool,
-    /// The reason why its replica does not take part in consensus; `None` if it does.
+    /// The reason why the node's replica does not take part in consensus; `None` if the replica takes part.
     #[serde(default)]
     pub quarantine: Option<String>,
-    /// Whether it is the node that answered.
+    /// Whether this is the node that served the request.
     #[serde(rename = "Self")]
     pub is_self: bool,
 }
@@ -282,7 +283,7 @@ pub struct NodeEntry {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeUpdate {
-    /// The new role, to promote or demote it.
+    /// The new role, to promote or demote the node.
     pub role: Option<Role>,
     /// The new availability: active, pause or drain.
     pub availability: Option<Availability>,
@@ -307,7 +308,7 @@ pub struct ServiceEntry {
     /// The state of its newest update; `None` before the first one.
     #[serde(default)]
     pub update_status: Option<UpdateStatus>,
-    /// For a job: its active run, otherwise the newest one that was not skipped.
+    /// For a job: its active run. If no run is active, the newest run that was not skipped.
     #[serde(default)]
     pub run_status: Option<RunEntry>,
     /// For a scheduled job: the next due time.
@@ -377,7 +378,7 @@ pub struct TaskEntry {
     pub name: String,
     /// Its service's name.
     pub service_name: String,
-    /// Its node's host name; empty if it has no node.
+    /// The host name of the task's node; empty if the task has no node.
     pub node_hostname: String,
     /// Whether other nodes have the same host name, so that only the id identifies the node.
     #[serde(default)]
@@ -392,19 +393,19 @@ pub struct TaskEntry {
     /// When the task will start, if its start is delayed.
     #[serde(default)]
     pub next_attempt_at: Option<Timestamp>,
-    /// Whether it has the service's current template.
+    /// Whether the task has the service's current template.
     pub current: bool,
     /// Whether every suitable node has rejected this version. The restart policy decides about further attempts.
     #[serde(default)]
     pub rejected_everywhere: bool,
-    /// Its addresses in the networks of the cluster, until it has ended.
+    /// The task's addresses in the networks of the cluster; empty once the task has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<std::net::Ipv4Addr>,
 }
 
 impl TaskEntry {
-    /// The name of its node, with the id if the host name is ambiguous.
+    /// The name of the task's node. The name includes the node's id if the host name is ambiguous.
     pub fn place(&self) -> String {
         let place = |id| place(&self.node_hostname, id, self.node_hostname_shared);
         self.task.node.map_or_else(|| self.node_hostname.clone(), place)
@@ -451,7 +452,7 @@ pub struct LogEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub raw: Option<Data>,
-    /// The reason why lines of the node cannot be read. Such an entry has no line.
+    /// The reason why the node's lines cannot be read. An entry with an error has no line.
     pub error: Option<String>,
     /// Number of tasks that the error affects.
     #[serde(default)]

@@ -1,4 +1,5 @@
-//! `/v1/services/{ref}/rollback`, `pause`, `history` and `diff`: earlier specs of services, and returning to them.
+//! `/v1/services/{ref}/rollback`, `pause`, `history` and `diff`: the earlier specs of services, and rollbacks to
+//! those specs.
 
 use std::collections::BTreeMap;
 
@@ -135,7 +136,7 @@ pub(super) async fn diff(
     Ok(read.answer(&SpecDiff { from: from.version, to: to.version, differences }))
 }
 
-/// The specs of a service, oldest first; at least the current one.
+/// The specs of a service, oldest first. The list always includes the current spec.
 fn records(view: &View, service: &Service) -> Vec<SpecRecord> {
     match view.histories.get(&service.id) {
         Some(history) => history.records().to_vec(),

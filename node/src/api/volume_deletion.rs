@@ -85,8 +85,8 @@ pub(super) async fn remove_local(
                 Ok(StatusCode::NO_CONTENT)
             };
         }
-        // Data can appear on another node only if a service is created or changed. The revision guard refuses the
-        // removal in that case.
+        // Data can appear on another node only if a service is created or changed. If that happens after the check
+        // above, the revision guard refuses the removal.
         let write =
             Write { if_revision: Some(view.revision), caller: write.caller.clone(), ..write };
         let request = RequestId::from_raw(api.backend.draw_id());
@@ -155,7 +155,7 @@ fn check_unused(
     }
 }
 
-/// Asks `node` to delete its data, and waits until the cluster has recorded that.
+/// Asks `node` to delete its data, and waits until the cluster has recorded the deletion.
 async fn delete(
     api: &Api,
     view: &View,
@@ -179,8 +179,8 @@ async fn delete(
             "volume {name} is in use by task {task}: stop it first"
         )));
     }
-    // Check the members' versions before deleting anything. With an older member, the leader would refuse the
-    // node's report of the deletion, but by then the data would be gone.
+    // Check the members' versions before deleting anything. If a member runs an older version, the leader would
+    // refuse the node's report of the deletion, and the data would already be gone by then.
     let mut nodes = view.nodes.values();
     if let Some(old) =
         nodes.find(|it| Format::of_program(&it.description.version) < Format::Seventh)

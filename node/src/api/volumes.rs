@@ -89,7 +89,8 @@ pub(super) async fn copy(
     Ok(client.forward(&api, stream, place))
 }
 
-/// Waits for the tasks on `node` that use `volume` and are stopping, since they may still write their last data.
+/// Waits for the tasks on `node` that use `volume` and are stopping, because these tasks may still write their
+/// last data.
 async fn await_stops(api: &Api, node: NodeId, volume: &Object) -> Result<(), ApiError> {
     let stopping = |view: &View| {
         let mut users = view.tasks_on(node).filter(|task| volumes::uses(task, volume.id));
@@ -117,8 +118,8 @@ fn node_of(
     let given = given.transpose()?.map(|node| node.id);
     if asked.transfer == VolumeTransfer::Import {
         let node = given.unwrap_or(this);
-        // If the user names no node, tasks on all nodes count, because the user expects the volume's tasks to see
-        // the imported data.
+        // If the user names no node, check the tasks on all nodes, because the user then expects all of the
+        // volume's tasks to see the imported data.
         let may_use = |task: &&Arc<Task>| given.is_none() || task.node == given;
         let mut tasks = view.tasks.values().filter(may_use);
         if let Some(task) = tasks.find(|task| volumes::uses(task, volume.id)) {

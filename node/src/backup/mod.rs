@@ -21,8 +21,8 @@ use crate::membership::keys::ManagerKeys;
 pub const FORMAT: u32 = 1;
 /// Maximum size of a manifest. No real manifest is that large.
 const MANIFEST_MAX: usize = 1 << 20;
-/// Maximum revision, index and term of a backup. Larger numbers would leave a recovery no room to increase them.
-/// No real cluster reaches this limit.
+/// Maximum revision, index and term of a backup. A recovery increases these numbers, so larger values could
+/// overflow. No real cluster reaches this limit.
 const HIGHEST: u64 = u64::MAX >> 1;
 const STATE: &str = "state";
 const KEYS: &str = "keys";
@@ -43,15 +43,15 @@ pub struct Manifest {
     pub node_id: NodeId,
     /// The epoch of the cluster.
     pub epoch: u64,
-    /// The revision of its state.
+    /// The revision of the state in the backup.
     pub revision: Revision,
     /// The log index at that revision, including records that do not change the state.
     pub index: u64,
     /// The Raft term at that revision.
     pub term: Term,
-    /// When it was made.
+    /// When the backup was made.
     pub created_at: Timestamp,
-    /// Whether newer changes may be missing, because it was made without a majority.
+    /// Whether newer changes may be missing, because the backup was made without a majority.
     pub stale: bool,
     /// Number of services.
     pub services: u64,
@@ -118,7 +118,7 @@ pub enum BackupError {
     /// The end is missing.
     #[error("the backup is incomplete: it has {have} of {expected} bytes")]
     Truncated {
-        /// Its size in bytes.
+        /// The size of the file in bytes.
         have: u64,
         /// The expected size in bytes.
         expected: u64,
@@ -162,7 +162,7 @@ pub fn sha256(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Creates an archive of the state at `at`. It is not encrypted: see [`envelope::seal`].
+/// Creates an archive of the state at `at`. The archive is not encrypted: see [`envelope::seal`].
 ///
 /// # Errors
 /// When the state cannot be encoded.

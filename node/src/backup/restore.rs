@@ -1,7 +1,7 @@
 //! Restores a backup: founds the next epoch of the cluster in an empty data directory.
 //!
-//! The first node of the epoch is a new node: a backup contains no node's key, so no node can exist twice. If the
-//! restore fails, the directory is unchanged. No daemon is started.
+//! The first node of the epoch is a new node. A backup contains no node keys, so a restore cannot create a
+//! duplicate of an existing node. If the restore fails, the directory is unchanged. No daemon is started.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -36,13 +36,13 @@ use crate::setup::{Prepared, check_port};
 /// Settings of the restored cluster.
 #[derive(Debug, Clone)]
 pub struct RestoreOptions {
-    /// The data directory of its first node.
+    /// The data directory of the cluster's first node.
     pub data_dir: PathBuf,
     /// The UDP address on which the node listens.
     pub listen: SocketAddr,
-    /// The address at which peers reach it.
+    /// The address at which peers reach the node.
     pub advertise: SocketAddr,
-    /// Whether it accepts tasks.
+    /// Whether the node accepts tasks.
     pub availability: Availability,
 }
 
@@ -105,8 +105,8 @@ pub fn restore(
     let node_id = NodeId::from_raw(draw());
     let begun = begin(options, backup, node_id, clock, draw())?;
     let (config, state_sha256) = furnish(claim.path(), options, backup, &begun, clock)?;
-    // Save the settings last, because the directory counts as a node's directory only once the settings exist. A
-    // node that started without the restored state could make workers join an empty cluster.
+    // Save the settings last, because a node can start in the directory as soon as the settings exist. A node that
+    // started without the restored state could make workers join an empty cluster.
     config.save(claim.path()).map_err(SetupError::from)?;
     claim.keep();
     let Begun { at, recovery, .. } = begun;
@@ -130,7 +130,7 @@ struct Begun {
     key: NodeKey,
 }
 
-/// The initial state of the next epoch: the backup's state, in which the new node replaces all managers.
+/// The initial state of the next epoch: the backup's state, with the new node in place of all managers.
 fn begin(
     options: &RestoreOptions,
     backup: &Backup,
@@ -217,7 +217,7 @@ fn peers(machine: &Machine, me: NodeId) -> Peers {
     nodes.filter_map(|node| Some((node.id, node.status.addr.parse().ok()?))).collect()
 }
 
-/// Writes the state and reads it back; returns its hash.
+/// Writes the state and reads it back. Returns the hash of the state.
 fn write(
     dir: &Path,
     backup: &Backup,

@@ -1,4 +1,5 @@
-//! Handles packets above the path MTU as a router does: fragments or refuses them (RFC 791, RFC 1191). Pure.
+//! Handles a packet that exceeds the path MTU as a router does: the packet is fragmented or refused (RFC 791, RFC
+//! 1191). Pure.
 //!
 //! TCP data does not need this module, because it can be segmented to any size.
 
@@ -11,7 +12,8 @@ const HEADER: usize = 20;
 const MORE_FRAGMENTS: u16 = 0x2000;
 const DONT_FRAGMENT: u16 = 0x4000;
 const ICMP: u8 = 1;
-/// The ICMP types of echo reply and echo request. Other types count as errors, which are never answered.
+/// The ICMP types of echo reply and echo request. All other types count as ICMP errors, and an ICMP error is never
+/// answered with another error.
 const ECHOES: [u8; 2] = [0, 8];
 
 /// What to do with a packet that is too large.
@@ -33,8 +35,8 @@ pub(crate) fn oversized(
 ) -> Option<Oversized> {
     if ipv6::is_ipv6(packet) {
         transport(packet).filter(|(_, protocol)| *protocol != TCP)?;
-        // IPv6 routers do not fragment. However, every link has to carry packets of 1,280 bytes, so such packets
-        // are fragmented here if the path is narrower.
+        // IPv6 routers do not fragment. However, every IPv6 link has to carry packets of up to 1,280 bytes, so
+        // such packets are fragmented here if the path MTU is smaller.
         let split =
             || ipv6::fragments(&summed(header, packet)?, most, id).map(Oversized::Fragments);
         return ipv6::too_big(packet, most).map(Oversized::Refusal).or_else(split);
@@ -73,7 +75,7 @@ fn refusal(packet: &[u8], most: usize) -> Vec<u8> {
     answer
 }
 
-/// The packet with its checksum filled in. The kernel offloads the checksum to the device.
+/// The packet with its checksum filled in. The kernel leaves that work to the device (checksum offload).
 fn summed(header: [u8; TUN_HEADER], packet: &[u8]) -> Option<Vec<u8>> {
     let mut whole = packet.to_vec();
     if header[0] & NEEDS_SUM != 0 {

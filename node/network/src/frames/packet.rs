@@ -38,7 +38,8 @@ pub(crate) fn addresses(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     (header[0] >> 4 == 4).then(|| (at(12), at(16)))
 }
 
-/// The length of the IP header with its options, and the protocol after them; `None` if the header is invalid.
+/// The length of the IP header including its options, and the number of the transport protocol; `None` if the
+/// header is invalid.
 pub(super) fn transport(packet: &[u8]) -> Option<(usize, u8)> {
     if ipv6::is_ipv6(packet) {
         return ipv6::after_options(packet).map(|(start, next)| (start, packet[next]));
@@ -146,7 +147,7 @@ pub(crate) fn cut(
     }
 }
 
-/// A packet on its way to the TUN device. It came in one frame, or in several that are joined again.
+/// A packet on its way to the TUN device. The packet arrived in one frame, or is joined from several frames.
 #[derive(Debug, Default)]
 pub(crate) struct Joined {
     packet: Vec<u8>,
@@ -215,8 +216,8 @@ impl Joined {
     }
 }
 
-/// Sets the length and the checksum of the IP header. Writes the sum of the pseudo-header to the TCP checksum,
-/// which the kernel completes.
+/// Sets the length and the checksum of the IP header. Writes the sum of the pseudo-header to the TCP checksum
+/// field. The kernel completes that checksum.
 fn complete(packet: &mut [u8], start: usize, offset: usize) {
     if ipv6::is_ipv6(packet) {
         ipv6::set_length(packet);

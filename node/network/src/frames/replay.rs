@@ -10,7 +10,7 @@ const BITS: u64 = 64;
 pub(super) struct Window {
     /// One above the highest counter.
     next: u64,
-    /// A bit for each recent counter, at the counter modulo [`WINDOW`].
+    /// A bit for each recent counter. The bit's index is the counter modulo [`WINDOW`].
     seen: Vec<u64>,
 }
 

@@ -1,9 +1,10 @@
 //! Encryption of frames.
 //!
 //! A receiver issues a ticket to each sender: a secret, and a number that identifies the sender's frames. The
-//! ticket travels over the mesh. Both sides derive the key from the secret and the sender's [`Start`]. A counter
-//! is never used twice with the same key. If the sender restarts, its new `Start` changes the key. If a ticket is
-//! delivered again, counting continues, because all frames to a node share one counter.
+//! ticket travels over the mesh. Both sides derive the key from the secret and the sender's [`Start`]. Each frame
+//! has a counter value, which is never used twice with the same key. If the sender restarts, its new `Start`
+//! changes the key. If a ticket is delivered twice, the counter is not reset, because all frames to a node share
+//! one counter.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -106,7 +107,7 @@ impl Sealer {
         Self { ticket: ticket.clone(), keys, counter, count: AtomicU64::new(0) }
     }
 
-    /// Whether it was created for this ticket.
+    /// Whether this sealer was created for `ticket`.
     pub(crate) fn is_for(&self, ticket: &Ticket) -> bool {
         self.ticket == *ticket
     }

@@ -18,12 +18,12 @@ const HEADER: usize = 4;
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
 const STATUS: u16 = 3;
-/// The parts of a direction, and the number of its protocol.
+/// The attributes of a direction's tuple, and the attribute for the protocol number.
 const ADDRESSES: u16 = 1;
 const PROTOCOL: u16 = 2;
 const NUMBER: u16 = 1;
 
-/// A kind of conntrack entries.
+/// A kind of conntrack entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flows {
     /// Those of UDP.
@@ -84,7 +84,7 @@ fn filter(flows: Flows) -> Attributes {
     attributes
 }
 
-/// The original tuple of a connection, if it is of this kind and its reply source is stale.
+/// The original tuple of a connection, if the connection is of the kind `flows` and its reply source is stale.
 fn to_delete(
     connection: &[u8],
     flows: Flows,

@@ -58,7 +58,7 @@ impl Wake {
 }
 
 /// Waits up to `timeout` for an event, and then waits until no more events arrive. Returns whether another program
-/// may have changed one of the tables.
+/// may have changed one of the watched nftables tables.
 pub(crate) fn wait(
     links: &[LinkEvents],
     tables: &Watch,

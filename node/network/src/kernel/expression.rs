@@ -1,4 +1,4 @@
-//! The expressions of nftables rules. Each one loads or compares registers, or gives a verdict.
+//! The expressions of nftables rules. An expression loads or compares registers, or gives a verdict.
 //!
 //! The numbers come from `include/uapi/linux/netfilter/nf_tables.h`. Registers have four bytes. A key of several
 //! fields occupies consecutive registers.
@@ -72,18 +72,18 @@ pub(crate) enum Expression {
     Load { value: [u8; 4], at: u32 },
     /// Loads the first twelve bytes of an IPv6 address into three registers.
     LoadPrefix { value: [u8; 12], at: u32 },
-    /// Marks the packet, so that another routing table is used.
+    /// Sets the packet's mark, which selects a different routing table.
     Mark { at: u32 },
     /// Marks its connection.
     MarkConnection { at: u32 },
     /// Sets the conntrack zone of the original direction to the first two bytes of the register. Replies have no
     /// zone, so the kernel changes the source port if two connections would have the same reply tuple.
     Zone { at: u32 },
-    /// Keeps the bits of a mask.
+    /// Keeps only those bits of the register that are set in `mask`.
     Mask { at: u32, mask: Ipv4Addr },
     /// The rule continues if the register has this value.
     Is { at: u32, value: Vec<u8> },
-    /// The rule continues if the register has another value.
+    /// The rule continues if the register does not have this value.
     IsNot { at: u32, value: Vec<u8> },
     /// The rule continues if the key that begins at `at` is in a set.
     In { set: String, at: u32 },
@@ -91,7 +91,7 @@ pub(crate) enum Expression {
     NotIn { set: String, at: u32 },
     /// Replaces the key at `at` by its value in a map.
     Find { map: String, at: u32 },
-    /// Loads the value that a map has for the key at `at` into the registers from `to`.
+    /// Looks up the key at `at` in a map, and loads the value into the registers that begin at `to`.
     FindInto { map: String, at: u32, to: u32 },
     /// Looks up the key at `at` in a map. If the map has a chain for the key, processing continues in that chain.
     Goto { map: String, at: u32 },
@@ -126,7 +126,7 @@ impl Expression {
         });
     }
 
-    /// Its name in the kernel, and its attributes.
+    /// The expression's name in the kernel, and its attributes.
     fn encoded(&self, family: Family) -> (&'static str, Attributes) {
         let mut data = Attributes::default();
         let register = |at: &u32| FIRST_REGISTER + at;
@@ -190,7 +190,7 @@ impl Expression {
         (name, data)
     }
 
-    /// Looks the key at `from` up in a set or a map.
+    /// Looks up the key at `from` in a set or a map.
     fn lookup(&self, name: &str, from: u32) -> (&'static str, Attributes) {
         const INVERTED: u32 = 1;
         let mut data = Attributes::default();

@@ -8,7 +8,7 @@ pub(crate) enum Family {
 }
 
 impl Family {
-    /// Its number in `include/uapi/linux/netfilter.h`.
+    /// The family's number in `include/uapi/linux/netfilter.h`.
     pub(super) fn number(self) -> u8 {
         match self {
             Self::Ipv4 => 2,

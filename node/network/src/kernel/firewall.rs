@@ -61,7 +61,7 @@ pub(crate) enum Value {
 pub(crate) struct Map {
     /// Length of its keys in bytes.
     pub(crate) key: u32,
-    /// Length of its values: `None` for a set, `Some(0)` for chains.
+    /// Length of its values: `None` for a set, `Some(0)` if the values are chains.
     pub(crate) value: Option<u32>,
     pub(crate) elements: BTreeMap<Vec<u8>, Value>,
 }
@@ -188,8 +188,8 @@ impl Firewall {
         }
     }
 
-    /// Whether the two tables differ only in their map elements and in the chains that those elements jump to. The
-    /// name of such a chain determines its rules.
+    /// Whether the two tables differ only in their map elements and in the chains that those elements jump to.
+    /// Such chains need no comparison, because their names determine their rules.
     fn is_like(&self, other: &Self) -> bool {
         let shape = |(name, map): (&String, &Map)| (name.clone(), map.key, map.value);
         let has_hook = |chain: &&Chain| chain.hook.is_some();

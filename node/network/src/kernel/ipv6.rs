@@ -28,9 +28,9 @@ const INTERFACE: u16 = 4;
 const VIA: u16 = 5;
 const FROM: u16 = 7;
 const TABLE: u16 = 15;
-/// The routing table for everything without a table of its own.
+/// The main routing table, which is used unless a rule selects another table.
 const MAIN: u32 = 254;
-/// The protocol number that marks routes as added by this program. Its IPv4 routes have the same number.
+/// The protocol number that marks routes as added by this program. The program's IPv4 routes have the same number.
 const OWN_PROTOCOL: u8 = 83;
 
 /// A setting of an interface in the namespace of the calling thread; `None` if the kernel has no IPv6.
@@ -138,7 +138,7 @@ impl Links {
         self.add_rule(Family::Ipv6, policy.mark)
     }
 
-    /// Removes the existing parts of an IPv6 policy route.
+    /// Removes an IPv6 policy route. Parts that are already missing are ignored.
     pub(crate) fn remove_ipv6_policy_route(&mut self, policy: &PolicyRoute<'_>) -> io::Result<()> {
         let ((hop, route), PolicyRoute { mark, interface, ethernet, .. }) =
             (default_route(policy), *policy);

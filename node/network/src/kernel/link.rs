@@ -38,7 +38,7 @@ pub(crate) struct VethPair<'a> {
 #[derive(Debug)]
 pub(crate) struct Links {
     pub(super) netlink: Netlink,
-    /// An arbitrary socket of this namespace. The ioctl that looks up an interface by name needs one.
+    /// An arbitrary socket of this namespace. The ioctl that looks up an interface by name needs a socket.
     any: std::os::fd::OwnedFd,
 }
 
@@ -86,7 +86,7 @@ impl Links {
         let Some(index) = self.index(name) else { return Ok(()) };
         let header = interface(index, 0);
         let request = Request::new(DELETE_LINK, 0, &header, &Attributes::default());
-        // The interface of an ended container can disappear at any moment.
+        // The interface of a container that has exited can disappear at any moment.
         unless_missing(self.netlink.one(request))
     }
 

@@ -1,4 +1,4 @@
-//! Netlink: requests to the kernel as bytes, and its answers.
+//! Netlink: encodes requests to the kernel, and decodes the kernel's responses.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -54,7 +54,7 @@ impl Attributes {
     }
 
     pub(super) fn nest(&mut self, kind: u16, fill: impl FnOnce(&mut Self)) -> &mut Self {
-        // The content is written in place, and its length afterwards.
+        // Write the content directly into the buffer, and fill in its length afterwards.
         let start = self.0.len();
         fill(self.bytes(kind | NESTED, &[]));
         let length = u16::try_from(self.0.len() - start).unwrap_or(u16::MAX);
@@ -118,7 +118,7 @@ impl Netlink {
     fn open(protocol: Option<Protocol>) -> io::Result<Self> {
         let flags = SocketFlags::CLOEXEC;
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;
-        // Without the privilege, the default size remains.
+        // If this process lacks the privilege to enlarge the buffer, the default size remains.
         set_socket_send_buffer_size_force(&socket, SEND_BUFFER).ok();
         // The kernel chooses the port id.
         bind(&socket, &SocketAddrNetlink::new(0, 0))?;
@@ -214,8 +214,8 @@ impl Message<'_> {
     }
 }
 
-/// Splits a response into messages. Incomplete messages are ignored, unless they are errors. An error repeats the
-/// refused request, so it can be longer than the receive buffer.
+/// Splits a response into messages. Truncated messages are ignored, unless they are errors. An error message
+/// includes a copy of the refused request, so the message can be longer than the receive buffer.
 pub(super) fn messages(mut answer: &[u8]) -> Vec<Message<'_>> {
     let mut messages = Vec::new();
     while let Some((header, _)) = answer.split_first_chunk::<HEADER>() {

@@ -1,4 +1,4 @@
-//! Ports of this host: reserves them, and finds the program that uses one.
+//! Reserves ports of this host, and finds the program that uses a port.
 
 use std::collections::BTreeSet;
 use std::fs;

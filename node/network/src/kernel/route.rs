@@ -21,10 +21,10 @@ const LIST_RULES: u16 = 34;
 const REPLACE: u16 = 0x100;
 const EXCLUSIVE: u16 = 0x200;
 const CREATE: u16 = 0x400;
-/// Address family, and the routing table for everything without a table of its own.
+/// The address family, and the main routing table. The main table is used unless a rule selects another table.
 const IPV4: u8 = 2;
 const MAIN: u32 = 254;
-/// The table with this namespace's own addresses, which the kernel searches first.
+/// The `local` table, which holds this namespace's own addresses. The kernel searches this table first.
 const OWN: u32 = 255;
 /// The protocol number that marks routes and rules as added by this program. 83 is free in
 /// `/etc/iproute2/rt_protos`.
@@ -83,7 +83,7 @@ pub(crate) struct Known {
 /// Policy routing: all packets with one mark go through one next hop.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PolicyRoute<'a> {
-    /// The mark, which is also the number of its routing table.
+    /// The mark, which is also the number of the policy route's routing table.
     pub(crate) mark: u32,
     pub(crate) interface: &'a str,
     /// The address of the next hop. It can be any address that has no other use.
@@ -176,7 +176,7 @@ impl Links {
         unless_missing(self.change_rule(DELETE_RULE, (family, OTHERS), mark, mark))
     }
 
-    /// Removes the existing parts of a policy route.
+    /// Removes a policy route. Parts that are already missing are ignored.
     pub(crate) fn remove_policy_route(&mut self, policy_route: &PolicyRoute<'_>) -> io::Result<()> {
         let PolicyRoute { mark, interface, hop, ethernet } = *policy_route;
         let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };

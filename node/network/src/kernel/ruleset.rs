@@ -13,7 +13,7 @@ const FORWARD: u32 = 2;
 const DROP: u32 = 0;
 /// `struct nfgenmsg` for all address families.
 const ALL: [u8; 4] = [0; 4];
-/// The name of the table in all messages.
+/// The attribute that holds the table's name, in all kinds of messages.
 const TABLE: u16 = 1;
 
 /// The properties of a table that affect forwarded packets.
@@ -56,7 +56,7 @@ pub(crate) fn tables(
     Ok(tables)
 }
 
-/// The table of a message, and its attributes.
+/// The table that a message is about, and the message's attributes.
 fn split(message: &[u8]) -> Option<((u8, String), &[u8])> {
     let (header, attributes) = message.split_first_chunk::<{ ALL.len() }>()?;
     Some(((header[0], text(attributes, TABLE)), attributes))

@@ -15,7 +15,7 @@ const NEW_RULE: u16 = 6;
 const NEW_SET: u16 = 9;
 pub(super) const NEW_ELEMENT: u16 = 12;
 pub(super) const DELETE_ELEMENT: u16 = 14;
-/// The subsystem in a message's kind, and the messages around a transaction.
+/// The subsystem number in a message's kind, and the kinds of the messages that begin and end a transaction.
 const NFTABLES: u16 = 10;
 const BEGIN: u16 = 16;
 const END: u16 = 17;
@@ -94,8 +94,8 @@ impl<'a> Transaction<'a> {
     pub(super) fn chain(&mut self, chain: &Chain) {
         self.add(NEW_CHAIN, |it| {
             it.text(3, &chain.name);
-            // The numbers come from `include/uapi/linux/netfilter.h`. The priorities are just before those of
-            // other programs that translate addresses.
+            // The numbers come from `include/uapi/linux/netfilter.h`. The priorities make these chains run just
+            // before the NAT chains of other programs.
             let (kind, number, priority) = match chain.hook {
                 None => return,
                 Some(Hook::BeforeReassembly) => ("filter", 0, -450),

@@ -10,10 +10,11 @@ use std::os::fd::AsRawFd as _;
 
 use super::link::Ethernet;
 
-/// Length of `struct virtio_net_hdr`, with which every packet begins.
+/// Length of the `struct virtio_net_hdr` at the start of every packet.
 pub(crate) const HEADER: usize = 10;
 
-/// A TUN device. It stays when this process ends, so that the kernel keeps its routes and connections.
+/// A TUN device. The device persists when this process exits, so that the kernel keeps the routes and connections
+/// that use the device.
 #[derive(Debug)]
 pub(crate) struct Tun(File);
 
@@ -41,10 +42,10 @@ const LINK_HEADER: usize = 14;
 const IPV4: [u8; 2] = [8, 0];
 const IPV6: [u8; 2] = [0x86, 0xdd];
 
-/// A packet from a TAP device, with the MAC address of its next hop and its virtio header.
+/// A packet from a TAP device: the MAC address of the next hop, the virtio header, and the packet itself.
 pub(crate) type TapPacket<'a> = (Ethernet, [u8; HEADER], &'a [u8]);
 
-/// A TAP device. Like a [`Tun`], it stays when this process ends.
+/// A TAP device. Like a [`Tun`], the device persists when this process exits.
 #[derive(Debug)]
 pub(crate) struct Tap(File);
 

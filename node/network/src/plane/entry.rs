@@ -1,5 +1,6 @@
-//! The return path of connections from the outside to a container on another node. The packets keep the client's
-//! address, so replies have to return through the entry node.
+//! The return path of connections from the outside to a container on another node. The *entry node* is the node
+//! that the client has connected to. The packets keep the client's address, so replies have to return through the
+//! entry node.
 //!
 //! Each node has a number, which is part of the source MAC address of the packets from that node. The kernel
 //! stores the number as the connection mark, and routes replies by that mark. As a result, this process keeps no
@@ -42,7 +43,8 @@ pub(super) fn numbers<T>(nodes: &BTreeMap<NodeId, T>) -> BTreeMap<NodeId, u32> {
     numbers
 }
 
-/// The number that a node has unless its zone is taken: 27 bits of its random id.
+/// The node's preferred number: 27 bits of its random id. The node gets this number unless another node has taken
+/// the number's zone.
 fn preferred(node: NodeId) -> u32 {
     let raw = node.raw();
     let mixed = (0..4).fold(0, |mixed, part| mixed ^ raw >> (part * 32));

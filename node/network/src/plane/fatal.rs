@@ -1,4 +1,4 @@
-//! Exits the process after a fatal error in any thread. Otherwise packets or answers would be lost silently. The
+//! Exits the process after a fatal error in any thread. Otherwise packets or responses would be lost silently. The
 //! daemon reads the reason and starts a new data plane, which takes over the devices.
 
 use std::fs;

@@ -26,7 +26,7 @@ const BATCH: usize = 65_000;
 const PACKET: usize = 64 + 65_536;
 /// Size of the socket's buffers in bytes, which is enough for bursts.
 const SOCKET_BUFFER: usize = 8 << 20;
-/// The number of buffers for one receiving call.
+/// The number of buffers for one receive call.
 const BUFFERS: usize = 4;
 
 /// Moves packets between the TUN and TAP devices and the UDP socket.
@@ -86,7 +86,7 @@ impl Forwarder {
         Ok(())
     }
 
-    /// Sends the packets to containers of other nodes.
+    /// Sends the packets that are addressed to containers on other nodes.
     fn send_all(&self) {
         let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
         loop {
@@ -127,7 +127,8 @@ impl Forwarder {
         }
     }
 
-    /// Sends one packet to `peer` in as many frames as it needs. An ICMP error for the sender goes to `place`.
+    /// Sends one packet to `peer` in as many frames as necessary. If the packet is refused as too large, the ICMP
+    /// error for its sender is written to the device `place`.
     fn send(
         &self,
         (peer, place): (&Peer, Destination),
@@ -189,8 +190,8 @@ impl Forwarder {
 
     /// Sends a probe with "don't fragment". Returns whether this host can send a datagram of that size.
     fn ask(&self, peer: &Peer, probe: Probe) -> bool {
-        // Other threads may send on the socket while the flag is set. The flag has no effect on frames that fit
-        // the MTU.
+        // Other threads may send frames on the socket while "don't fragment" is set. The flag has no effect on
+        // frames that fit the MTU.
         forbid_fragments(&self.socket).ok();
         let sent = self.tell(peer, Message::Probe(probe.id), probe.size);
         allow_fragments(&self.socket).ok();
@@ -210,7 +211,7 @@ impl Forwarder {
         self.socket.send_to(&frame, self.reachable(peer.place())).map(drop)
     }
 
-    /// The address in the form that the socket takes.
+    /// Converts an address to the form that the socket accepts.
     fn reachable(&self, place: SocketAddr) -> SocketAddr {
         match place.ip() {
             IpAddr::V4(ip) if self.is_ipv6 => (ip.to_ipv6_mapped(), place.port()).into(),

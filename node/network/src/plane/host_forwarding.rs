@@ -1,9 +1,9 @@
 //! Lets the host forward packets to and from containers, but no other packets.
 //!
 //! The host's global setting (`net.ipv4.ip_forward`) stays unchanged. If forwarding is off on an interface, the
-//! interface's setting gets the value [`OWN`], which the kernel treats like 1. A rule drops the packets that are
-//! forwarded from such interfaces, unless the packets are for containers. If another program turns forwarding on,
-//! it overwrites the value with 1, and the rule no longer applies to that interface.
+//! interface's setting gets the value [`OWN`], which the kernel treats like 1. A *guard rule* drops the packets
+//! that are forwarded from such interfaces, unless the packets are for containers. If another program turns
+//! forwarding on, it overwrites the value with 1, and the guard rule no longer applies to that interface.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fs, io};
@@ -13,7 +13,7 @@ use crate::kernel::{
     Chain, Expression, Field, Firewall, Hook, Links, Map, SETTINGS, Table, Value, set,
 };
 
-/// Marks interfaces that forward only for containers.
+/// The value of the `forwarding` setting that marks an interface as forwarding only for containers.
 const OWN: &str = "83";
 const OFF: &str = "0";
 
@@ -29,7 +29,8 @@ pub(super) struct HostForwarding {
 }
 
 impl HostForwarding {
-    /// For the network namespace of the calling thread. `name` is the name of the nftables table.
+    /// Creates an instance for the network namespace of the calling thread. `name` is the name of the nftables
+    /// table.
     pub(super) fn here(name: String) -> io::Result<Self> {
         let (links, table) = (Links::here()?, Table::here(name)?);
         Ok(Self { links, table, is_needed: None, is_done: false })
@@ -43,7 +44,7 @@ impl HostForwarding {
         }
     }
 
-    /// The table with the rule.
+    /// The nftables table that holds the guard rule.
     pub(super) fn table(&self) -> &Table {
         &self.table
     }
@@ -80,7 +81,7 @@ impl HostForwarding {
                 _ => {}
             }
         }
-        // Forwarding must be on only while the rule exists: add the rule first, and remove it last.
+        // Forwarding must be on only while the guard rule exists: add the rule first, and remove it last.
         if is_needed {
             self.table.set(guard(&own, &links))?;
         }

@@ -1,4 +1,4 @@
-//! The settings with which the host forwards IPv6 packets to and from containers.
+//! The settings that let the host forward IPv6 packets to and from containers.
 //!
 //! The host's global setting (`net.ipv6.conf.all.forwarding`) stays unchanged: turning it on would remove the
 //! routes that the host has learned from router advertisements. This module uses the per-interface setting
@@ -21,7 +21,7 @@ fn is_on(interface: &str, setting: &str) -> bool {
     ipv6_setting(interface, setting).is_some_and(|value| value != "0")
 }
 
-/// Whether the host forwards IPv6 packets, or can do so for containers alone.
+/// Whether the host already forwards all IPv6 packets, or can be set up to forward only the packets of containers.
 pub(super) fn is_possible() -> bool {
     is_on("all", "forwarding") || ipv6_setting("all", FORCE).is_some()
 }
@@ -55,13 +55,13 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The guard rule. It covers the interfaces on which this program has turned forwarding on, and drops the
-    /// packets that are forwarded from them, unless the packets are for containers.
+    /// The guard rule. If this program has turned forwarding on for an interface, the rule drops the packets that
+    /// are forwarded from that interface, unless the packets are for containers.
     pub(super) fn guard(&self) -> Firewall {
         guard(&self.own, &self.links)
     }
 
-    /// Turns forwarding off where it is no longer needed. Call it before the rule changes.
+    /// Turns forwarding off where it is no longer needed. Call this method before the guard rule changes.
     pub(super) fn release(&self) -> io::Result<()> {
         self.to_release.iter().try_for_each(|name| {
             let tag = || set(&format!("conf/{name}/tag"), FREE);

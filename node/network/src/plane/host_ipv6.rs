@@ -58,7 +58,7 @@ pub(super) struct HostIpv6 {
 }
 
 impl HostIpv6 {
-    /// For the network namespace of the calling thread. Changes nothing.
+    /// Creates an instance for the network namespace of the calling thread. Changes nothing.
     pub(super) fn here(device: String) -> io::Result<Self> {
         let (wanted, reserved, taken, datagrams) = Default::default();
         Ok(Self {
@@ -83,7 +83,7 @@ impl HostIpv6 {
         topology.leads_to_ipv6(port) || stays && self.wanted.contains_key(&key(port))
     }
 
-    /// Whether [`Self::choose`] would decide about this port as it did last time.
+    /// Whether [`Self::choose`] would make the same decision about this port as in its last call.
     pub(super) fn is_unchanged(&self, topology: &Topology, port: &PublishedPort) -> bool {
         self.wants(topology, port) == self.wanted.contains_key(&key(port))
     }
@@ -146,8 +146,9 @@ impl HostIpv6 {
         Ok(())
     }
 
-    /// Reserves the wanted ports that are free, and releases all other ports. If the node chose a port's number,
-    /// the port is not reserved. It is still tested here, because the node has tested it only for IPv4.
+    /// Reserves the wanted ports that are free, and releases all other ports. A port whose number was chosen by
+    /// the node is not reserved. This method still checks that such a port is free, because the node has checked
+    /// it only for IPv4.
     fn reserve(&mut self) {
         self.reserved.retain(|port, held| self.wanted.get(port) == Some(&held.is_some()));
         let mut before = std::mem::take(&mut self.taken);
@@ -200,8 +201,8 @@ impl HostIpv6 {
             self.table.remove()?;
             self.redirect(BTreeSet::new())?;
             self.prefix = None;
-            // Turn IPv6 off on the link last, because the next process takes that as the sign that nothing is left
-            // to undo.
+            // Turn IPv6 off on the link last. If IPv6 is off on the link, the next data plane assumes that nothing
+            // is left to undo.
             disable_ipv6(&self.device)?;
             self.is_on = false;
         }
@@ -218,7 +219,7 @@ impl HostIpv6 {
         self.table.forget();
     }
 
-    /// Whether the host is set up for ports.
+    /// Whether the host is set up to publish ports over IPv6.
     pub(super) fn is_publishing(&self) -> bool {
         self.prefix.is_some()
     }

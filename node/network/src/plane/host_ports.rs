@@ -10,7 +10,7 @@ use crate::control::TakenPort;
 use crate::kernel::{Connections, Family, Flows, Reservation, holder};
 use crate::topology::PublishedPort;
 
-/// Whether the program that has a port still runs.
+/// Whether the program that has taken a port is still running.
 fn runs(taken: &TakenPort) -> bool {
     let name = taken.process.and_then(|id| fs::read_to_string(format!("/proc/{id}/comm")).ok());
     name.is_some_and(|name| Some(name.trim_end()) == taken.program.as_deref())
@@ -20,8 +20,8 @@ fn runs(taken: &TakenPort) -> bool {
 type Bindings = BTreeMap<u16, BTreeSet<Ipv4Addr>>;
 
 /// Whether a conntrack entry with the reply source `from` may contradict the new bindings of its port. All entries
-/// that forward to containers have the reply source `behind`, so valid entries may be reported too. The next
-/// packet recreates such an entry.
+/// that forward to containers have the same reply source, `behind`, so they cannot be told apart. A valid entry
+/// may therefore be reported as stale. That is harmless, because the next packet recreates the entry.
 fn is_stale(
     [before, now]: [&Bindings; 2],
     from: SocketAddrV4,
@@ -50,15 +50,15 @@ pub(super) struct HostPorts {
 }
 
 impl HostPorts {
-    /// For the network namespace of the calling thread.
+    /// Creates an instance for the network namespace of the calling thread.
     pub(super) fn here() -> io::Result<Self> {
         let (datagrams, reserved, taken) = Default::default();
         Ok(Self { connections: Connections::of(Family::Ipv4)?, datagrams, reserved, taken })
     }
 
-    /// Reserves those of `ports` that are free, and releases all other ports. `of_node` lists the node's own UDP
-    /// ports. They are never published, even while the daemon is down, because a container would then receive the
-    /// packets from other nodes.
+    /// Reserves the free ports in `ports`, and releases all other ports. `of_node` lists the node's own UDP ports.
+    /// The node's own ports are never published, even while the daemon is down, because a container would then
+    /// receive the packets from other nodes.
     pub(super) fn set(&mut self, ports: &[PublishedPort], of_node: &BTreeSet<u16>) {
         let is_of_node = |port: &&PublishedPort| {
             port.protocol == Protocol::Udp && of_node.contains(&port.published)
@@ -88,8 +88,8 @@ impl HostPorts {
                         continue;
                     }
                     let holder = holder(Family::Ipv4, protocol, port);
-                    // If the holder has the same name as this process, it is the data plane of another node on
-                    // this machine. The port then does not count as taken.
+                    // If the process that holds the port has the same name as this process, it is the data plane
+                    // of another node on this machine. The port then does not count as taken.
                     if holder.as_ref().is_none_or(|(name, _)| *name != own) {
                         let (program, process) = holder.unzip();
                         self.taken.push(TakenPort { protocol, port, program, process });

@@ -100,7 +100,7 @@ pub fn readdress(
         if !after.is_empty() {
             set_routes_inside(&mut links, addresses, subnets, &with_ipv6)?;
         }
-        // The kernel removes the routes that have these addresses as their source.
+        // The kernel also removes the routes whose source is one of the removed addresses.
         before.difference(&after).try_for_each(|old| links.remove_address(INSIDE, *old))?;
         if ipv6_after.is_empty() && !ipv6_before.is_empty() {
             links.remove_ipv6_route(&Ipv6Route {
@@ -114,7 +114,7 @@ pub fn readdress(
     after.difference(&before).try_for_each(|new| outside.add_route(&route_to(*new, &device)))?;
     let is_needed = !ipv6_after.is_empty() && ipv6_before != ipv6_after;
     let Some(prefix) = prefix.filter(|_prefix| is_needed) else { return Ok(()) };
-    // The data plane only turns IPv6 on when the kernel has the rules for it.
+    // The data plane turns IPv6 on only after it has installed the IPv6 rules.
     if !within(&namespace, || Ok(is_enabled(OVERLAY)))? {
         return Err(io::Error::other("this node cannot provide IPv6: run `swarm doctor`"));
     }

@@ -43,9 +43,9 @@ pub(super) struct Ipv6Network {
 /// The veth pair of a container.
 #[derive(Debug)]
 pub(super) struct Link<'a> {
-    /// The network namespace of the container, and the name of the interface there.
+    /// The network namespace of the container, and the name of the interface in that namespace.
     pub(super) inside: (&'a File, &'a str),
-    /// The namespace of the containers' network, and the name of the interface there.
+    /// The namespace of the containers' network, and the name of the interface in that namespace.
     pub(super) outside: (&'a Namespace, &'a str),
 }
 
@@ -153,12 +153,13 @@ impl Ipv6Network {
         self.table.patch(&before, &after)
     }
 
-    /// The prefix, while containers can get IPv6 addresses.
+    /// The cluster's prefix; `None` while containers cannot get IPv6 addresses.
     pub(super) fn prefix(&self) -> Option<Prefix> {
         self.prefix
     }
 
-    /// Adds IPv6 to the link of a container that has these IPv4 addresses in networks with IPv6.
+    /// Adds IPv6 to the link of a container. The given IPv4 addresses are the container's addresses in networks
+    /// with IPv6.
     pub(super) fn attach(
         &mut self,
         link: &Link<'_>,
@@ -173,8 +174,9 @@ impl Ipv6Network {
 }
 
 impl Link<'_> {
-    /// Adds the IPv6 forms of these IPv4 addresses, and their routes. `router` has the links of the containers'
-    /// network. The default route is for replies to the clients of published ports. Safe to repeat.
+    /// Adds the IPv6 forms of these IPv4 addresses, and their routes. `router` gives access to the interfaces of
+    /// the containers' network. The default route is for replies to the clients of published ports. Safe to
+    /// repeat.
     pub(super) fn add_ipv6(
         &self,
         router: &mut Links,
@@ -218,7 +220,7 @@ pub(super) fn is_enabled(interface: &str) -> bool {
     ipv6_setting(interface, "disable_ipv6").as_deref() == Some("0")
 }
 
-/// The MAC address of the interface with this IPv4 address. It is locally administered.
+/// A locally administered MAC address for the interface with this IPv4 address.
 pub(super) fn ethernet(address: Ipv4Addr) -> Ethernet {
     let [a, b, c, d] = address.octets();
     [2, 6, a, b, c, d]

@@ -26,7 +26,8 @@ pub fn parse_mac(text: &str) -> Result<[u8; 6], String> {
     }
 }
 
-/// Sets the MAC address of a container. Call it in the container's namespace, after it was attached.
+/// Sets the MAC address of a container. Call it in the container's namespace, after the container has been
+/// attached to its networks.
 ///
 /// # Errors
 /// When the address is invalid, the interface has IPv6, or the kernel refuses.

@@ -63,10 +63,11 @@ pub const ARGUMENT: &str = "data-plane";
 const NAME: &std::ffi::CStr = c"data-plane";
 /// The file that a running data plane locks.
 const LOCK: &str = "lock";
-/// The data plane is better protected from the out-of-memory killer than tasks.
+/// The `oom_score_adj` of the data plane. It makes the out-of-memory killer choose tasks before the data plane.
 const OOM_SCORE: &str = "-500";
 
-/// Runs as a data plane if `arguments` (the program's name first) say so. Call it before any thread is started.
+/// Runs this process as a data plane if `arguments` ask for that. `arguments` begins with the program's name. Call
+/// this function before any thread is started.
 pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     if arguments.nth(1)? != ARGUMENT {
         return None;

@@ -61,7 +61,7 @@ type Note<'a> = &'a mut dyn FnMut(&str, io::Result<()>);
 pub(super) struct ContainerNetwork {
     namespace: Namespace,
     interfaces: Interfaces,
-    /// Links and rules in the containers' network, and in the host's.
+    /// The interfaces and rules of the containers' network. The `host_` fields hold those of the host.
     links: Links,
     table: Table,
     ipv6: Ipv6Network,
@@ -125,8 +125,8 @@ impl ContainerNetwork {
             links.set_up("lo")?;
             links.add_address("lo", GATEWAY)?;
             links.set_ethernet(entry::INTERFACE, entry::OWN)?;
-            // Outside clients can have any address, so turn the reverse path filter off. The other nodes' data
-            // planes have checked the packets.
+            // Outside clients can have any address, so turn the reverse path filter off. The data plane of the
+            // sending node has already checked these packets.
             set(&format!("conf/{}/rp_filter", entry::INTERFACE), "0")?;
             for device in [OVERLAY, entry::INTERFACE] {
                 links.set_mtu(device, MTU)?;
@@ -285,7 +285,7 @@ impl ContainerNetwork {
             .try_for_each(|new| self.links.add_route(&Route::new(*new, OVERLAY)))
     }
 
-    /// Routes replies to outside clients through the nodes at which their connections entered.
+    /// Routes each reply to an outside client through the entry node of the client's connection.
     fn set_policy_routes(&mut self, topology: &Topology) -> io::Result<()> {
         let there: BTreeSet<u32> = self.links.policy_routes(Family::Ipv4)?.into_iter().collect();
         let numbers = entry::numbers(&topology.peers).into_values();
@@ -293,8 +293,8 @@ impl ContainerNetwork {
         for old in there.difference(&wanted) {
             self.links.remove_policy_route(&entry::policy_route(*old))?;
         }
-        // Add the routes of an earlier process again. They lost their next hops when this process set the
-        // interface's MAC address.
+        // Routes that an earlier process has added must be added again. They lost their next hops when this
+        // process set the interface's MAC address.
         let is_missing =
             |number: &&u32| !there.contains(number) || !self.policy_routes.contains(number);
         for new in wanted.iter().filter(is_missing) {
@@ -333,7 +333,8 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Adds IPv6 to the interface of a container that has these addresses in networks with IPv6.
+    /// Adds IPv6 to the interface of a container. The given addresses are the container's addresses in networks
+    /// with IPv6.
     pub(super) fn attach_ipv6(
         &mut self,
         task: TaskId,

@@ -17,7 +17,7 @@ use crate::time::now;
 /// Time limit for measuring the paths to all nodes.
 const MEASURED_WITHIN: Duration = Duration::from_millis(500);
 
-/// The signals between this thread and the others.
+/// The signals between this thread and the other threads.
 #[derive(Debug, Default)]
 pub(super) struct Paths {
     /// Whether the thread sleeps until the next packet.
@@ -27,7 +27,7 @@ pub(super) struct Paths {
 }
 
 impl Paths {
-    /// Wakes the thread for a packet to another node.
+    /// Wakes the thread, because a packet is being sent to another node.
     pub(super) fn note_packet(&self) {
         if self.rests.load(Ordering::Relaxed) {
             self.check();
@@ -61,8 +61,9 @@ impl Paths {
                     silent = now_silent;
                     change();
                 }
-                // The pauses between probes to a silent node are long. They must not delay the checks of other
-                // nodes, so a packet has to wake the thread during such a pause.
+                // The pauses between probes to a silent node are long, and must not delay the checks of other
+                // nodes. The thread therefore counts as sleeping during such a pause, so that the next packet
+                // wakes it.
                 let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
                 let has_rested = self.rests.swap(rests, Ordering::Relaxed);
                 // Check once more before sleeping. A packet that was sent during these checks was not counted, and

@@ -29,16 +29,16 @@ struct Sealers {
 pub(super) struct Peer {
     pub(super) node: NodeId,
     place: Mutex<SocketAddr>,
-    /// The address that the cluster knows.
+    /// The node's address according to the cluster state.
     expected: Mutex<SocketAddr>,
     sealers: Mutex<Sealers>,
     /// The counter of the next frame to the node. All keys share this counter.
     pub(super) counter: Arc<AtomicU64>,
-    /// The first frame that arrives with this ticket number confirms the next key; 0 if no key awaits
+    /// The ticket number that confirms the next key when a frame arrives with that number; 0 if no key awaits
     /// confirmation.
     confirms: AtomicU32,
     path: Mutex<Path>,
-    /// The present result of `path`, for the threads that forward packets.
+    /// A copy of the size limit in `path`, for the threads that forward packets.
     limit: AtomicUsize,
     is_measured: AtomicBool,
     /// Milliseconds from `born` to the node's last frame; 0 before its first frame.
@@ -107,7 +107,7 @@ impl Peer {
         }
     }
 
-    /// Records authentic frames with this ticket.
+    /// Records that authentic frames with this ticket number have arrived.
     pub(super) fn heard(&self, ticket: u32, bytes: u64) {
         self.answered.store(self.sent.load(Ordering::Relaxed), Ordering::Relaxed);
         self.received.fetch_add(bytes, Ordering::Relaxed);
@@ -163,7 +163,7 @@ impl Peer {
         result
     }
 
-    /// The size of the largest datagrams that reach the node, and whether that is certain.
+    /// The size of the largest datagram that reaches the node, and whether that size is certain.
     pub(super) fn limit(&self) -> (usize, bool) {
         (self.limit.load(Ordering::Relaxed), self.is_measured.load(Ordering::Relaxed))
     }

@@ -19,8 +19,9 @@ use crate::topology::Topology;
 
 /// The number of tickets for one node that are valid at the same time.
 const TICKETS_MAX: usize = 4;
-/// How long a replaced ticket stays valid. Tickets that were issued within this time do not replace each other: if
-/// two nodes start an exchange at once, the tickets may arrive in either order.
+/// How long a replaced ticket stays valid. Two tickets that are issued less than this time apart do not replace
+/// each other. The reason is that two nodes may start a key exchange at the same moment, and the tickets can then
+/// arrive in either order.
 const OVERLAP: Duration = Duration::from_secs(30);
 
 /// A ticket that this node has issued.
@@ -82,7 +83,7 @@ impl Routes {
         self.entries.get(&number)
     }
 
-    /// The sender of frames with this ticket, and the key for them.
+    /// The node that sends frames with this ticket number, and the key that opens those frames.
     pub(super) fn from(&self, ticket: u32) -> Option<(&Arc<Peer>, &Arc<Opener>)> {
         let issued = self.issued.get(&ticket)?;
         Some((&issued.peer, issued.opener.as_ref()?))
@@ -120,8 +121,8 @@ impl Routes {
     }
 
     /// Whether an outside client can have this address. An unknown address inside a network is either forged, or
-    /// belongs to a task that this node does not know yet. Dropping its packet is safe, because such a task
-    /// retransmits.
+    /// belongs to a task that this node does not know yet. Dropping a packet from such an address is safe, because
+    /// a real task retransmits the packet.
     fn may_be_outside(&self, address: Ipv4Addr) -> bool {
         let is_in_network = self.subnets.iter().any(|subnet| subnet.contains(address));
         !is_in_network && !address.is_loopback() && !self.local.contains(&address)
@@ -184,8 +185,8 @@ impl Peers {
         });
     }
 
-    /// Replaces the task addresses in one part of the topology with the addresses in its new version. `places` are
-    /// the addresses of all nodes.
+    /// Applies a change in one part of the topology: replaces the task addresses in `before` with those in
+    /// `after`. `places` are the addresses of all nodes.
     pub(super) fn change_tasks(
         &self,
         [before, after]: [&Topology; 2],

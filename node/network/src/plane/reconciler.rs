@@ -29,7 +29,8 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Interval at which the host's IPv6 settings are checked while it publishes ports. Writing 0 to
 /// `net.ipv6.conf.all.forwarding` clears `force_forwarding`, and causes no event if the value was 0 already.
 const IPV6_CHECK: Duration = Duration::from_secs(10);
-/// If this many tasks start or end at once, rewriting the host's tables is cheaper than watching them.
+/// If this many tasks start or end at once, watching the host's tables would slow the update down. It is cheaper
+/// to pause the watch and to rewrite those tables afterwards.
 const MANY: usize = 1000;
 
 /// The network and its desired state.
@@ -42,7 +43,7 @@ struct State {
     wanted: Option<Topology>,
     /// The silent nodes that the rules avoid.
     avoided: BTreeSet<NodeId>,
-    /// The number of tasks on other nodes at the last complete change.
+    /// The number of tasks on other nodes when the whole topology was last applied.
     size: usize,
     problems: Vec<String>,
     is_removed: bool,
@@ -56,7 +57,8 @@ impl State {
     }
 }
 
-/// Whether applying the topology again may solve one of `problems`. A kernel without IPv6 is only reported.
+/// Whether applying the topology again may solve one of `problems`. If the kernel has no IPv6, that problem is
+/// reported but causes no retry.
 fn needs_retry(problems: &[String]) -> bool {
     problems.iter().any(|problem| !problem.contains(NO_IPV6))
 }
@@ -144,7 +146,8 @@ impl Reconciler {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adapts the kernel and the names to the wanted topology. Tasks on silent nodes get no new connections.
+    /// Adapts the kernel's state and the DNS names to the wanted topology. Tasks on silent nodes get no new
+    /// connections.
     fn apply(&self, state: &mut State) {
         let State { network, forwarding, wanted, avoided, size, problems, .. } = state;
         let Some(topology) = wanted else { return };

@@ -64,7 +64,7 @@ impl Plane {
                 }
                 io::Result::Ok(())
             };
-            // Errors are ignored: a client without an answer retries.
+            // Ignore errors: a client that gets no response retries.
             let thread =
                 thread::Builder::new().name("control".to_owned()).spawn(move || drop(answer()));
             thread.map(drop).unwrap_or_default();

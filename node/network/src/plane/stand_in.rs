@@ -1,4 +1,5 @@
-//! A network namespace with the addresses of a task that runs elsewhere, so that the daemon can answer for it.
+//! A network namespace with the addresses of a task that runs elsewhere, so that the daemon can accept connections
+//! on the task's behalf.
 
 use std::collections::BTreeMap;
 use std::fs::File;

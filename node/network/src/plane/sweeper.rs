@@ -1,7 +1,7 @@
 //! A thread that deletes stale conntrack entries. Such entries keep clients from reaching a running task.
 //!
-//! Each search takes milliseconds, so changes of the topology do not wait for it. One search can cover several
-//! changes.
+//! Each search of the conntrack table takes milliseconds, so changes of the topology do not wait for the search.
+//! One search can cover several changes.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -18,7 +18,7 @@ use crate::kernel::{Connections, Family, Flows};
 use crate::time::pause_before_sweep;
 use crate::topology::Topology;
 
-/// The least time between two searches.
+/// The minimum time between two searches.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed search.
 const RETRY: Duration = Duration::from_secs(2);
@@ -48,8 +48,8 @@ impl State {
     }
 }
 
-/// The handle of the thread. Call its methods only after the rules have changed. Until then, new packets would
-/// recreate the deleted entries.
+/// The handle of the thread. Call its methods only after the nftables rules have been updated. Under the old
+/// rules, new packets would recreate the deleted entries.
 #[derive(Debug, Default)]
 pub(super) struct Sweeper {
     state: Mutex<State>,
@@ -84,8 +84,8 @@ impl Sweeper {
         }
     }
 
-    /// Replaces the topology. The UDP clients of ended tasks then reach other tasks; a rule resets TCP
-    /// connections.
+    /// Replaces the topology. The UDP clients of ended tasks then reach other tasks. TCP connections to ended
+    /// tasks are reset by an nftables rule.
     pub(super) fn set(&self, topology: &Topology) {
         let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
         self.update(|state| {

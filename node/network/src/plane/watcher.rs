@@ -1,11 +1,11 @@
-//! The connection that the daemon keeps open. It closes when this process exits, so the daemon notices the exit at
-//! once.
+//! The connection that the daemon keeps open to the data plane. The connection closes when this process exits, so
+//! the daemon notices the exit at once.
 
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
 use std::sync::{Mutex, PoisonError};
 
-/// Notifies the daemon over that connection.
+/// Notifies the daemon over the connection that the daemon keeps open.
 #[derive(Debug, Default)]
 pub(super) struct Watcher(Mutex<Option<UnixStream>>);
 

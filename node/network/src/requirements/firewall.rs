@@ -49,7 +49,7 @@ fn names(rule: &[u8], interface: &str) -> bool {
     has(ALL) || has(interface.as_bytes())
 }
 
-/// The firewall that drops packets with this table. Pure.
+/// The firewall that owns this table, if the table drops the packets of containers. Pure.
 fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
     // The numbers come from `include/uapi/linux/netfilter.h`.
     let family = match family {

@@ -11,7 +11,7 @@ use crate::kernel::{
 /// The name of the device and the table that are created for the trial.
 const TRIAL: &str = "trial";
 
-/// A feature that the kernel does not have, or does not give to this process.
+/// A feature that the kernel lacks, or that this process is not allowed to use.
 #[derive(Debug)]
 pub struct Missing {
     /// Its name in messages.
@@ -64,7 +64,7 @@ fn pair() -> io::Result<()> {
     })
 }
 
-/// A rule for each feature of nftables that is a module of its own.
+/// A test rule for each nftables feature that is a separate kernel module.
 fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 8] {
     let read = |what| Expression::Read { what, at: 0 };
     let redirect = Expression::Dnat { at: 0, has_port: false };

@@ -23,7 +23,7 @@ use super::machine::OTHER;
 
 /// The number of tasks of the service `many`.
 pub(super) const MANY: u8 = 100;
-/// The mesh and the frames have these ports, on the host and on another node.
+/// The ports of the mesh and of frames. The host and another node use the same ports.
 pub(super) const MESH: u16 = 2377;
 pub(super) const FRAMES: u16 = 2378;
 
@@ -86,7 +86,7 @@ impl Host {
         Self { name, node, dir, plane, client, topology: Mutex::new(topology()) }
     }
 
-    /// The interface to its containers.
+    /// The host's interface to its containers.
     pub(super) fn interface(&self) -> String {
         swarm_network::interface(&self.node.to_string())
     }
@@ -223,7 +223,7 @@ fn topology() -> Topology {
     Topology { networks, closed, ..Topology::default() }
 }
 
-/// Whether this machine has what the tests need; otherwise says what is missing.
+/// Whether this machine meets the requirements of the tests. If not, prints what is missing.
 pub(super) fn is_able() -> bool {
     match rustix::process::geteuid().is_root() {
         true => has(Path::new("/dev/net/tun")),

@@ -1,4 +1,4 @@
-//! Another machine, at the other end of the host's wire.
+//! Another machine, at the other end of the host's network link.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::host::{Host, within};
 
-/// The addresses of the host and of the machine on the wire.
+/// The addresses of the host and of the other machine on their link.
 pub(super) const HOST: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 pub(super) const OTHER: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 2);
 /// Another address of the machine, which the cluster does not know.

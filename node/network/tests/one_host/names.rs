@@ -1,4 +1,4 @@
-//! The DNS server of containers, asked by clients that misbehave.
+//! Tests the containers' DNS server with clients that misbehave.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
@@ -9,7 +9,7 @@ use super::servers::{Behaviour, Upstream};
 
 const SERVER: (&str, u16) = ("127.0.0.11", 53);
 
-/// A question for an address.
+/// A DNS query for an address.
 fn question(number: u8, name: &str) -> Vec<u8> {
     let mut message = vec![number, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
@@ -20,7 +20,7 @@ fn question(number: u8, name: &str) -> Vec<u8> {
     message
 }
 
-/// Sends a question over UDP. Returns the response code and the last byte of the answer.
+/// Sends a query over UDP. Returns the response code and the last byte of the answer.
 fn ask(container: &Container, name: &str) -> (u8, u8) {
     container.within(|| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
@@ -71,7 +71,7 @@ fn one_container_does_not_take_the_answers_of_others() {
     let [good, silent] =
         [Behaviour::Good, Behaviour::Silent].map(|behaviour| Upstream::start(&host, behaviour));
     let (greedy, modest) = (host.container(&[&silent]), host.container(&[&good]));
-    // More open questions and connections than the server can have.
+    // Open more queries and connections than the server's limits allow.
     let open = greedy.within(|| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.connect(SERVER).unwrap();

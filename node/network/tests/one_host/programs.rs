@@ -16,11 +16,12 @@ struct Resolver {
     name: &'static str,
     program: PathBuf,
     arguments: Vec<String>,
-    /// Whether it asks again over TCP for a long answer.
+    /// Whether the resolver repeats its query over TCP if the answer is too long for UDP.
     has_tcp: bool,
 }
 
-/// The resolvers of this machine. Those of musl, Go and Java need their compilers.
+/// The resolvers that are available on this machine. The resolvers of musl, Go and Java are included only if their
+/// compilers are installed.
 fn resolvers(dir: &Path) -> Vec<Resolver> {
     let compile = |compiler: &str, arguments: &[&str]| {
         let mut command = Command::new(compiler);

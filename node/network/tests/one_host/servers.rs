@@ -13,13 +13,13 @@ pub(super) enum Behaviour {
     /// Answers with an address that ends with 9.
     Good,
     Silent,
-    /// Says that it cannot help.
+    /// Responds with an error.
     Failing,
     /// Sends messages that are not valid answers, and then the correct answer.
     Lying,
 }
 
-/// The address of a server. It runs until the test ends.
+/// The address of a server. The server runs until the test ends.
 pub(super) struct Upstream(String);
 
 impl Upstream {

@@ -31,7 +31,7 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, S
     }
 }
 
-/// A network namespace with an address that the other host reaches, and its data plane.
+/// A network namespace and its data plane. The namespace has an address that the other host can reach.
 pub(crate) struct Host {
     pub(crate) name: String,
     pub(crate) address: Ipv4Addr,
@@ -124,7 +124,7 @@ impl Host {
         command
     }
 
-    /// What a container prints.
+    /// Runs a program in a container, and returns its output.
     pub(crate) fn asks(&self, (task, address): (TaskId, Ipv4Addr), program: &[&str]) -> String {
         let output = self.container(task, address, program).output().unwrap();
         let text = [output.stdout, output.stderr].concat();
@@ -304,7 +304,7 @@ impl Plan {
     }
 }
 
-/// Whether this machine has what the tests need; otherwise says what is missing.
+/// Whether this machine meets the requirements of the tests. If not, prints what is missing.
 pub(crate) fn is_able() -> bool {
     let missing = if !rustix::process::geteuid().is_root() {
         "root"

@@ -98,7 +98,7 @@ pub(crate) fn transfer(mut from: &TcpStream, mut to: &TcpStream) {
     assert!(sent == received);
 }
 
-/// What a command prints in a network namespace.
+/// Runs a command in a network namespace, and returns its output.
 pub(crate) fn prints(place: &Place, line: &str) -> String {
     let output = place.run(|| Command::new("sh").args(["-c", line]).output().unwrap());
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
@@ -321,7 +321,7 @@ fn a_running_container_gains_and_loses_ipv6_with_a_network() {
         [(PLAIN, 1), (SHOP, 2)].map(|(of, it)| Place::container(&mut a, task(of, it)));
     let [own_pid, other_pid] = [0, 1].map(|at: usize| a.children[at].id());
     let _servers = [&moving, &near].map(listen);
-    // The rules already allow the first address of each network.
+    // The topology already lists the first address of each network, so the rules allow these addresses.
     let all = topology(&Plan::new(), &a, &b, &[2]);
     let subnets: BTreeMap<_, _> = all.networks.iter().map(|(id, it)| (*id, it.subnet)).collect();
     let join = |pid: u32, networks: &[u8]| {
@@ -382,8 +382,8 @@ fn a_kernel_without_ipv6_only_affects_the_networks_that_need_it() {
     let refusal = a.asks(task(SHOP, 1), &["echo", "runs"]);
     assert!(refusal.contains("the kernel has no IPv6"), "{refusal}");
     assert_eq!(a.asks(task(PLAIN, 1), &["echo", "runs"]), "runs\n");
-    // The data plane has its own mounts, so it cannot remove the network namespace from the mounts of the test.
-    // Replace it with a normal data plane.
+    // The data plane has its own mount namespace, so it cannot unmount the network namespace for the test. Replace
+    // this data plane with a normal one.
     a.client.ask(&Request::End, PATIENCE).unwrap();
     a.plane.wait().unwrap();
     a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);

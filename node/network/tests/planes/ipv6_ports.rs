@@ -28,7 +28,7 @@ struct Site {
     _outsider: Outsider,
 }
 
-/// Whether the kernel can forward the packets of single interfaces.
+/// Whether the kernel can turn IPv6 forwarding on for individual interfaces.
 fn can_force() -> bool {
     Path::new("/proc/sys/net/ipv6/conf/all/force_forwarding").exists()
 }
@@ -71,7 +71,7 @@ fn a_port_leads_to_tasks_on_all_hosts_which_see_the_ipv6_client() {
     let home = tempfile::tempdir().unwrap();
     let Site { hosts: [a, b], client, .. } = &mut site(home.path());
     let mut plan = Plan::new();
-    // The port gets its first task in a change.
+    // An incremental change of the topology gives the port its first task.
     set([a, b], &[]);
     exchange_keys([a, b]);
     let [near, far] = [Place::container(a, task(SHOP, 2)), Place::container(b, task(SHOP, 3))];
@@ -160,7 +160,8 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
     {
         asking.send_to(format!("{to:?}").as_bytes(), to).unwrap();
     }
-    // A client cannot pose as a task, with either kind of address.
+    // A client cannot pose as a task, whether it uses an address with the cluster's prefix or an IPv6 form of the
+    // task's IPv4 address.
     let mapped = task(SHOP, 1).1.to_ipv6_mapped().segments();
     let compatible = Ipv6Addr::new(0, 0, 0, 0, 0, 0, mapped[6], mapped[7]);
     for from in [address(SHOP, 1), prefix().address([10, 1, 1, 1].into()), compatible] {

@@ -31,7 +31,7 @@ impl Outsider {
         Place::named(&self.0).socket(&format!("{}:{port}", Self::ADDRESS))
     }
 
-    /// Starts a client. Each line on its input is a question for `ask-udp`.
+    /// Starts a client. In the mode `ask-udp`, the client sends a request for each line of its input.
     pub(crate) fn client(&self, how: &str, server: &str) -> Child {
         let mut client = on(&self.0, &program());
         client.args([how, server]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -46,7 +46,7 @@ impl Outsider {
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
     }
 
-    /// Asks until the answer is as expected.
+    /// Repeats a request until the response is as expected.
     pub(crate) fn expect(&self, how: &str, server: &str, is_expected: impl Fn(&str) -> bool) {
         eventually(&format!("{how} {server}"), || match self.asks(how, server) {
             answer if is_expected(&answer) => Ok(()),

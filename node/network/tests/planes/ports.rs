@@ -169,7 +169,7 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
             if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
         };
         let table = a.inside();
-        // The data plane does not watch the host while it loads so many tasks.
+        // The data plane pauses its watch of the host's rules while it loads this many tasks.
         let mut large = plan.topology(&a, &b, &[1]);
         large.remote.extend((0..1500).map(|at| (Ipv4Addr::from(0x0a4f_0000 + at), b.node)));
         a.set(large);

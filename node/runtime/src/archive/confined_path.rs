@@ -1,4 +1,4 @@
-//! Opens paths below a directory, and nothing outside of it.
+//! Opens paths below a directory. Paths that resolve outside of the directory are refused.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
@@ -10,7 +10,7 @@ use super::ArchiveError;
 
 /// Maximum number of attempts if a path is renamed while the kernel resolves it.
 const TRIES: u32 = 100;
-/// Mode of directories that an archive does not contain.
+/// The mode for parent directories that have no entry in the archive.
 const DIR_MODE: u32 = 0o755;
 
 /// Opens `path` below `root`, following only links that stay inside; an empty path is `root` itself.
@@ -27,7 +27,7 @@ pub(super) fn open(root: impl AsFd, path: &Path, flags: OFlags) -> Result<OwnedF
     Err(last)
 }
 
-/// Opens a directory as a root for later calls. It need not be readable.
+/// Opens a directory as a root for later calls. The directory need not be readable.
 ///
 /// # Errors
 /// When `path` does not exist, or is not a directory.
@@ -37,7 +37,7 @@ pub fn enter(path: &Path) -> Result<OwnedFd, ArchiveError> {
         .map_err(|error| ArchiveError::at("enter", path, error))
 }
 
-/// Opens a directory below `root`, as a base for names in it.
+/// Opens a directory below `root`. The descriptor serves as a base for looking up the directory's entries.
 pub(super) fn open_dir(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
     open(root, path, OFlags::PATH | OFlags::DIRECTORY)
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-/// An error during a copy. Everything before the error was copied, and nothing after it.
+/// An error during a copy. All entries before the error were copied, and no later entries.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The path escapes from the directory, through `..` or a link.
@@ -47,7 +47,7 @@ pub enum ArchiveError {
 /// Maximum number of characters of a path that are shown.
 const SHOWN_MAX: usize = 300;
 
-/// A path for a terminal: on one line, without control characters.
+/// Formats a path for a terminal: on one line, without control characters.
 pub(super) fn plain(path: &Path) -> String {
     let text = path.to_string_lossy();
     let mut all = text.chars();

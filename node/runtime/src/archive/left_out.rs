@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::error::plain;
 
-/// Maximum number of files that are named; the others are only counted.
+/// Maximum number of files that are listed by name. Further files are only counted.
 const NAMED_MAX: usize = 100;
 
 /// The skipped files: sockets, whose copies would be useless, and links that could point outside the directory.

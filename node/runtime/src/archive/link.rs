@@ -33,8 +33,8 @@ pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<Path
 /// target path, now or later.
 ///
 /// # Errors
-/// When the link points outside the directory, or when its target cannot be determined. For example, the meaning
-/// of `b/..` depends on whether `b` is a link.
+/// When the link points outside the directory, or when its target cannot be determined. For example, the target
+/// `b/..` cannot be determined, because it depends on whether `b` is a link.
 pub(super) fn check(path: &Path, target: &Path, shown: &Path) -> Result<(), ArchiveError> {
     let mut above = path.components().count().saturating_sub(1);
     let mut is_down = false;

@@ -21,7 +21,7 @@ pub struct FileFacts {
     pub mode: u32,
     /// Its last change, in seconds since 1970.
     pub modified: i64,
-    /// Its path without links. For a link, the path of its target.
+    /// The file's path with all links resolved. For a link, this is the path of the target.
     pub resolved: String,
 }
 
@@ -31,7 +31,7 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> ArchiveError {
     }
 }
 
-/// `path` without links, relative to the working directory.
+/// `path` with all links resolved, relative to the working directory.
 fn resolved(path: &Path) -> Result<PathBuf, ArchiveError> {
     let here = fs::canonicalize(".").map_err(failed(path))?;
     let found = fs::canonicalize(path).map_err(failed(path))?;
@@ -39,8 +39,8 @@ fn resolved(path: &Path) -> Result<PathBuf, ArchiveError> {
     inside.map_err(|_outside| ArchiveError::at("look at", path, Errno::XDEV))
 }
 
-/// Resolves the links in `path`, and returns it relative to the working directory. A link in the last component is
-/// followed only if the path ends with `/` or `/.`.
+/// Resolves the links in `path`, and returns the result relative to the working directory. A link in the last
+/// component is followed only if the path ends with `/` or `/.`.
 pub(super) fn place(path: &str) -> Result<PathBuf, ArchiveError> {
     let whole = PathBuf::from(format!("./{}", path.trim_start_matches('/')));
     let is_followed = path.ends_with('/') || path.ends_with("/.");

@@ -1,9 +1,9 @@
 //! Copies files from and to one directory as a tar stream, for `swarm cp`. Files outside of the directory are
 //! never accessed. For [`Transfer::Restore`], that directory is the root of a container.
 //!
-//! The kernel confines every path lookup to the directory (`openat2`), so no link can escape from it, even if
-//! links change during the copy. The error names the first refused entry, and nothing after that entry is read or
-//! written.
+//! The kernel confines every path lookup to the directory (`openat2`), so no link can escape from the directory,
+//! even if links change during the copy. If an entry is refused, the error names that entry, and no later entry is
+//! read or written.
 
 mod confined_path;
 mod error;
@@ -59,7 +59,7 @@ pub enum Transfer {
         /// A file, a directory or a link.
         path: String,
     },
-    /// Writes the files of a tar stream with their owners and modes, and links with any target. Only for
+    /// Writes the files of a tar stream with their owners and modes. Links may have any target. Only for
     /// containers.
     Restore {
         /// An existing directory. Absolute names in the archive are relative to it.

@@ -22,7 +22,7 @@ const DEPTH_MAX: usize = 200;
 const SYSFS_MAGIC: rustix::fs::FsWord = 0x6265_6572;
 
 /// Writes `path`, which is relative to `root`, as a tar stream to `out`. The names in the archive begin with the
-/// last component of the path. If the path ends with `/.` or is `root` itself, they begin with `.` instead.
+/// last component of the path. If the path ends with `/.` or is `root` itself, the names begin with `.` instead.
 ///
 /// # Errors
 /// At the first file that cannot be read or packed.
@@ -62,7 +62,7 @@ pub fn pack_as(
     packer.finish(packed)
 }
 
-/// Packs `path` below the working directory `root`, like [`pack`]. If it is a link, the link itself is packed.
+/// Packs `path` below the working directory `root`, like [`pack`]. If `path` is a link, the link itself is packed.
 ///
 /// # Errors
 /// At the first file that cannot be read or packed.

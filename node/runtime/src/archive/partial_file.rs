@@ -1,5 +1,5 @@
-//! Keeps a new file under a temporary name until it is complete. Only then does it replace an existing file with
-//! the final name, so the existing file survives a failed copy.
+//! Keeps a new file under a temporary name until the file is complete. Only the complete file replaces an existing
+//! file with the final name, so the existing file survives a failed copy.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -32,8 +32,8 @@ impl<'a> Part<'a> {
         &self.name
     }
 
-    /// Creates a file with `mode`, reduced by the umask. If the file system supports it, the file has no name at
-    /// all, so that nothing remains if this process is killed.
+    /// Creates a file with `mode`, reduced by the umask. If the file system supports unnamed files, the file is
+    /// created without a name, so that nothing remains if this process is killed.
     pub(super) fn file(&self, mode: Mode) -> Result<NewFile, Errno> {
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
         if let Ok(file) = openat(self.dir, ".", flags | OFlags::TMPFILE, mode) {

@@ -37,12 +37,12 @@ pub enum Owners {
     User(String),
 }
 
-/// [`Owners`] with the ids of the user.
+/// [`Owners`], with the user name resolved to ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ownership {
     /// The user and the group of all files; `None` keeps the owners in the archive.
     pub(crate) ids: Option<(u32, u32)>,
-    /// Whether it is an error if a file cannot get its owner.
+    /// Whether a failure to set a file's owner is an error.
     pub(crate) is_required: bool,
 }
 
@@ -97,7 +97,8 @@ impl Rights {
             Err(error) => Err(ArchiveError::at("set the mode of", path, error)),
         };
         set_mode(self.mode & !SET_ID)?;
-        // Add the set-ID bits only if the file got its owner. Otherwise the file would become set-user-ID root.
+        // Add the set-ID bits only if the owner was set successfully. Otherwise the file would become set-user-ID
+        // root.
         if self.give(&file, path)? && self.mode & SET_ID != 0 {
             set_mode(self.mode)?;
         }

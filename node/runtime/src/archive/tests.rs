@@ -116,8 +116,8 @@ fn several_entries_get_no_new_name_and_a_cut_archive_is_refused() {
     let mut builder = Builder::new(Vec::new());
     builder.append_data(&mut header, "new", &[7; 9000][..]).unwrap();
     let long = builder.into_inner().unwrap();
-    // At this length, the archive has all its files but no end mark, so a reader must assume that files are
-    // missing.
+    // An archive that is cut at this length has all its files but no end mark, so a reader must assume that files
+    // are missing.
     let whole = 512 + 9000_usize.next_multiple_of(512);
     for cut in [0, 100, 512, 3000, whole] {
         let error = unpack(&root, ".", Naming::Kept, &long[..cut]).unwrap_err();

@@ -21,7 +21,7 @@ use super::{ArchiveError, LeftOut, confined_path, input, link};
 /// How the names in an archive are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum Naming {
-    /// Unchanged: the destination is an existing directory.
+    /// The names are unchanged. The destination must be an existing directory.
     Kept,
     /// As in `cp`: if the destination is a directory, the names are unchanged. Otherwise, the destination is the
     /// new name of the single file or directory in the archive.
@@ -33,7 +33,7 @@ pub enum Naming {
 ///
 /// Symbolic links that could point outside the directory are never created, because other programs would later
 /// follow them (CVE-2019-11251). With [`Naming::Copied`], such links inside a copied directory are skipped and
-/// returned. With [`Naming::Kept`], they are always refused.
+/// listed in the result. With [`Naming::Kept`], such links are always refused.
 ///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
@@ -201,7 +201,7 @@ pub(super) fn unsupported(shown: &Path, kind: EntryType) -> ArchiveError {
     }
 }
 
-/// Writes the content and the time of `entry` to a new file for `path`.
+/// Writes the content and the modification time of `entry` to a new file for `path`.
 pub(super) fn fill<R: Read>(
     mut file: &File,
     entry: &mut Entry<'_, R>,

@@ -25,13 +25,13 @@ pub(super) enum Missing {
     Fail,
 }
 
-/// Whether a file is a link that belongs to another user.
+/// Whether a file is a link whose owner is not the user of this process.
 pub(super) fn is_foreign_link(found: &Stat) -> bool {
     FileType::from_raw_mode(found.st_mode).is_symlink() && found.st_uid != geteuid().as_raw()
 }
 
-/// Opens the directory `path`, as a base for names in it. `..` and absolute links never resolve to a path above
-/// `root`.
+/// Opens the directory `path`. The descriptor serves as a base for looking up the directory's entries. `..` and
+/// absolute links never resolve to a path above `root`.
 pub(super) fn directory(
     root: BorrowedFd<'_>,
     path: &Path,
@@ -69,7 +69,7 @@ pub(super) fn directory(
     entered.pop().map_or_else(|| openat(root, ".", flags, Mode::empty()).map_err(failed), Ok)
 }
 
-/// Opens `name` without following it.
+/// Opens `name`. If `name` is a link, the link is not followed.
 fn child(above: BorrowedFd<'_>, name: &OsString, missing: Missing) -> Result<OwnedFd, Errno> {
     let open =
         || openat(above, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());

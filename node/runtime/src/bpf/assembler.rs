@@ -71,7 +71,7 @@ pub(crate) struct Assembler {
     program: Vec<Instruction>,
     /// The jumps, each with its label.
     jumps: Vec<(usize, Label)>,
-    /// The position of each label; 0 until it is set.
+    /// The position of each label; 0 for a label that has not been placed yet.
     places: Vec<usize>,
 }
 

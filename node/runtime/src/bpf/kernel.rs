@@ -1,4 +1,4 @@
-//! The system call `bpf`: memory for programs, loading them, attaching them to a cgroup.
+//! The system call `bpf`: creates memory for programs, loads programs, and attaches programs to a cgroup.
 
 #![expect(unsafe_code, reason = "neither std nor rustix has this call")]
 
@@ -20,9 +20,9 @@ const PROG_TYPE_CGROUP_DEVICE: u32 = 15;
 const PROG_TYPE_CGROUP_SOCK_ADDR: u32 = 18;
 const ALLOW_MULTI: u32 = 2;
 
-/// Maximum size of the verifier's log that is read.
+/// Maximum number of bytes that are read from the verifier's log.
 const LOG_MAX: usize = 64 << 10;
-/// Number of lines from the end of the verifier's log that an error includes.
+/// An error includes this many lines from the end of the verifier's log.
 const LOG_LINES_SHOWN: usize = 3;
 
 /// The operations that trigger a program: `enum bpf_attach_type`.
@@ -157,7 +157,7 @@ pub(crate) fn load(hook: Hook, program: &[Instruction]) -> Result<OwnedFd, Refus
         Ok(loaded) => return Ok(loaded),
         Err(error) => error,
     };
-    // Load it again to get the verifier's log.
+    // Load the program again to get the verifier's log.
     let mut log = vec![0; LOG_MAX];
     load_once(hook, program, &mut log).ok();
     Err(Refused { error, log: last_lines(&log) })

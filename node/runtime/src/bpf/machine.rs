@@ -1,4 +1,5 @@
-//! Interprets programs of the assembler like the kernel does, to test their decisions.
+//! An interpreter that runs the assembler's programs as the kernel would. Tests use it to check the programs'
+//! results.
 
 use super::Instruction;
 use super::assembler::{OF_MEMORY, code};

@@ -1,5 +1,4 @@
-//! BPF programs that the kernel runs for the processes of a cgroup: an assembler for them, and the calls that load
-//! and attach them.
+//! Assembles, loads and attaches BPF programs. The kernel runs these programs for the processes of a cgroup.
 //!
 //! The programs themselves are in `container::devices` and `ports`.
 

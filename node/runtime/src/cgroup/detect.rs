@@ -1,5 +1,5 @@
 //! Finds this machine's cgroup hierarchies from the contents of `/proc/mounts` and `/proc/self/cgroup`. The files
-//! are read as bytes, since a mount may have any name.
+//! are read as bytes, because the name of a mount need not be valid UTF-8.
 //!
 //! The functions are pure; [`super::Cgroups::probe`] checks whether the hierarchies are writable.
 
@@ -16,7 +16,7 @@ pub(crate) struct Hierarchy {
     pub(crate) own: PathBuf,
 }
 
-/// The hierarchies that tasks use. On a hybrid machine v2 exists without controllers.
+/// The hierarchies that tasks use. On a hybrid machine, the v2 hierarchy exists but has no controllers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Hierarchies {
     pub(crate) unified: Option<Hierarchy>,
@@ -67,7 +67,8 @@ pub(crate) fn detect(mounts: &[u8], own: &[u8]) -> Hierarchies {
     found
 }
 
-/// The group of this process in the hierarchy with `controller` (empty: v2), as a relative path.
+/// The group of this process in the hierarchy that has `controller`, as a relative path. An empty `controller`
+/// selects the v2 hierarchy.
 fn own_group(own: &[u8], controller: &str) -> PathBuf {
     let group = lines(own).find_map(|line| {
         let [_id, controllers, path] = line.splitn(3, |byte| *byte == b':').collect::<Vec<_>>()[..]

@@ -21,7 +21,7 @@ pub(super) fn make(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes with a single call, as these files require.
+/// Writes `text` with a single system call, as cgroup files require.
 pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
     use std::io::Write;
     fs::OpenOptions::new().write(true).open(path)?.write_all(text.as_bytes())

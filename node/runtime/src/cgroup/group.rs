@@ -1,4 +1,5 @@
-//! The groups of one task: finds them from its record, kills their processes, and removes them.
+//! The cgroups of one task: finds the groups from the task's record, kills their processes, and removes the
+//! groups.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,10 +16,11 @@ use crate::path_text;
 
 /// Maximum number of passes that kill the listed processes: programs may fork in the meantime.
 const KILL_ROUNDS: usize = 100;
-/// The number of checks whether all processes are frozen, and the pause between them.
+/// How many times to check whether all processes are frozen, and the pause between the checks.
 const FREEZE_CHECKS: (u32, Timespec) = (1000, Timespec { tv_sec: 0, tv_nsec: 5_000_000 });
 
-/// The directories of one task's groups. Part of the launch record: its fields are a disk format.
+/// The directories of one task's groups. This struct is part of the launch record, so its fields are a disk
+/// format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Group {
     /// The v2 group in which the program is created.
@@ -65,7 +67,7 @@ impl Group {
         if listed(unified).is_ok_and(|listed| listed.is_empty()) {
             return true;
         }
-        // Freeze the processes first, as in v1. In v2, frozen processes end as soon as they are killed.
+        // Freeze the processes first, as in v1. In v2, frozen processes exit as soon as they are killed.
         v2::freeze(unified, true).ok();
         let killed = kill_listed(unified);
         v2::freeze(unified, false).ok();
@@ -94,7 +96,7 @@ impl Group {
         set(is_frozen)?;
         let (checks, pause) = FREEZE_CHECKS;
         for _check in 0..checks {
-            // A stop may have thawed the task in the meantime.
+            // The task may have been thawed in the meantime by a request to stop it.
             if self.frozen() != (true, false) {
                 return Ok(());
             }
@@ -245,7 +247,7 @@ fn listed(group: &Path) -> io::Result<BTreeSet<i32>> {
 fn kill_once(group: &Path, killed: &mut BTreeSet<i32>) -> io::Result<()> {
     for pid in listed(group)? {
         if killed.insert(pid) {
-            // Ignore the error for a process that has already ended.
+            // Ignore the error for a process that has already exited.
             Pid::from_raw(pid).map(|pid| kill_process(pid, Signal::KILL));
         }
     }

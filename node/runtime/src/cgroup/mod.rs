@@ -1,8 +1,8 @@
 //! Control groups: finds, limits and kills all processes of a task together.
 //!
-//! Tasks use v2 if it is available, even without controllers, as on hybrid machines. They use v1 for any limit
-//! that v2 cannot enforce on this machine. If no hierarchy is writable, they use no groups. Other modules start
-//! programs in the groups.
+//! Tasks use v2 if it is available, even without controllers, as on hybrid machines. Tasks use v1 for any limit
+//! that v2 cannot enforce on this machine. If no hierarchy is writable, tasks run without groups. This module does
+//! not start the programs in the groups.
 
 mod detect;
 mod files;
@@ -37,7 +37,7 @@ pub struct Cgroups {
     freezer: Option<PathBuf>,
     /// The v2 controllers that are available to tasks.
     controllers: Vec<String>,
-    /// Groups that supervisors join, so that they survive when the daemon's service is stopped.
+    /// The groups that supervisors join in order to survive when the daemon's service is stopped.
     refuge: Vec<PathBuf>,
 }
 
@@ -52,7 +52,7 @@ pub struct Limitable {
     pub memory: bool,
     /// Whether the number of processes can be limited.
     pub pids: bool,
-    /// Why published ports are not translated to the ports on which programs listen; `None` if translation works.
+    /// Why published ports cannot be translated to the programs' listening ports; `None` if translation works.
     pub port_obstacle: Option<String>,
 }
 
@@ -163,8 +163,8 @@ impl Cgroups {
     }
 
     /// Sets the limits of an existing `group`. Any new v1 groups are added to `group`, even if an error is
-    /// returned. These new groups have no processes yet. Only the limit on the number of processes can be removed
-    /// again.
+    /// returned. These new groups have no processes yet. Once set, a limit cannot be removed, except the limit on
+    /// the number of processes.
     pub(crate) fn change(
         &self,
         group: &mut Group,
@@ -179,8 +179,8 @@ impl Cgroups {
             }
         }
         let name = task.to_string();
-        // Set the CPUs first: the kernel often refuses a CPU set, and a new memory limit could not be undone
-        // afterwards.
+        // Set the CPUs first. The kernel often refuses a CPU set, and a memory limit that was set before that
+        // failure could not be undone.
         self.share(group, &name, cpu).and_then(|()| self.fill(group, &name, limits))
     }
 
@@ -242,7 +242,7 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Removes the limits that v2 can enforce from `limits`, and returns them.
+    /// Moves the limits that v2 can enforce out of `limits` and into the result.
     fn split(&self, limits: &mut Limits) -> Limits {
         let has = |name: &str| self.controllers.iter().any(|controller| controller == name);
         Limits {

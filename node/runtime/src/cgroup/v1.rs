@@ -8,7 +8,7 @@ use swarm_model::units::{Bytes, MilliCpu};
 
 use super::{CPU_PERIOD_US, Refused, write};
 
-/// The kernel charges memory to a group in batches, so its usage may stay this far below its limit.
+/// The kernel charges memory to a group in batches, so the group's usage may stay this far below the limit.
 const CHARGED_AT_ONCE: u64 = 1 << 20;
 
 /// Sets the CPU bandwidth of a group of the `cpu` hierarchy.
@@ -38,8 +38,9 @@ pub(super) fn set_shares(group: &Path, shares: u64) -> io::Result<()> {
     write(&group.join("cpu.shares"), &shares.to_string())
 }
 
-/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes, so the
-/// parent group and then the group itself first copy these settings from the level above.
+/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes. These
+/// settings are therefore first copied down from the level above: to the parent group, and then to the group
+/// itself.
 pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
     for dir in group.parent().into_iter().chain([group]) {
         for name in ["cpuset.cpus", "cpuset.mems"] {
@@ -87,7 +88,8 @@ pub(super) fn reached_limit(group: &Path) -> bool {
     most.zip(limit).is_some_and(|(most, limit)| most.saturating_add(CHARGED_AT_ONCE) >= limit)
 }
 
-/// Number of out-of-memory kills, whether the group reached its limit or the machine ran out of memory.
+/// Number of out-of-memory kills. It includes kills at the group's limit and kills because the machine ran out of
+/// memory.
 pub(super) fn oom_kills(group: &Path) -> u64 {
     super::counter(&group.join("memory.oom_control"), "oom_kill")
 }

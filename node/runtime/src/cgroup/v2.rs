@@ -9,7 +9,7 @@ use swarm_model::units::MilliCpu;
 
 use super::{CPU_PERIOD_US, Refused, make, write};
 
-/// The subgroup into which the daemon moves itself, so that tasks in the same parent group can have limits.
+/// The daemon moves itself into this subgroup, so that tasks in the same parent group can have limits.
 pub(super) const DAEMON: &str = "daemon";
 /// Number of passes for moving the processes of a group: programs may fork in the meantime.
 const MOVE_ROUNDS: usize = 100;
@@ -48,12 +48,12 @@ fn hand_down(parent: &Path, controller: &str) -> io::Result<()> {
     write(&switches, &format!("+{controller}"))
 }
 
-/// Moves the processes of `group` itself into a subgroup: only a group without processes may enable controllers
-/// for its subgroups. This is necessary if the daemon and its parent process run in a container, or in a group
-/// that was delegated to their user.
+/// Moves the processes of `group` itself into a subgroup, because only a group without processes may enable
+/// controllers for its subgroups. The move is necessary if the daemon and its parent process run in a container,
+/// or in a group that was delegated to their user.
 ///
-/// The processes are moved even if the kernel would enable the controllers without the move. The kernel does
-/// enable `cpu` and `pids` without the move, but then lets no process join the subgroups.
+/// The processes are moved even if the kernel would enable the controllers without the move. For example, the
+/// kernel enables `cpu` and `pids` in a group that has processes, but no process can then join the subgroups.
 fn vacate(group: &Path) -> io::Result<()> {
     // Only the root group lacks this file. The root group may have both processes and controllers.
     if !group.join("cgroup.type").exists() {
@@ -110,7 +110,8 @@ pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
     write(&group.join("cpuset.cpus"), cpus)
 }
 
-/// Enables `controller` for a task's group, in the two groups above it.
+/// Makes `controller` available to a task's group, by enabling the controller in the group's parent and
+/// grandparent.
 fn provide(group: &Path, controller: &str) -> io::Result<()> {
     let mut above = [2, 1].into_iter().filter_map(|steps| group.ancestors().nth(steps));
     above.try_for_each(|parent| hand_down(parent, controller))
@@ -128,13 +129,14 @@ pub(super) fn kill(group: &Path) -> io::Result<()> {
     write(&group.join("cgroup.kill"), "1")
 }
 
-/// CPU time of all processes that were ever in the group, in microseconds; it does not need the `cpu` controller.
+/// CPU time of all processes that were ever in the group, in microseconds. The value is available even without the
+/// `cpu` controller.
 pub(super) fn cpu_us(group: &Path) -> Option<u64> {
     let text = fs::read_to_string(group.join("cpu.stat")).ok()?;
     text.lines().find_map(|line| line.strip_prefix("usage_usec ")?.parse().ok())
 }
 
-/// Stops or continues everything in the group (Linux 5.2).
+/// Freezes or thaws all processes in the group (Linux 5.2).
 pub(super) fn freeze(group: &Path, stop: bool) -> io::Result<()> {
     write(&group.join("cgroup.freeze"), if stop { "1" } else { "0" })
 }
@@ -144,7 +146,8 @@ pub(super) fn reached_limit(group: &Path) -> bool {
     super::counter(&group.join("memory.events"), "oom") > 0
 }
 
-/// Number of out-of-memory kills, whether the group reached its limit or the machine ran out of memory.
+/// Number of out-of-memory kills. It includes kills at the group's limit and kills because the machine ran out of
+/// memory.
 pub(super) fn oom_kills(group: &Path) -> u64 {
     super::counter(&group.join("memory.events"), "oom_kill")
 }

@@ -30,7 +30,7 @@ impl Binary {
         }
     }
 
-    /// Its path for children of this process.
+    /// The path that children of this process use to execute the binary.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

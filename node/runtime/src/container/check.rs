@@ -8,10 +8,10 @@ use rustix::process::geteuid;
 use super::spec::{Container, Device, Mount, Source};
 use super::{capabilities, companions, limits, seccomp};
 
-/// The limit of overlayfs.
+/// The maximum number of layers that overlayfs supports.
 pub(super) const LAYERS_MAX: usize = 500;
 
-/// Checks that this machine can run such a container.
+/// Checks that this machine can run a container with this spec.
 ///
 /// # Errors
 /// The reason, and what to do.

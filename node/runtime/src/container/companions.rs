@@ -19,8 +19,8 @@ pub(super) fn is_shared(path: &Path) -> bool {
     name.is_some_and(|name| name.starts_with(SHARED) && !name.contains('/'))
 }
 
-/// Whether a mount belongs to a companion. Such a mount is listed in the task's container, but is not mounted
-/// there.
+/// Whether a mount belongs to a companion. Such a mount is listed in the spec of the task's main container, but is
+/// not mounted in that container.
 pub(super) fn is_for_companion(mount: &Mount) -> bool {
     mount.target.starts_with(COMPANIONS)
 }

@@ -48,7 +48,7 @@ pub(crate) fn pack(mounts: &[Mount]) -> io::Result<OwnedFd> {
 /// Restores the contents that [`pack`] has written.
 ///
 /// # Errors
-/// When they are incomplete.
+/// When the contents are incomplete.
 pub(crate) fn unpack(mounts: &mut [Mount], from: impl Read) -> io::Result<()> {
     let mut from = io::BufReader::new(from);
     for mount in mounts {

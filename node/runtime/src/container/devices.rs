@@ -74,8 +74,8 @@ pub(crate) fn rule(spec: &Container, group: Option<&Path>) -> bool {
     bpf::load(Hook::Device, &program(&rules)).is_ok_and(|program| attach(&program))
 }
 
-/// The program for [`COMMON`]. It is loaded once, because verifying it takes the kernel longer than creating the
-/// cgroup.
+/// The program for [`COMMON`]. The program is loaded only once, because the kernel needs more time to verify it
+/// than to create a cgroup.
 fn common_program() -> Option<&'static OwnedFd> {
     static LOADED: OnceLock<OwnedFd> = OnceLock::new();
     if LOADED.get().is_none() {
@@ -116,7 +116,8 @@ impl Node {
     }
 }
 
-/// The device nodes for a requested device. If the request names a directory, these are all devices in it.
+/// The device nodes for a requested device. If the request names a directory, returns all devices in that
+/// directory.
 pub(super) fn nodes(device: &Device) -> io::Result<Vec<Node>> {
     let target = device.target.strip_prefix("/dev/").unwrap_or(&device.target);
     let access = [('r', READ), ('w', WRITE), ('m', MAKE)];
@@ -146,8 +147,8 @@ fn collect(path: &Path, target: &Path, access: u32, found: &mut Vec<Node>) -> io
     if kind.is_dir() {
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            // Skip links: they point either to devices that are listed under another name, or outside the
-            // directory.
+            // Skip links. A link points either outside the directory, or to a device that is already listed under
+            // another name.
             if !entry.file_type()?.is_symlink() {
                 collect(&entry.path(), &target.join(entry.file_name()), access, found)?;
             }

@@ -81,14 +81,14 @@ fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &
     };
     for address in interface.iter().flat_map(|it| it.addresses.values()) {
         write!(text, "{address} {name}").unwrap_or_default();
-        // As in Docker, a name with a domain also works without it.
+        // As in Docker, a host name that includes a domain also resolves without the domain.
         if let Some((short, _domain)) = name.split_once('.') {
             write!(text, " {short}").unwrap_or_default();
         }
         text.push('\n');
     }
     if !is_known(&text, name) && spec.hosts.iter().all(|(other, _)| other != name) {
-        // Programs look up their own name, and some fail if it does not resolve.
+        // Programs look up their own host name, and some programs fail if that name does not resolve.
         writeln!(text, "127.0.1.1 {name}").unwrap_or_default();
     }
     for (name, address) in &spec.hosts {

@@ -1,5 +1,5 @@
-//! Fills a new volume with the image's files at its mount point, as Docker does. This gives a database's directory
-//! the right owner, for example.
+//! Fills a new volume with the files that the image has at the volume's mount point, as Docker does. This gives a
+//! database's directory the right owner, for example.
 //!
 //! Other processes may have the volume open, so all names are looked up relative to a descriptor, and no link is
 //! followed.
@@ -36,8 +36,8 @@ const DIRECTORY: OFlags =
 /// If two processes try at the same time, one of them waits.
 ///
 /// # Errors
-/// [`Errno::NOSPC`] if `room` is used up. In that case, the volume gets none of the files, and the next attempt
-/// fills it.
+/// [`Errno::NOSPC`] if `room` is used up. In that case, the volume gets none of the files, and the next call tries
+/// again to fill the volume.
 pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) -> io::Result<()> {
     let from = openat(from, ".", DIRECTORY, Mode::empty())?;
     let volume = openat(volume, ".", DIRECTORY, Mode::empty())?;
@@ -55,7 +55,8 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
         Err(Errno::NOENT) => return Ok(()),
         opened => opened?,
     };
-    // Do not lock the volume's own directory, which programs may lock themselves.
+    // Lock the staging directory instead of the volume's own directory, because programs may lock the volume's
+    // directory themselves.
     flock(&new, FlockOperation::LockExclusive)?;
     match statat(&volume, UNFINISHED, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(about) if about.st_ino == fstat(&new)?.st_ino => {}
@@ -64,8 +65,8 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
     }
     clear(&new)?;
     if let Err(error) = copy_all(&from, &new, &mut room) {
-        // On a full disk, free the space at once. Keep the staging directory itself, because some files may have
-        // been moved out of it before a power cut.
+        // If the disk is full, free the space at once. Keep the staging directory itself, as the mark of an
+        // interrupted fill: an earlier attempt may have moved some files into the volume before a power cut.
         clear(&new).ok();
         return Err(error);
     }
@@ -76,7 +77,8 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
     }
     for name in copied {
         match renameat_with(&new, &*name, &volume, &*name, RenameFlags::NOREPLACE) {
-            // The file exists already: it was moved there before a power cut, or a program has created it since.
+            // The file already exists in the volume: it was moved into the volume before a power cut, or a program
+            // has created it since.
             Err(Errno::EXIST) => {}
             moved => moved?,
         }
@@ -186,8 +188,7 @@ fn copy_attributes(to: impl AsFd, from: impl AsFd, about: &Stat) -> io::Result<(
     fchown(&to, uid, gid)?;
     fchmod(&to, Mode::from_raw_mode(about.st_mode & 0o7777))?;
     let mut list = vec![0; 64 << 10];
-    // Ignore errors: a file system may not support extended attributes. Such a source has none to copy, and such a
-    // target accepts none.
+    // Ignore errors, because the file system of the source or of the target may not support extended attributes.
     let length = flistxattr(&from, &mut list[..]).unwrap_or(0);
     for name in list[..length].split_inclusive(|byte| *byte == 0) {
         let Ok(name) = CStr::from_bytes_with_nul(name) else { continue };

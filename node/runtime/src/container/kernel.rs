@@ -42,7 +42,7 @@ impl MountChange {
     }
 }
 
-/// Changes a mount; with `all` also the mounts below it.
+/// Changes a mount. With `all`, the mounts below it are changed too.
 pub(super) fn change_mount(mount: impl AsFd, change: MountChange, all: bool) -> io::Result<()> {
     let flags = libc::AT_EMPTY_PATH | if all { libc::AT_RECURSIVE } else { 0 };
     // SAFETY: path and attributes live through the call, and the size is that of the attributes.

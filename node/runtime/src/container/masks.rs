@@ -33,7 +33,8 @@ const THROTTLE: &str = "thermal_throttle";
 /// The mount point of cgroups on the host.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
-/// Mounts `/proc` for the pid namespace of this process, on top of the stage that is attached at `/proc`.
+/// Mounts `/proc` for the pid namespace of this process. The new mount covers the stage, a temporary file system
+/// that is attached at `/proc`.
 pub(super) fn mount_proc(root: impl AsFd, is_privileged: bool) -> rustix::io::Result<()> {
     let at = path_lookup::own(&root, "proc")?;
     let proc = fresh("proc", &[], PLAIN)?;
@@ -91,7 +92,8 @@ pub(super) fn mount_sys(
     Ok(())
 }
 
-/// Mounts the task's cgroups where programs read their limits. With v1, each controller has its own directory.
+/// Mounts the task's cgroups at the path where programs look for their limits. With v1, each controller has its
+/// own directory.
 fn mount_cgroups(on: &OwnedFd, groups: &Group, is_privileged: bool) -> rustix::io::Result<()> {
     let show = |group: &Path, on: &OwnedFd| {
         let group = openat(rustix::fs::CWD, group, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;

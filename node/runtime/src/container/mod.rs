@@ -127,7 +127,8 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
         }
     }
     volumes::attach_all(&root, &stage, spec, opened, site.has_device_rules)?;
-    // This fails inside a read-only volume; entering the directory reports the error.
+    // Creating the directory fails inside a read-only volume. The error is reported later, when the process enters
+    // the directory.
     path_lookup::made(&root, site.workdir, Kind::Directory).ok();
     if spec.read_only {
         read_only(&root).of(Part::Root)?;

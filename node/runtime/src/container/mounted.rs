@@ -1,5 +1,5 @@
-//! Configs and secrets that are mounted in another mount namespace: finds them, shares them with another
-//! container of the task, and replaces them while programs read them.
+//! Configs and secrets that are mounted in another mount namespace. This module finds these mounts, shares them
+//! with another container of the task, and replaces them while programs are running.
 //!
 //! Programs of the container may rename directories and create links at any time. Mounts are therefore looked up
 //! in the kernel's mount table. A mount's path is used only if the path resolves to that mount without following a
@@ -23,8 +23,8 @@ use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Content, Mount, Source};
 use super::{contents, path_lookup, volumes};
 
-/// The name of a mounted file on its [`Stage`](super::mounts::Stage), by its position among the container's
-/// mounts.
+/// The name of a mounted file on the container's [`Stage`](super::mounts::Stage). `index` is the file's position
+/// among the container's mounts.
 pub(super) fn name(index: usize) -> String {
     format!("swarm-file-{index}")
 }
@@ -70,7 +70,8 @@ impl Row {
             Spot::File(name) => self.kind == "tmpfs" && self.root == Path::new("/").join(name),
             Spot::Directory(path) => self.kind == "tmpfs" && self.at == *path,
             Spot::Removed { device, path } => {
-                // No path of an existing file has two slashes in a row.
+                // The kernel appends `//deleted` to the path of a removed file. The suffix is unambiguous, because
+                // no real path has two slashes in a row.
                 let root = self.root.as_os_str().as_encoded_bytes().strip_suffix(b"//deleted");
                 self.device == *device && root == Some(path.as_os_str().as_encoded_bytes())
             }
@@ -99,7 +100,7 @@ fn unescaped(field: &str) -> PathBuf {
 }
 
 /// The mount namespace of this process, and the process's directory in the host's `/proc`. The directory is kept
-/// because a container's `/proc` does not show this process.
+/// open because a container's `/proc` does not show this process.
 #[derive(Debug)]
 pub(super) struct Home {
     proc: OwnedFd,
@@ -131,7 +132,7 @@ impl Home {
         let file = openat(&self.proc, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
         let mut text = Vec::new();
         File::from(file).read_to_end(&mut text)?;
-        // Other mounts may have paths in another encoding.
+        // The paths of other mounts need not be valid UTF-8.
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 

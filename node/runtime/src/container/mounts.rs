@@ -49,7 +49,7 @@ pub(super) fn again(at: impl AsFd, path: &str) -> Result<OwnedFd> {
     open_tree(at, path, flags)
 }
 
-/// Whether it is a directory.
+/// Whether `of` is a directory.
 pub(super) fn is_directory(of: impl AsFd) -> Result<bool> {
     Ok(FileType::from_raw_mode(fstat(of)?.st_mode) == FileType::Directory)
 }
@@ -87,8 +87,8 @@ impl Stage {
         Self { mount: on }
     }
 
-    /// Whether `place` is on the stage. The stage is attached where `/proc` will be, so a path can reach it only
-    /// through a link in an image.
+    /// Whether `place` is on the stage. The stage is attached at the mount point of `/proc`, so a path can reach
+    /// the stage only through a link in an image.
     pub(super) fn has(&self, place: impl AsFd) -> Result<bool> {
         Ok(fstat(place)?.st_dev == fstat(&self.mount)?.st_dev)
     }
@@ -99,12 +99,12 @@ impl Stage {
         openat(&self.mount, name, flags, Mode::from_raw_mode(mode))
     }
 
-    /// A mount of one of its files, not attached yet.
+    /// A mount of one of the stage's files. The mount is not attached yet.
     pub(super) fn show(&self, name: &str) -> Result<OwnedFd> {
         again(&self.mount, name)
     }
 
-    /// Covers `on` with something empty and read-only.
+    /// Hides `on` under an empty, read-only file or directory.
     pub(super) fn cover(&self, on: impl AsFd) -> Result<()> {
         let name = if is_directory(&on)? { NOTHING } else { EMPTY };
         // Refuse a link as a precaution. Only a process with the right to mount could have replaced the stage's

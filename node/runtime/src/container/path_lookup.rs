@@ -14,8 +14,8 @@ use rustix::io::{Errno, Result};
 
 /// Maximum number of directories and links in one path: a path has at most 4096 bytes.
 const STEPS: u32 = 4096;
-/// Maximum number of attempts to resolve one path; together they take about 0.1 s. While files are constantly
-/// being renamed, nine out of ten attempts to resolve a long path fail.
+/// Maximum number of attempts to resolve one path. This many attempts take about 0.1 s. The number is high because
+/// nine out of ten attempts to resolve a long path fail while files are constantly being renamed.
 const TRIES: u32 = 10_000;
 const DIRECTORY: Mode = Mode::from_raw_mode(0o755);
 const FILE: Mode = Mode::from_raw_mode(0o644);
@@ -53,7 +53,8 @@ pub(super) fn open(
     Err(Errno::AGAIN)
 }
 
-/// Opens one of the container's own directories, such as `proc`. It is created if missing; a link is an error.
+/// Opens one of the container's own directories, such as `proc`, and creates the directory if it is missing. Fails
+/// if the path is a link.
 pub(super) fn own(root: impl AsFd, path: &str) -> Result<OwnedFd> {
     let path = Path::new(path);
     match find(&root, path, STRAIGHT) {
@@ -65,7 +66,7 @@ pub(super) fn own(root: impl AsFd, path: &str) -> Result<OwnedFd> {
     }
 }
 
-/// Opens `path` without following any link, if it exists.
+/// Opens `path` without following any link; `None` if the path does not exist.
 pub(super) fn existing(root: impl AsFd, path: &str) -> Result<Option<OwnedFd>> {
     match find(root, Path::new(path), STRAIGHT) {
         Err(Errno::NOENT | Errno::NOTDIR | Errno::ACCESS) => Ok(None),

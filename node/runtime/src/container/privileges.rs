@@ -20,10 +20,10 @@ pub(crate) struct Who<'a> {
     pub(crate) groups: &'a [u32],
 }
 
-/// Hides this process from the programs in the container until it executes a program itself. The process must be
-/// hidden because its descriptors belong to the host.
+/// Hides this process from the programs in the container until this process executes a program itself. The process
+/// must be hidden because its descriptors belong to the host.
 pub(crate) fn hide() {
-    // No kernel refuses this.
+    // This call succeeds on every kernel.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).ok();
 }
 
@@ -96,7 +96,7 @@ fn hold(held: CapabilitySet) -> rustix::io::Result<()> {
     set_capabilities(None, CapabilitySets { effective: held, permitted: held, inheritable })
 }
 
-/// Drops all privileges, for a process in a container that only waits.
+/// Drops all privileges. Used by a process that only waits inside a container.
 pub(crate) fn drop_all_privileges(spec: &Container) -> Result {
     kernel::leave_keyring();
     set_no_new_privs(true).of(Part::Walls)?;

@@ -1,6 +1,6 @@
-//! Removes the files that programs have written. The tree may be too deep to keep one descriptor open per level,
-//! and it may contain links or files that are protected against removal. Other programs of the same user may move
-//! directories out of the tree during the removal.
+//! Removes a directory tree that programs have written. The tree may be too deep to keep one descriptor open per
+//! level, and it may contain links or files that are protected against removal. Other programs of the same user
+//! may move directories out of the tree during the removal.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -48,7 +48,7 @@ pub(super) fn remove_at(above: &OwnedFd, name: &CStr) -> io::Result<()> {
 }
 
 fn empty(mut here: OwnedFd) -> io::Result<()> {
-    // The directories above this one, each with the entries that remain to be removed.
+    // The ancestors of the current directory, each with the entries that remain to be removed.
     let mut above = Vec::new();
     let mut left = clear(&here)?;
     loop {
@@ -66,8 +66,8 @@ fn empty(mut here: OwnedFd) -> io::Result<()> {
         let Some((expected, found)) = above.pop() else { return Ok(()) };
         left = found;
         here = openat(&here, "..", OPEN, Mode::empty())?;
-        // Check the parent's identity. If the directory was moved, its parent could now be any directory on the
-        // machine.
+        // Check that `..` is the expected parent. If the directory was moved, its parent could now be any
+        // directory on the machine.
         if number(&here)? != expected {
             return Err(io::Error::other("a directory was moved while it was removed"));
         }
@@ -83,7 +83,7 @@ fn number(dir: &OwnedFd) -> Result<(u64, u64)> {
     Ok((about.st_dev, about.st_ino))
 }
 
-/// What is left in a directory.
+/// The entries that are left in a directory.
 struct Left {
     /// Subdirectories that are not empty. The last one is processed next.
     full: Vec<CString>,

@@ -19,7 +19,7 @@ use super::remove::remove;
 use super::spec::{Access, Container};
 
 /// The writable layer, and the overlayfs work directory beside it. Both are in the task's run directory. Only root
-/// has access to that directory, because the layer may contain set-user-ID programs.
+/// has access to the run directory, because the layer may contain set-user-ID programs.
 pub(crate) const UPPER: &str = "upper";
 const WORK: &str = "work";
 
@@ -35,8 +35,8 @@ pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> 
         // A `volatile` mount leaves a marker here, and the kernel refuses to mount a layer with that marker.
         return remove(&work.join("work/incompat"));
     }
-    // `work` is created last. Without it, the layer can only be the empty leftover of an interrupted attempt, so
-    // removing the layer is safe.
+    // `work` is created last. If `work` is missing, any existing layer is the empty leftover of an interrupted
+    // attempt, so removing the layer is safe.
     remove(&dir.join(UPPER))?;
     make_writable(dir, container)
 }
@@ -57,7 +57,7 @@ fn make_writable(dir: &Path, container: &Container) -> io::Result<()> {
 }
 
 fn own_root(upper: &Path, container: &Container) -> io::Result<()> {
-    // Mode and owner of the writable layer become those of the container's `/`.
+    // The container's `/` gets its mode and owner from the writable layer.
     let Access { mode, uid, gid } = match (container.root, container.layers.first()) {
         (Some(root), _) => root,
         (None, None) => return Ok(()),
@@ -87,8 +87,8 @@ pub(crate) fn without_devices(layer: &Path) -> rustix::io::Result<OwnedFd> {
     Ok(mount)
 }
 
-/// Mounts the container's root on top of the task's run directory. The mount stays there until this process enters
-/// it.
+/// Mounts the container's root on top of the task's run directory. The mount stays at that path until this process
+/// switches to the new root.
 pub(super) fn mount_root(
     site: &Site<'_>,
     spec: &Container,

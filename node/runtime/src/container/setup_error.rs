@@ -1,4 +1,4 @@
-//! Errors of creating a container: which part could not be created, and the message for the user.
+//! Errors that occur while a container is created: which part failed, and the message for the user.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::spec::{Container, Mount, Source};
 
-/// A part of a container. It is stored in exit records, so it is a disk format.
+/// A part of a container. This type is stored in exit records, so it is a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Part {
     /// The namespaces.
@@ -56,7 +56,7 @@ pub(crate) type Result<T = ()> = std::result::Result<T, SetupError>;
 
 /// Attaches the part to an error.
 pub(crate) trait Of<T> {
-    /// The same result; an error is attributed to this part.
+    /// Attributes an error to `part`. A success is returned unchanged.
     fn of(self, part: Part) -> Result<T>;
 }
 

@@ -56,7 +56,8 @@ impl NewSocket {
         Ok(())
     }
 
-    /// The old mount is removed first, because the kernel mounts nothing on a removed file.
+    /// Replaces one mount. The old mount is removed first, because the kernel refuses to mount anything on top of
+    /// a removed file.
     fn replace(&self, (old, path): (OwnedFd, PathBuf), new: &OwnedFd) -> io::Result<()> {
         if !FileType::from_raw_mode(fstat(&old)?.st_mode).is_socket() {
             return Err(Errno::NOTSOCK.into());

@@ -13,7 +13,7 @@ use swarm_model::units::Bytes;
 use crate::path_text;
 
 /// Root file system and isolation of a task. The command, environment, user, working directory, host name, limits,
-/// hooks and sidecars come from the task's [`Launch`](crate::Launch). They are interpreted inside the container.
+/// hooks and sidecars come from the task's [`Launch`](crate::Launch), and are interpreted inside the container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Container {
     /// The name of the image, as shown to users.
@@ -52,36 +52,36 @@ pub struct Container {
     pub devices: Vec<Device>,
     /// Additional lines of `/etc/hosts`: names and their addresses.
     pub hosts: Vec<(String, IpAddr)>,
-    /// The settings for `/etc/resolv.conf`. If they name no server, the host's servers are used.
+    /// The settings for `/etc/resolv.conf`. If the settings name no server, the host's servers are used.
     pub dns: Dns,
     /// Size of `/dev/shm`; 64 MiB when `None`.
     pub shm_size: Option<Bytes>,
-    /// Its network; [`Network::None`] for a task with an [`Interface`](crate::Interface).
+    /// The container's network; [`Network::None`] for a task with an [`Interface`](crate::Interface).
     pub network: Network,
-    /// Set if its files outlive the task.
+    /// Set for a standalone container, whose files outlive the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<StandaloneState>,
 }
 
-/// The part of a standalone container that all its tasks share: the writable layer, the directories for the
-/// image's volumes, and the socket for attached clients. Only one task at a time uses this state.
+/// The state that all tasks of a standalone container share: the writable layer, the directories for the image's
+/// volumes, and the socket for attached clients. Only one task at a time uses this state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StandaloneState {
     /// The container.
     pub service: ServiceId,
-    /// Its directory. The runtime sets it.
+    /// The container's directory. The runtime sets this field.
     #[serde(with = "path_text")]
     pub dir: PathBuf,
     /// The standard input of the program.
     pub input: Input,
-    /// Whether the files may be lost in a power cut. If so, they are never synced.
+    /// Whether losing the files in a power cut is acceptable. If so, the files are never synced.
     pub is_volatile: bool,
     /// Whether the task only sleeps instead of executing a program, so that files can be copied.
     pub is_idle: bool,
     /// The namespaces that the container shares with the host or with other containers.
     #[serde(default)]
     pub sharing: Sharing,
-    /// Its share of the CPUs.
+    /// The container's share of the CPUs.
     #[serde(default)]
     pub cpu: Cpu,
     /// The unnamed volumes that this container mounts from other containers.
@@ -89,18 +89,18 @@ pub struct StandaloneState {
     pub borrowed: Vec<Borrowed>,
 }
 
-/// The namespaces that a container shares. Other containers are identified by their task id, and standalone
-/// containers by their service id.
+/// The namespaces that a container shares. Another container is identified by its task id, or by its service id if
+/// it is a standalone container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sharing {
     /// The other container whose network, `/etc/hosts` and `/etc/resolv.conf` this container uses.
     pub network: Option<String>,
-    /// The owner of its pid namespace.
+    /// The owner of the container's pid namespace.
     pub pid: Option<Owner>,
-    /// The owner of its IPC namespace and of its `/dev/shm`.
+    /// The owner of the container's IPC namespace and `/dev/shm`.
     pub ipc: Option<Owner>,
-    /// Whether it is in the UTS namespace of the host.
+    /// Whether the container is in the UTS namespace of the host.
     pub host_uts: bool,
 }
 
@@ -135,9 +135,9 @@ impl Sharing {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cpu {
-    /// Its weight, from 2 to 262144. Other tasks have 1024.
+    /// The container's weight, from 2 to 262144. Other tasks have 1024.
     pub shares: Option<u64>,
-    /// The CPUs on which it runs, like `0-2,5`.
+    /// The CPUs that the container may use, like `0-2,5`.
     pub set: Option<String>,
 }
 
@@ -145,13 +145,13 @@ pub struct Cpu {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Borrowed {
-    /// The container that owns it.
+    /// The container that owns the volume.
     pub owner: ServiceId,
-    /// Its position among the owner's mounts. That list begins with the configs and secrets.
+    /// The volume's position among the owner's mounts. That list begins with the configs and secrets.
     pub position: usize,
     /// The target path of the mount that uses this volume as its source.
     pub target: String,
-    /// Whether it is read-only.
+    /// Whether the mount is read-only.
     pub read_only: bool,
 }
 
@@ -162,7 +162,7 @@ impl Container {
         Self { layers, no_new_privileges: true, ..Self::default() }
     }
 
-    /// The namespaces that it shares; only standalone containers share any.
+    /// The namespaces that the container shares. Only standalone containers share namespaces.
     pub(crate) fn sharing(&self) -> &Sharing {
         static NONE: Sharing = Sharing { network: None, pid: None, ipc: None, host_uts: false };
         self.kept.as_ref().map_or(&NONE, |kept| &kept.sharing)
@@ -194,18 +194,18 @@ pub struct Mount {
 pub enum Source {
     /// A file or a directory of the host, including all mounts below it.
     Bind {
-        /// Absolute, or a name that starts with [`SHARED`](crate::SHARED).
+        /// An absolute path, or a name that starts with [`SHARED`](crate::SHARED).
         #[serde(with = "path_text")]
         path: PathBuf,
         /// The subpath that is mounted. It never resolves outside of `path`.
         #[serde(with = "path_text")]
         subpath: Option<PathBuf>,
-        /// Whether it is read-only.
+        /// Whether the mount is read-only.
         read_only: bool,
-        /// Whether later mounts below it propagate between the host and the container.
+        /// Whether later mounts below this mount propagate between the host and the container.
         propagation: Propagation,
     },
-    /// A directory of this node that belongs to a volume. If it is empty, it is first filled with the files that
+    /// A directory of this node that belongs to a volume. An empty directory is first filled with the files that
     /// the image has at the mount target, including their owners and modes.
     Volume {
         /// Absolute.
@@ -214,7 +214,7 @@ pub enum Source {
         /// The subpath that is mounted. It never resolves outside of `path`.
         #[serde(with = "path_text")]
         subpath: Option<PathBuf>,
-        /// Whether it is read-only.
+        /// Whether the mount is read-only.
         read_only: bool,
     },
     /// A new directory on the disk for this task. It starts with the files that the image has at the mount target,
@@ -226,7 +226,7 @@ pub enum Source {
         size: Option<Bytes>,
         /// Permission bits of the directory, usually 0o1777.
         mode: u32,
-        /// Whether executing programs from it is forbidden.
+        /// Whether executing programs from the directory is forbidden.
         noexec: bool,
         /// Numeric owner and group of the directory.
         #[serde(default)]
@@ -256,7 +256,8 @@ impl fmt::Debug for Content {
     }
 }
 
-/// The propagation of mounts below a bind mount, including existing ones.
+/// How mount events below a bind mount propagate. The setting also applies to the mounts that already exist below
+/// the bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Propagation {
     /// None.
@@ -296,7 +297,7 @@ pub struct Ulimit {
     pub name: String,
     /// The limit at the start of a process; unlimited when `None`.
     pub soft: Option<u64>,
-    /// The maximum to which a process may raise it; unlimited when `None`.
+    /// The maximum to which a process may raise its soft limit; unlimited when `None`.
     pub hard: Option<u64>,
 }
 

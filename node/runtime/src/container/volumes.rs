@@ -22,8 +22,8 @@ use super::path_lookup::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
 
-/// If the image's files for a volume are smaller than this, they are copied even to a nearly full disk, so that
-/// services can still be restarted.
+/// If the image's files for a volume take up less than this size, they are copied even to a nearly full disk, so
+/// that services can still be restarted.
 const SMALL: u64 = 16 << 20;
 /// The mode of a directory to which all users may write.
 const OPEN: u32 = 0o777;
@@ -56,8 +56,8 @@ pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
     dir.join(format!("volume-{position}"))
 }
 
-/// Creates and opens a new directory for the task. On the host, only root can access its parent directory, because
-/// the new directory may contain set-user-ID programs.
+/// Creates and opens a new directory for the task. The new directory may contain set-user-ID programs, so only
+/// root can access its parent directory on the host.
 fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     match mkdirat(CWD, path, Mode::from_raw_mode(mode)) {
         // Another container of the task has already created the directory.
@@ -86,7 +86,8 @@ fn bind(path: &Path, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let mut from = openat(CWD, path, flags, Mode::empty())?;
     if let Some(part) = subpath {
-        // A process that writes to a volume must not be able to choose what is mounted.
+        // Confine the lookup, so that a process that writes to the volume cannot use a link to choose what is
+        // mounted.
         let how = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
         make_subpath(&from, part, how)?;
         from = path_lookup::open(from, part, flags, how)?;
@@ -98,8 +99,8 @@ fn bind(path: &Path, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     open_tree(from, "", flags)
 }
 
-/// Attaches all mounts of `spec`, those nearer to the root first. `has_devices` says whether the container's
-/// device rules allow devices on these mounts to be used.
+/// Attaches all mounts of `spec`. Mounts that are nearer to the root are attached first. `has_devices` says
+/// whether the container's device rules allow the use of devices on these mounts.
 pub(super) fn attach_all(
     root: &OwnedFd,
     stage: &Stage,
@@ -163,7 +164,8 @@ pub(super) fn attach_all(
     Ok(())
 }
 
-/// Makes the mount of a config or secret read-only. The mount allows execution only if the file's `mode` does.
+/// Makes the mount of a config or secret read-only. The mount allows execution only if the file's `mode` is
+/// executable.
 pub(super) fn file_change(mode: u32) -> MountChange {
     let change = MountChange::set(MountAttrFlags::MOUNT_ATTR_RDONLY);
     let is_program = mode & 0o111 != 0;

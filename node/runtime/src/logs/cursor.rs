@@ -1,4 +1,5 @@
-//! Reads one ring from a given position, across rotations, while it is being written.
+//! Reads one ring of log files from a given position. The cursor follows rotations, and works while the ring is
+//! being written.
 //!
 //! Reads are synchronous. `query` calls the cursor repeatedly.
 
@@ -90,7 +91,7 @@ pub(super) struct Cursor {
     source: Option<Source>,
     /// Whether `source` is complete, so that the next end of file is final.
     sealed: bool,
-    /// The start of a record whose end was not read yet.
+    /// The first part of a record whose end has not been read yet.
     rest: Vec<u8>,
     /// Whether the record in `rest` is damaged: skip it up to the next line feed.
     damaged: bool,

@@ -44,7 +44,7 @@ pub struct LogLine {
     pub stream: LogStream,
     /// Whether the line continues in the next record of the same stream.
     pub partial: bool,
-    /// Its bytes without the line feed; not always UTF-8.
+    /// The line's bytes without the line feed; not always UTF-8.
     pub text: Bytes,
 }
 

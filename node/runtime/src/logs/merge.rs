@@ -1,7 +1,7 @@
 //! Merges several streams, each in chronological order, into one.
 //!
-//! The order is exact for streams that end. A live stream that stays silent would hold back all other streams
-//! forever, so the merge waits for a silent stream only for a limited time.
+//! If all streams are finite, the order is exact. A live stream that stays silent would hold back all other
+//! streams forever, so the merge waits for a silent stream only for a limited time.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,7 +15,8 @@ struct Lane<T> {
     /// `None` once the stream has ended.
     stream: Option<BoxStream<'static, T>>,
     head: Option<T>,
-    /// The stream did not deliver an item in time. The other streams do not wait for it until it delivers again.
+    /// Whether the stream has failed to deliver an item in time. The merge does not wait for a late stream until
+    /// that stream delivers again.
     late: bool,
 }
 
@@ -28,8 +29,9 @@ struct Merge<T, K> {
     patience: Option<Pin<Box<Sleep>>>,
 }
 
-/// Merges `streams` by the time from `key`; among equal times, the first stream comes first. Items of one stream
-/// keep their order. If a stream falls silent, it delays the others only once, by `window`.
+/// Merges `streams` in the order of the times that `key` returns. If times are equal, the item of the earlier
+/// stream in `streams` comes first. Items of one stream keep their order. A stream that falls silent delays the
+/// other streams only once, by `window`.
 pub fn merge_by_time<T, K>(
     streams: Vec<BoxStream<'static, T>>,
     window: Duration,

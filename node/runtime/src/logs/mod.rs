@@ -1,7 +1,7 @@
 //! Output of tasks: kept per task in a bounded ring of compressed files.
 //!
-//! Each task has one writer, in its supervisor, and any number of readers, in the daemon. Lines of other nodes are
-//! fetched elsewhere; [`merge_by_time`] merges them.
+//! Each task has one writer, which runs in the task's supervisor. Any number of readers run in the daemon. This
+//! module does not fetch the lines of other nodes, but [`merge_by_time`] merges those lines.
 
 mod cursor;
 pub(crate) mod fuzz;

@@ -20,9 +20,9 @@ const FOLLOW_POLL: Duration = Duration::from_millis(100);
 /// Selects lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LogQuery {
-    /// Not earlier than this.
+    /// Only lines that were written at or after this time.
     pub since: Option<Timestamp>,
-    /// Not later than this.
+    /// Only lines that were written at or before this time.
     pub until: Option<Timestamp>,
     /// Only this number of newest lines; all lines when `None`.
     pub tail: Option<usize>,
@@ -59,7 +59,7 @@ pub(super) fn run(dir: PathBuf, query: LogQuery) -> BoxStream<'static, Result<Lo
 }
 
 impl Reader {
-    /// Reads until there are lines, or none are left for now.
+    /// Reads until some lines are found, or until no more lines are available for now.
     fn advance(mut self) -> Result<(Self, Ahead), Error> {
         let failed = |dir: &PathBuf, source| Error::Read { dir: dir.clone(), source };
         let mut cursor = match self.cursor.take() {

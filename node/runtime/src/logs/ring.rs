@@ -1,5 +1,5 @@
-//! The files of one task's ring: `<sequence>.log` while written, `<sequence>.log.gz` afterwards, and a file `end`
-//! after the task has ended.
+//! The files of one task's ring. A file is named `<sequence>.log` while it is being written, and
+//! `<sequence>.log.gz` afterwards. The file `end` exists once the task has ended.
 //!
 //! This module only handles file names; the writer and the cursor know the contents.
 
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct Segment {
     /// Counts up from 1.
     pub(super) sequence: u64,
-    /// Whether it is compressed (and complete).
+    /// Whether the file is compressed. A compressed file is complete.
     pub(super) packed: bool,
 }
 

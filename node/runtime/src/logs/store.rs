@@ -75,13 +75,14 @@ impl LogStore {
         }
     }
 
-    /// The same store, but it does its maintenance without threads. Simulations use this.
+    /// The same store, but its maintenance runs on the calling thread. For simulations.
     #[must_use]
     pub fn inline(self) -> Self {
         Self { work: Blocking::Inline, ..self }
     }
 
-    /// The same store, with additional rings below `memory` that take precedence.
+    /// The same store, with additional rings below `memory`. Those rings take precedence over the rings on the
+    /// disk.
     #[must_use]
     pub fn beside(self, memory: &Path) -> Self {
         Self { memory: Some(memory.into()), ..self }
@@ -99,8 +100,8 @@ impl LogStore {
         in_memory.filter(|ring| ring.exists()).unwrap_or_else(|| self.dir.join(name))
     }
 
-    /// The lines of a task in the order of writing. If the task has no logs, the stream is empty, or waits for
-    /// lines if the query follows. Dropping the stream stops reading.
+    /// The lines of a task in the order of writing. If the task has no logs, the stream is empty, unless the query
+    /// has `follow` set: the stream then waits for lines. Dropping the stream stops reading.
     pub fn query(
         &self,
         task: TaskId,

@@ -1,4 +1,5 @@
-//! Writes one task's output into its ring: splits it into lines, adds timestamps, rotates and compresses.
+//! Writes one task's output into the task's ring: splits the output into lines, adds timestamps, and rotates and
+//! compresses the files.
 //!
 //! The writer is synchronous and runs in the supervisor. Lines are lost only if the disk refuses them, and lost
 //! lines are counted. A task that writes too much is slowed down by back-pressure. Only compressed files are
@@ -34,7 +35,7 @@ pub struct LogWriter {
     file: File,
     /// Size of `file` in bytes.
     size: u64,
-    /// The start of a line whose end was not read yet, per stream.
+    /// For each stream, the first part of a line whose end has not been read yet.
     unfinished: [Vec<u8>; 2],
     /// Encoded records, and their number.
     batch: Vec<u8>,
@@ -77,8 +78,7 @@ impl LogWriter {
         Ok(writer)
     }
 
-    /// Adds a chunk of output as it was read. The next [`Self::flush`] writes it, except for an incomplete last
-    /// line.
+    /// Adds a chunk of raw output. The next [`Self::flush`] writes the chunk, except for an incomplete last line.
     pub fn push(&mut self, stream: LogStream, mut bytes: &[u8]) {
         self.restamp();
         let unfinished = stream as usize;

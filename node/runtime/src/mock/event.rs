@@ -24,11 +24,11 @@ pub enum MockEventKind {
     Prepared,
     /// It was started.
     Started,
-    /// A signal was sent to it.
+    /// A signal was sent to the task.
     Signalled(Signal),
     /// It ended.
     Exited(Exit),
-    /// Its machine lost power while it ran.
+    /// The machine lost power while the task was running.
     Lost,
     /// It was removed.
     Removed,

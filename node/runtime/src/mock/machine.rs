@@ -13,7 +13,7 @@ use super::cpu_use::CpuUse;
 use super::{Behaviour, Condition, MockEvent, MockEventKind};
 use crate::{Exit, Failure, HookEnd};
 
-/// The same moment on both clocks.
+/// The same moment on the monotonic clock and on the wall clock.
 pub(super) type Moment = (Instant, Timestamp);
 
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ impl Task {
         }
     }
 
-    /// Why its program did not start.
+    /// Why the task's program did not start.
     pub(super) fn not_started(&self, task: TaskId) -> Failure {
         self.refusal.clone().unwrap_or(Failure::StoppedEarly { task })
     }
@@ -181,7 +181,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Records that the pre hook was started but the program will not be.
+    /// Records that the pre hook was started, but that the program will not start.
     pub(super) fn refuse(&mut self, id: TaskId, failure: Failure) {
         if let Some(task) = self.tasks.get_mut(&id) {
             task.refusal = Some(failure);

@@ -238,7 +238,7 @@ impl MockRuntime {
         Ok(())
     }
 
-    /// The result of a probe now; `None` if it does not return.
+    /// The result of a probe at this moment; `None` if the probe hangs.
     fn probe_now(&self, id: TaskId) -> Option<Answer> {
         let now = self.clock.now();
         let mut machine = self.machine();

@@ -31,7 +31,7 @@ pub(crate) fn late(within: Duration) -> Answer {
     Answer::Failed(format!("no answer within {}", Span(within)))
 }
 
-/// A short duration for people: `1.5s`, `200ms`.
+/// Formats a short duration for users: `1.5s`, `200ms`.
 pub(super) struct Span(pub(super) Duration);
 
 impl fmt::Display for Span {
@@ -44,7 +44,7 @@ impl fmt::Display for Span {
     }
 }
 
-/// Whether `port` accepts a connection, which is closed at once.
+/// Checks whether `port` accepts a connection. The connection is closed at once.
 pub(crate) async fn tcp(
     connecting: impl Future<Output = io::Result<TcpStream>>,
     port: u16,
@@ -173,9 +173,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_does_not_listen_or_answer_is_unhealthy() {
-        // Test refused connections first, before the socket listens. Closing a listener instead would be
-        // unreliable: it still accepts connections while a fork of another test holds its descriptor, and another
-        // test could take its port.
+        // Test refused connections first, before the socket listens. Testing them after closing a listener would
+        // be unreliable. The listener would still accept connections while a fork of another test holds its
+        // descriptor, and another test could take the freed port.
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a port");
         let address = socket.local_addr().expect("bound");

@@ -1,7 +1,8 @@
 //! Users and groups by name or number, from the contents of `/etc/passwd` and `/etc/group`. The files are read as
 //! bytes, so that one name in a legacy encoding does not make the other entries unreadable.
 //!
-//! The functions are pure. Directory services (LDAP, …) are not used: their users have to be given by number.
+//! The functions are pure. Directory services (LDAP, …) are not queried, so users from such services have to be
+//! given by number.
 
 use super::launch_record::Account;
 use crate::Failure;
@@ -43,8 +44,8 @@ impl Identity {
 }
 
 /// Looks up `user` (`user`, `uid`, `user:group`, `uid:gid`) and the supplementary `groups`. A uid without an entry
-/// is allowed; its gid is then the same number. As in Docker, a user that is given together with a group loses its
-/// other group memberships.
+/// is allowed; its gid is then the same number. As in Docker, if `user` includes a group, the user's other group
+/// memberships are ignored.
 pub(super) fn look_up(
     user: &str,
     groups: &[String],

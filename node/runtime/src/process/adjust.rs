@@ -1,4 +1,4 @@
-//! Changes the cgroups of a running task: pauses it, and sets new limits. All functions block.
+//! Changes the cgroups of a running task: pauses the task, and sets new limits. All functions block.
 //!
 //! The kernel's freezer is the only record of a pause, so a pause outlives the daemon and ends with the task.
 

@@ -1,8 +1,8 @@
 //! The events that a supervisor waits for: the exit of a child, and SIGTERM.
 //!
-//! The program dies with its supervisor, so the supervisor blocks all signals, and only SIGKILL can end it. The
-//! supervisor adopts the task's orphans, so it waits for all its children. This module has unsafe code, because
-//! neither std nor rustix can wait for a signal with a time limit.
+//! The program dies with its supervisor, so the supervisor blocks all signals and can be killed only by SIGKILL.
+//! The supervisor adopts the task's orphans, so it waits for all its children. This module has unsafe code,
+//! because neither std nor rustix can wait for a signal with a time limit.
 
 use std::mem::zeroed;
 use std::ptr::{null, null_mut};
@@ -21,7 +21,7 @@ const SIGNAL_MAX: libc::c_int = 64;
 /// Why a supervisor wakes up.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Wake {
-    /// A child has ended.
+    /// A child has exited.
     Ended(Pid, WaitStatus),
     /// The supervisor received SIGTERM.
     Terminated(Reach),
@@ -60,7 +60,7 @@ impl Children {
         self.wait(until, &[libc::SIGCHLD, libc::SIGTERM, libc::SIGCONT])
     }
 
-    /// Waits for this child to end, but not beyond `until`. Other children are reaped in the meantime.
+    /// Waits for this child to exit, but not beyond `until`. Other children are reaped in the meantime.
     pub(super) fn end_of(&self, child: Pid, until: Option<Instant>) -> Option<WaitStatus> {
         loop {
             match self.wait(until, &[libc::SIGCHLD]) {
@@ -94,9 +94,9 @@ impl Children {
     }
 }
 
-/// Determines which processes got a SIGTERM from `sender`. When a machine or a session ends, all its processes get
-/// SIGCONT after SIGTERM, since a stopped process would not end otherwise. The init of busybox sends no SIGCONT,
-/// so it is recognised by its process id of 1 instead.
+/// Determines which processes got a SIGTERM from `sender`. When a machine or a session shuts down, all its
+/// processes get SIGCONT after SIGTERM, so that stopped processes exit too. A SIGCONT therefore indicates a
+/// shutdown. The init of busybox sends no SIGCONT, so a SIGTERM from process 1 also counts as a shutdown.
 fn reach(sender: libc::pid_t) -> Reach {
     // Sender 0 is a process outside of this pid namespace, for example when a container's host shuts down.
     let is_init = matches!(sender, 0 | 1);
@@ -113,11 +113,11 @@ pub(super) fn keep_ended() {
     set_default(libc::SIGCHLD);
 }
 
-/// Resets signals in a child before it executes a program. The program must not inherit the signals that the
-/// supervisor blocks or that the daemon's parent ignored.
+/// Resets signals in a child before it executes a program. The program must inherit neither the supervisor's
+/// blocked signals nor the signals that the daemon's parent has set to be ignored.
 pub(super) fn reset_signals() {
-    // Leave SIGPIPE alone. std resets it when it executes a program, and a fork that copies files needs it to stay
-    // ignored.
+    // Leave SIGPIPE alone. A fork that copies files needs SIGPIPE to stay ignored, and std resets SIGPIPE anyway
+    // before executing a program.
     (1..=SIGNAL_MAX).filter(|signal| *signal != libc::SIGPIPE).for_each(set_default);
     set_mask(&set_of(&[]));
 }
@@ -165,7 +165,7 @@ fn set_default(signal: libc::c_int) {
     unsafe { libc::signal(signal, libc::SIG_DFL) };
 }
 
-/// Waits up to `most` for one of these blocked signals. A pending signal is returned at once.
+/// Waits up to `most` for one of these blocked signals. A signal that is already pending is returned at once.
 #[expect(unsafe_code, reason = "rustix waits for no signals")]
 fn receive(signals: &[libc::c_int], most: Option<Duration>) -> Option<Received> {
     let set = set_of(signals);

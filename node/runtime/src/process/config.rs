@@ -1,4 +1,4 @@
-//! Settings of the process runtime: its directories, and the binary that it executes for supervisors.
+//! Settings of the process runtime: its directories, and the binary that runs as supervisor.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,9 +37,9 @@ pub struct ProcessConfig {
 }
 
 impl ProcessConfig {
-    /// Defaults for a data directory. Run directories are in its subdirectory `tasks`. The supervisor is this
-    /// binary, even after an upgrade has replaced the file. Configs are below `/run/swarm` if the daemon runs as
-    /// root, and in `tasks` otherwise.
+    /// Defaults for a data directory. Run directories are in its subdirectory `tasks`. Supervisors run the same
+    /// binary as this process, even after an upgrade has replaced the file. Configs are below `/run/swarm` if the
+    /// daemon runs as root, and in `tasks` otherwise.
     pub fn new(data_dir: &std::path::Path, logs: LogStore, clock: Arc<dyn Clock>) -> Self {
         let root = data_dir.join(TASKS);
         let files = if rustix::process::geteuid().is_root() {

@@ -40,7 +40,8 @@ pub(super) async fn connect_at(
     let way = move || {
         let (start, launch) = usage::running(&inner, task)?;
         let opened = network(start.program.pid).and_then(|network| {
-            // The pid may belong to another process by now, so check it after opening the namespace.
+            // The pid may belong to another process by now, so check the process's identity after opening the
+            // namespace.
             let is_own = launch.interface.is_some() && start.program.open().is_some();
             let network = network.filter(|_| is_own).ok_or(io::ErrorKind::NotFound)?;
             inside(network, vec![at.into()])
@@ -57,8 +58,8 @@ async fn first(ways: Vec<Way>, task: TaskId, port: u16) -> Result<TcpStream, Fai
     opened.map_err(|error| Failure::io(format!("connect to port {port} of task {task}"), error))
 }
 
-/// A possible connection to a task: a socket in the task's network namespace, and the address that the task
-/// listens on in that namespace.
+/// A possible connection to a task: a socket in the task's network namespace, and the task's listening address in
+/// that namespace.
 #[derive(Debug)]
 pub(super) struct Way {
     socket: OwnedFd,
@@ -68,7 +69,8 @@ pub(super) struct Way {
 /// The possible connections to `port` of a running task. Blocking.
 ///
 /// # Errors
-/// [`Failure::NotListening`] if there is none. After any other error, it is unknown whether the task listens.
+/// [`Failure::NotListening`] if no connection is possible. After any other error, it is unknown whether the task
+/// listens.
 pub(super) fn ways(
     inner: &Inner,
     task: TaskId,

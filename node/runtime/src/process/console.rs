@@ -1,7 +1,8 @@
-//! The supervisor's side of attached clients: sends them the output of a container, and forwards their input to
-//! its program. Standalone containers have a console, and so do tasks with an open input.
+//! The supervisor's side of attached clients: sends a container's output to the clients, and forwards their input
+//! to the container's program. Standalone containers have a console, and so do tasks with an open input.
 //!
-//! Nothing here blocks; `pump` polls. A client that does not read slows the program down, so no output is lost.
+//! Nothing here blocks; `pump` polls. If a client does not read, the program is slowed down, so that no output is
+//! lost.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -26,8 +27,8 @@ use crate::logs::LogStream;
 
 /// Maximum number of attached clients. Further ones are disconnected.
 const CLIENTS_MAX: usize = 64;
-/// The size of the socket buffer that takes the program's final output. It is larger than what the program's two
-/// pipes can hold.
+/// The size of the socket buffer that takes the program's final output. The buffer is larger than the program's
+/// two pipes together.
 const LAST_OUTPUT: usize = 4 << 20;
 /// Size limit for the output that waits for the first client. The oldest output is dropped.
 const EARLY_MAX: usize = 256 << 10;
@@ -43,8 +44,8 @@ pub(super) struct Console {
     input: Option<File>,
     /// Whether the program's input is closed when the input of a client ends.
     is_once: bool,
-    /// Whether the program's input is also closed when a client disconnects. Closing it would be wrong for a
-    /// standalone container, because its clients may have attached only for the output.
+    /// Whether the program's input is also closed when a client disconnects. This is false for a standalone
+    /// container, because its clients may have attached only for the output.
     ends_with_client: bool,
     terminal: Option<OwnedFd>,
     /// Input that the program has not taken yet.
@@ -69,8 +70,8 @@ struct Client {
 }
 
 impl Console {
-    /// Opens the console of a task, if it has one. `terminal` is the user's end of the program's terminal. Also
-    /// returns the program's standard input, if that is a pipe.
+    /// Opens the console of a task, if the task has one. `terminal` is the user's end of the program's terminal.
+    /// If the program's standard input is a pipe, that pipe is returned too.
     pub(super) fn open(
         launch: &LaunchRecord,
         terminal: Option<&OwnedFd>,
@@ -221,7 +222,7 @@ impl Console {
     }
 }
 
-/// The directory for the socket of a task's console, and the task's input; `None` if it has no console.
+/// The directory for the socket of a task's console, and the task's input; `None` if the task has no console.
 fn place(launch: &LaunchRecord) -> io::Result<Option<(PathBuf, Input)>> {
     if let Some(kept) = launch.kept() {
         return Ok((!kept.is_idle).then(|| (kept.dir.clone(), kept.input)));

@@ -17,7 +17,8 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::chunk::{ChunkReader, ChunkWriter};
 use crate::{Container, ExecSession, Failure, Source, container};
 
-/// The file that records which task a commit has paused. The file is next to the containers' directories.
+/// The file that records which task was paused in order to commit its container to an image. The file is next to
+/// the containers' directories.
 const COMMITTING: &str = "committing";
 /// The directory of all containers in a data directory.
 const CONTAINERS: &str = "containers";
@@ -68,7 +69,7 @@ impl KeptDir {
     }
 }
 
-/// The files of all standalone containers of a node. All its functions block on the disk.
+/// The files of all standalone containers of a node. All methods block on the disk.
 #[derive(Debug, Clone)]
 pub struct KeptFiles(PathBuf);
 
@@ -84,8 +85,8 @@ impl KeptFiles {
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
     }
 
-    /// Records the task that a commit is about to pause; `None` clears the record. No pause survives a reboot, so
-    /// the record is not synced.
+    /// Records the task that is about to be paused for a commit to an image; `None` clears the record. No pause
+    /// survives a reboot, so the record is not synced.
     ///
     /// # Errors
     /// When the disk fails.
@@ -97,7 +98,7 @@ impl KeptFiles {
         }
     }
 
-    /// The task that a commit has paused.
+    /// The task that is paused for a commit to an image.
     pub fn committing(&self) -> Option<TaskId> {
         fs::read_to_string(self.0.join(COMMITTING)).ok()?.parse().ok()
     }
@@ -137,8 +138,8 @@ impl KeptFiles {
         Ok(Some(layer))
     }
 
-    /// Attaches to the program of a container. If no program is running, attaches to the next one that starts, so
-    /// that none of its output is missed.
+    /// Attaches to the program of a container. If no program is running, attaches to the next program that starts,
+    /// so that the client misses none of that program's output.
     ///
     /// # Errors
     /// When the disk fails.
@@ -155,7 +156,8 @@ impl KeptFiles {
     }
 }
 
-/// The writable layer of a container, in overlayfs form. Its programs may change it at any time.
+/// The writable layer of a container, in overlayfs form. The container's programs may change the layer at any
+/// time.
 #[derive(Debug)]
 pub struct WritableLayer {
     mount: OwnedFd,
@@ -164,7 +166,7 @@ pub struct WritableLayer {
 }
 
 impl WritableLayer {
-    /// Its directory. The path is valid in this process while this value exists.
+    /// The layer's directory. The path is valid in this process while this value exists.
     pub fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.mount.as_raw_fd()).into()
     }
@@ -187,8 +189,8 @@ impl Attachment {
     pub async fn session(self) -> io::Result<ExecSession> {
         self.waiting.set_nonblocking(true)?;
         let running = UnixStream::connect(self.dir.path(CONSOLE)).await;
-        // If the program has started in the meantime, its supervisor has connected to `waiting`. Prefer that
-        // connection, because only it carries the program's first output.
+        // If the program has started in the meantime, its supervisor has connected to `waiting`. Prefer the
+        // supervisor's connection, because the other connection lacks the program's first output.
         let stream = match (self.waiting.accept(), running) {
             (Ok((called, _unnamed)), _) => {
                 called.set_nonblocking(true)?;

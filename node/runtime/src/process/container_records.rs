@@ -301,8 +301,8 @@ impl Inside {
         Failure::Container { why }
     }
 
-    /// Drops contents that must not stay in memory. The contents for companions are kept, because they are needed
-    /// each time a companion starts.
+    /// Drops the file contents that must not stay in memory. The contents for companions are kept, because they
+    /// are needed each time a companion starts.
     pub(super) fn forget(&mut self) {
         for mount in self.spec.mounts.iter_mut().filter(|it| !it.target.starts_with(COMPANIONS)) {
             if let Source::File { content, .. } = &mut mount.source {

@@ -1,12 +1,13 @@
-//! Starts a program in a container: like `spawn` for programs of the host, but with its own root and isolation.
+//! Starts a program in a container. This module is the counterpart of `spawn`, which starts programs of the host.
+//! A program in a container also gets its own root and isolation.
 //!
 //! A process that joins a running container must not be visible to the container's programs until the process is
-//! fully isolated. It therefore enters the container, drops its privileges, and only then forks into the pid
-//! namespace.
+//! fully isolated. The process therefore enters the container, drops its privileges, and only then forks into the
+//! pid namespace.
 //!
 //! The exception is a new container that shares the pid namespace of another container. The new process needs its
-//! privileges inside that namespace to mount `/proc`. Until it drops them, the kernel keeps programs without
-//! `SYS_PTRACE` from accessing the new process.
+//! privileges inside that namespace to mount `/proc`. While the new process has those privileges, the kernel keeps
+//! programs without `SYS_PTRACE` from accessing the process.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -48,7 +49,7 @@ const AHEAD: Duration = Duration::from_secs(2);
 /// its own sibling, and then sends this byte.
 const SIBLING: u8 = u8::MAX;
 
-/// Starts the program; returns when it is executed. The calling process must have one thread.
+/// Starts the program, and returns once the program has been executed. The calling process must have one thread.
 ///
 /// # Errors
 /// The part that could not be created; no child is left in that case.
@@ -99,7 +100,7 @@ fn join_peer(peer: ProcessRef, name: &str, kind: LinkNameSpaceType) -> Result<()
     move_into_link_name_space(namespace.as_fd(), Some(kind)).map_err(|it| failed(it.into()))
 }
 
-/// Waits until the program has been executed, or returns the reason why it could not be executed.
+/// Waits until the program has been executed, or returns the reason why the program could not be executed.
 fn hear(read: OwnedFd, child: Pid, until: Instant) -> Result<Pid, StartError> {
     let reap = |child| waitpid(Some(child), WaitOptions::empty()).ok();
     let mut said = Vec::new();
@@ -145,7 +146,7 @@ fn hear(read: OwnedFd, child: Pid, until: Instant) -> Result<Pid, StartError> {
 }
 
 /// Splits the report into two parts: the process id that the first fork wrote, and the error that the program
-/// wrote. Both processes write to one pipe, so either may come first.
+/// wrote. Both processes write to one pipe, so either part may come first.
 fn told(said: &[u8]) -> (Option<Pid>, &[u8]) {
     let program = |word: &[u8]| {
         let pid = word.strip_prefix(&[SIBLING])?.first_chunk::<4>()?;
@@ -163,8 +164,8 @@ fn told(said: &[u8]) -> (Option<Pid>, &[u8]) {
 }
 
 /// Runs in the child, and performs every step before the program is executed. `late` is the v2 group to join if
-/// the child was not created in it. `report` is the pipe to the supervisor; it closes when the program is
-/// executed.
+/// the child was not created in that group. `report` is the pipe to the supervisor, which closes when the program
+/// is executed.
 fn begin(
     launch: &LaunchRecord,
     inside: &Inside,
@@ -181,7 +182,7 @@ fn begin(
     for group in launch.group.joined.iter().map(PathBuf::as_path).chain(late) {
         join(&group.join("cgroup.procs")).map_err(|error| Step::Group.failed(&error))?;
     }
-    // The supervisor is protected from the out-of-memory killer; its program must not be.
+    // The supervisor is protected from the out-of-memory killer. The program must not inherit that protection.
     std::fs::write("/proc/self/oom_score_adj", "0").ok();
     let SpawnOptions { stdin, stdout, stderr, terminal, copy, beside, first } = options;
     let null = || File::open("/dev/null").map(OwnedFd::from);
@@ -191,8 +192,8 @@ fn begin(
             let terminal = if terminal { container::terminal_path(&stdin).ok() } else { None };
             settle(launch, inside, None, terminal.as_deref())?;
         }
-        // In a container that runs beside the task's container, only the first process creates the container.
-        // Later processes enter it, in the next match arm.
+        // A companion's container is created by its first process. Later processes only enter the container, in
+        // the next match arm.
         Some(program) if inside.is_beside && first => settle(launch, inside, Some(program), None)?,
         Some(program) => {
             enter(program, first).map_err(|error| Step::Namespaces.failed(&error.into()))?;
@@ -256,13 +257,13 @@ fn idle() -> ! {
     }
 }
 
-/// Makes this process end with its supervisor. Fails if the supervisor has ended already.
+/// Makes the kernel kill this process when its supervisor exits. Fails if the supervisor has already exited.
 fn tie(report: &OwnedFd) -> Result<(), StartError> {
     let failed = |error: Errno| Step::Bond.failed(&error.into());
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)?;
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     // If the supervisor has exited, its end of the pipe is closed. Check the pipe rather than the supervisor's
-    // process, because that process is not visible from another pid namespace.
+    // process, because the supervisor is not visible from another pid namespace.
     match poll(&mut [PollFd::new(report, PollFlags::empty())], Some(&at_once)) {
         Ok(0) => Ok(()),
         _ => Err(failed(Errno::PIPE)),
@@ -309,11 +310,12 @@ fn settle(
             (Vec::new(), None)
         }
         Some(program) => {
-            // A renewer replaces only files that are mounted already, so it has to wait until this container has
-            // mounted them.
+            // Hold the lock until this container has mounted the files. A renewer replaces only files that are
+            // already mounted, so it would otherwise miss this container.
             let lock = inside.run_dir().lock_files(FlockOperation::LockShared);
             let lock = lock.of(Part::Namespaces)?;
-            // Take the files from the running program, because they may have been replaced since the task started.
+            // Take the files from the running program, because the files may have been replaced since the task
+            // started.
             let files = container::shared(program, &inside.spec.mounts)?;
             join_beside(program).of(Part::Namespaces)?;
             (files, Some(lock))
@@ -332,7 +334,7 @@ fn settle(
     Ok(container::build(&inside.spec, &site, shared)?)
 }
 
-/// Creates the namespaces of a task's container, and joins those that it shares.
+/// Creates the namespaces of a task's container, and joins the namespaces that the container shares.
 fn found(launch: &LaunchRecord, inside: &Inside) -> Result<(), StartError> {
     let sharing = inside.spec.sharing();
     let alone = inside.spec.network == Network::None && inside.peers.network.is_none();
@@ -367,8 +369,8 @@ fn join_beside(program: &OwnedFd) -> Result<(), Errno> {
     isolate::unshare(UnshareFlags::NEWNS)
 }
 
-/// Joins the container of `program`. If this process is the `first` one in a separate pid namespace, it needs its
-/// own `/proc`.
+/// Joins the container of `program`. If `first` is set, this process is the first one in a separate pid namespace.
+/// It then needs its own `/proc`, and therefore gets a copy of the mount namespace.
 fn enter(program: &OwnedFd, first: bool) -> Result<(), Errno> {
     let mut kinds = ThreadNameSpaceType::MOUNT
         | ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION
@@ -410,8 +412,8 @@ fn ids_of(user: &str) -> Option<(u32, u32)> {
     whom(Some(user), &[]).ok().map(|found| (found.account.uid, found.account.gid))
 }
 
-/// Drops the entries with numeric names from a list of users or groups. Such an entry would let an image define
-/// the user "1000" as root.
+/// Drops the entries with numeric names from a list of users or groups. Otherwise an image could define a user
+/// with the name "1000" and the uid of root.
 fn without_numbers(list: &[u8]) -> Vec<u8> {
     let is_number = |line: &&[u8]| {
         let name = line.split(|byte| *byte == b':').next().unwrap_or_default();

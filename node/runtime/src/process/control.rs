@@ -20,10 +20,10 @@ use crate::{Adopted, AdoptedState, Container, Failure, Launch};
 
 /// Time limit for the end of a killed task.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
-/// Maximum number of checks of an adopted supervisor that is starting or ending.
+/// Maximum number of checks of an adopted supervisor that is starting or exiting.
 const SETTLE_ROUNDS: u32 = 400;
 const SETTLE_PAUSE: rustix::fs::Timespec = rustix::fs::Timespec { tv_sec: 0, tv_nsec: 5_000_000 };
-/// Maximum number of attempts to remove a group whose processes are still ending.
+/// Maximum number of attempts to remove a group whose processes are still exiting.
 const EMPTY_ROUNDS: u32 = 100;
 
 /// Sends a signal to the program. Blocking.
@@ -34,14 +34,14 @@ pub(super) fn signal(inner: &Inner, task: TaskId, signal: Signal) -> Result<(), 
         State::Running { start, .. } if start.known_end().is_some() => Ok(()),
         State::Running { start, .. } => {
             match start.program.open().map(|program| send_to(&program, signal.number())) {
-                // The process has ended in the meantime.
+                // The process has exited in the meantime.
                 None | Some(Ok(()) | Err(rustix::io::Errno::SRCH)) => {}
                 Some(Err(error)) => {
                     return Err(Failure::io(format!("send {signal}"), error.into()));
                 }
             }
             if signal == Signal::KILL {
-                // Thaw the task. With cgroup v1, a frozen process cannot end. With v2, the post hook would start
+                // Thaw the task. With cgroup v1, a frozen process cannot exit. With v2, the post hook would start
                 // frozen.
                 thaw(&dir);
             }
@@ -63,7 +63,7 @@ fn thaw(dir: &RunDir) {
     }
 }
 
-/// Stops the task: first with its signal, then by killing it.
+/// Stops the task: sends its stop signal first, and kills the task after the grace period.
 pub(super) async fn stop(
     inner: Arc<Inner>,
     task: TaskId,
@@ -73,8 +73,8 @@ pub(super) async fn stop(
     let sending = Arc::clone(&inner);
     blocking(move || {
         let dir = sending.run_dir(task);
-        // Set this mark before looking for the process. The supervisor records the process first and then checks
-        // the mark, so one side always notices the other.
+        // Mark the task as unwanted before looking for its process. The supervisor works in the opposite order: it
+        // records the process first and then checks the mark. One side therefore always notices the other.
         dir.unwant().map_err(|source| Failure::at("stop a task in", dir.path(), source))?;
         signal(&sending, task, polite)?;
         thaw(&dir);
@@ -91,7 +91,7 @@ pub(super) async fn stop(
     ended.await.map(drop).map_err(|_late| Failure::Unkillable { task })
 }
 
-/// Kills the program. Returns the time limit for its post hook. Blocking.
+/// Kills the program. Returns the time limit for the task's post hook. Blocking.
 fn kill(inner: &Inner, task: TaskId) -> Result<Duration, Failure> {
     signal(inner, task, Signal::KILL)?;
     let Ok(launch) = inner.run_dir(task).launch() else { return Ok(Duration::ZERO) };
@@ -147,7 +147,7 @@ pub(super) async fn end(inner: Arc<Inner>, task: TaskId) -> Result<(), Failure> 
     stop(inner, task, how.signal, how.grace()).await
 }
 
-/// Stops every running task because the machine is shutting down. The next daemon starts them again.
+/// Stops every running task because the machine is shutting down. The next daemon starts the tasks again.
 pub(super) async fn shut_down(inner: Arc<Inner>) -> Result<(), Failure> {
     let looking = Arc::clone(&inner);
     let running = blocking(move || note_shutdown(&looking)).await?;
@@ -170,7 +170,8 @@ fn note_shutdown(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
         let dir = inner.run_dir(task);
         let State::Running { start, .. } = settled(&dir)? else { continue };
         if start.known_end().is_none() {
-            // If the disk is full, the task is treated as if it had ended by itself.
+            // If the disk is full, the mark is missing, and the task is later treated as if it had ended by
+            // itself.
             dir.note_shutdown().ok();
         }
         found.push(task);
@@ -267,8 +268,8 @@ fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failur
             let known = start.as_ref().and_then(StartRecord::known_end);
             Some(known.map_or(AdoptedState::Lost { rebooted }, AdoptedState::Exited))
         }
-        // The task never started, so nothing is lost by removing it. The files that it needs (`/run`, cgroups) may
-        // be gone.
+        // The task never started, so nothing is lost by removing it. It could not simply be started now, because
+        // the files that were prepared for it (`/run`, cgroups) may be gone.
         State::Prepared => {
             if let Err(error) = remove(inner, task) {
                 tracing::warn!(task_id = %task, %error, "cannot remove the files of a task that never \
@@ -286,7 +287,7 @@ pub(super) fn look(dir: &RunDir) -> Result<State, Failure> {
     watch::look(dir).map_err(|source| Failure::at("inspect run directory", dir.path(), source))
 }
 
-/// Rereads the state until the supervisor is no longer starting or ending.
+/// Rereads the state until the supervisor is no longer starting or exiting.
 pub(super) fn settled(dir: &RunDir) -> Result<State, Failure> {
     for _round in 0..SETTLE_ROUNDS {
         match look(dir)? {

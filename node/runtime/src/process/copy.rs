@@ -47,7 +47,8 @@ pub(super) fn let_go(options: SpawnOptions) -> Result<(), Errno> {
     descriptors::keep_stdio(stdin, stdout, stderr)
 }
 
-/// Copies between standard input and output, and reports errors on standard error; returns the exit code.
+/// Performs the copy, with the archive on standard input or output. Reports errors on standard error, and returns
+/// the exit code.
 pub(super) fn run(transfer: &Transfer, place: Place) -> i32 {
     // A panic must not unwind into the stack frames inherited from the keeper, because this process does not own
     // their values.
@@ -69,7 +70,7 @@ fn tell(carried: Result<LeftOut, ArchiveError>) -> i32 {
     }
 }
 
-/// Only the working directory is accessible, or the root of a container.
+/// Performs the transfer. Only the working directory is accessible, or the whole root directory in a container.
 fn carry(transfer: &Transfer, place: Place) -> Result<LeftOut, ArchiveError> {
     let here = enter(Path::new("."))?;
     match transfer {

@@ -1,5 +1,5 @@
-//! Closes or hides inherited descriptors. A process may inherit them from a shell or a script, and a fork that
-//! executes no program keeps all descriptors of its parent.
+//! Closes or hides inherited descriptors. A process may inherit descriptors from a shell or a script. A fork that
+//! executes no program also keeps all descriptors of its parent.
 
 use std::fs;
 use std::os::fd::{AsRawFd as _, BorrowedFd, IntoRawFd as _, OwnedFd, RawFd};
@@ -15,14 +15,14 @@ const MANY: libc::c_uint = 1024;
 /// The first descriptor after standard input, output and error.
 const FIRST: RawFd = 3;
 
-/// Closes all inherited descriptors except standard input, output and error. Without this, a daemon would keep
-/// files, pipes and locks of its parent open. Call it first in `main`, before anything is opened.
+/// Closes all inherited descriptors except standard input, output and error. Otherwise a daemon would keep files,
+/// pipes and locks of its parent open. Call this function first in `main`, before anything is opened.
 pub fn close_inherited() {
     close_from(FIRST.unsigned_abs());
 }
 
 /// Marks all inherited descriptors as close-on-exec, so that programs started by this process do not get them.
-/// Call it first in `main`.
+/// Call this function first in `main`.
 pub(super) fn keep_from_children() {
     #[expect(unsafe_code, reason = "neither std nor rustix marks a range")]
     // SAFETY: the call changes neither memory nor the meaning of a descriptor in this process.
@@ -58,8 +58,8 @@ pub(super) fn keep_input(kept: OwnedFd) {
     close_from(1);
 }
 
-/// Closes everything except these three, which become standard input, output and error. If no input is given,
-/// standard input is empty.
+/// Closes all descriptors except the three given ones, which become standard input, output and error. If no input
+/// is given, standard input is empty.
 ///
 /// # Errors
 /// When the kernel has no free descriptors; nothing is closed in that case.
@@ -108,8 +108,8 @@ fn close_from(first: libc::c_uint) {
 
 #[expect(unsafe_code, reason = "descriptors of others are closed by their numbers")]
 fn close_range(first: libc::c_uint, last: libc::c_uint) {
-    // SAFETY: none of these descriptors has an owner: the process has just started, or is a fork that never
-    // returns to code that owns one.
+    // SAFETY: none of these descriptors has an owner. The process has either just started, or is a fork that never
+    // returns to the code that owns the descriptors.
     let closed = unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
     if closed != 0 {
         // For kernels before Linux 5.9, and sandboxes that do not allow the call.

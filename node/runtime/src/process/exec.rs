@@ -26,7 +26,8 @@ use crate::{Errand, ExecRequest, ExecSession, Failure};
 pub(super) struct ExecRecord {
     /// The launch record of the container's own program, with the requested changes.
     pub(super) launch: LaunchRecord,
-    /// The program of the task, or of the container that is entered. The keeper exits when this program ends.
+    /// The main program of the task, or of the container that is entered. The keeper exits when this program
+    /// exits.
     pub(super) task: ProcessRef,
     /// The size of the new program's terminal, if it has one.
     pub(super) terminal: Option<Size>,
@@ -76,7 +77,8 @@ fn entered(
 ) -> Result<(LaunchRecord, ProcessRef), Failure> {
     let dir = inner.run_dir(task);
     let start = match control::settled(&dir)? {
-        // Init containers run before the task's program.
+        // A companion can be entered at any stage of the task, because init containers run before the task's
+        // program.
         State::Running { start, .. } if companion.is_some() => start,
         state => running(task, state)?,
     };

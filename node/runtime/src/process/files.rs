@@ -30,7 +30,7 @@ const NEW: OFlags = OFlags::WRONLY
 /// User and group of a file; `None` keeps those of this process.
 pub(super) type Owner = (Option<u32>, Option<u32>);
 
-/// Creates `dir` with `configs`. Only the task's user may enter it.
+/// Creates `dir` with `configs`. Only the task's user may enter the directory.
 pub(super) fn write(
     dir: &Path,
     configs: &[ConfigFile],
@@ -60,12 +60,13 @@ pub(super) fn replace(
         let exchanged = renameat_with(CWD, &new, CWD, dir, RenameFlags::EXCHANGE);
         exchanged.map_err(|error| failed(error.into()))
     });
-    // If the exchange succeeded, this is the old directory. If it failed, this is the unused new one.
+    // If the exchange succeeded, `new` is now the old directory. If the exchange failed, `new` is the unused
+    // replacement.
     remove(&new).map_err(failed)?;
     replaced
 }
 
-/// The temporary path of a directory's replacement while it is being written.
+/// The temporary path at which a directory's replacement is written.
 fn successor(dir: &Path) -> PathBuf {
     let mut path = dir.as_os_str().to_owned();
     path.push(".new");
@@ -99,7 +100,7 @@ pub(super) fn open(dir: &Path) -> io::Result<OwnedFd> {
 }
 
 /// Writes one file below a directory that other users cannot enter yet. New subdirectories belong to `owner`. The
-/// file also belongs to `owner`, unless it specifies its own owner.
+/// file also belongs to `owner`, unless the file's settings name another owner.
 pub(super) fn put(
     dir: &OwnedFd,
     relative: &Path,

@@ -1,8 +1,8 @@
 //! Forks the supervisor: creates a process in the cgroup of its task.
 //!
-//! This module has unsafe code, because it creates the child directly in its cgroup. If a process joins a cgroup
-//! later, the kernel waits for an RCU grace period (measured: 8 ms). That wait would take most of the time of a
-//! start.
+//! This module has unsafe code, because it creates the child directly in the cgroup. If a process joins a cgroup
+//! after its creation, the kernel waits for an RCU grace period (measured: 8 ms). That wait would take most of the
+//! time of a start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -29,7 +29,7 @@ pub(super) struct SpawnOptions {
     pub(super) stdout: OwnedFd,
     /// Its standard error.
     pub(super) stderr: OwnedFd,
-    /// Whether its input is a terminal, which becomes its controlling terminal.
+    /// Whether the process's input is a terminal. If so, that terminal becomes the controlling terminal.
     pub(super) terminal: bool,
     /// If set, the process copies files instead of executing a program.
     pub(super) copy: Option<Transfer>,
@@ -50,7 +50,7 @@ pub(super) fn limit_open_files() {
     setrlimit(Resource::Nofile, Rlimit { current: Some(current), ..limits }).ok();
 }
 
-/// Moves this process into the group with this `cgroup.procs` file.
+/// Moves this process into the cgroup whose `cgroup.procs` file is `procs`.
 pub(super) fn join(procs: &Path) -> io::Result<()> {
     OpenOptions::new().write(true).open(procs)?.write_all(b"0")
 }

@@ -71,8 +71,8 @@ impl Inner {
         pidfd_open(*children.get(&task)?, PidfdFlags::empty()).ok()
     }
 
-    /// Reaps the supervisor if it is a child of this process. The supervisor is about to exit, so the wait is
-    /// short.
+    /// Reaps the supervisor if it is a child of this process. Call this method when the supervisor is about to
+    /// exit, so that the wait is short.
     pub(super) fn reap(&self, task: TaskId) {
         let child = self.children.lock().unwrap_or_else(PoisonError::into_inner).remove(&task);
         if let Some(child) = child {

@@ -1,8 +1,9 @@
 //! Private namespaces of a task.
 //!
-//! A private pid namespace ends with its first process, so no process can outlive the task. The first process is a
-//! fork of the supervisor that sleeps until the supervisor is gone. The user's program is unsuitable for that
-//! role: it would ignore signals for which it has no handler, and it would have to reap orphans.
+//! A private pid namespace is destroyed when its first process exits, so no process can outlive the task. The
+//! first process is a fork of the supervisor, and sleeps until the supervisor is gone. The user's program is
+//! unsuitable as the first process: the kernel would discard the signals that the program has no handler for, and
+//! the program would have to reap orphans.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -25,8 +26,8 @@ use super::fork::{fork, leave};
 /// The name of the first process of a pid namespace.
 const NAME: &std::ffi::CStr = c"task-init";
 
-/// The first process of a task's pid namespace. Dropping this value ends that process and all others in the
-/// namespace.
+/// The first process of a task's pid namespace. Dropping this value kills that process and all other processes in
+/// the namespace.
 #[derive(Debug)]
 pub(super) struct Init {
     pid: Pid,
@@ -36,10 +37,10 @@ pub(super) struct Init {
 }
 
 impl Init {
-    /// Creates the namespace. Programs that are forked before [`Init::let_go`] start in it.
+    /// Creates the namespace. Programs start in the namespace if they are forked before [`Init::let_go`].
     ///
     /// # Errors
-    /// When the kernel refuses it.
+    /// When the kernel refuses to create the namespace.
     pub(super) fn start() -> io::Result<Self> {
         unshare(UnshareFlags::NEWPID)?;
         Self::fork(|| ())
@@ -89,10 +90,10 @@ fn be_init(theirs: OwnedFd) -> ! {
     leave(127)
 }
 
-/// Runs in the child, before it changes its user: creates the private namespaces.
+/// Creates the private namespaces. Runs in the child, before the child changes its user.
 ///
 /// # Errors
-/// When the kernel or a sandbox refuses it.
+/// When the kernel or a sandbox refuses to create a namespace.
 pub(super) fn enter(namespaces: &BTreeSet<Namespace>) -> io::Result<()> {
     let asked = |one| namespaces.contains(&one);
     if namespaces.is_empty() {
@@ -123,10 +124,11 @@ pub(super) fn enter(namespaces: &BTreeSet<Namespace>) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs in the keeper of an additional program: later forks start in the pid namespace of the task's program.
+/// Makes later forks start in the pid namespace of the task's program. Runs in the keeper of an additional
+/// program.
 ///
 /// # Errors
-/// When the kernel refuses it.
+/// When the kernel refuses.
 pub(super) fn share_pids(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) -> Result<(), Errno> {
     if !namespaces.contains(&Namespace::Pid) {
         return Ok(());
@@ -138,7 +140,7 @@ pub(super) fn share_pids(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) ->
 /// namespace.
 ///
 /// # Errors
-/// When the kernel refuses it.
+/// When the kernel refuses.
 pub(super) fn share(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) -> Result<(), Errno> {
     let asked = |one| namespaces.contains(&one);
     let mut kinds = ThreadNameSpaceType::empty();
@@ -171,7 +173,7 @@ pub(super) fn unshare(what: UnshareFlags) -> rustix::io::Result<()> {
     unsafe { thread::unshare_unsafe(what) }
 }
 
-/// Makes the kernel reap ended children, including adopted ones, so that they leave no zombies.
+/// Makes the kernel reap exited children, including adopted ones, so that they leave no zombies.
 #[expect(unsafe_code, reason = "rustix has no signal dispositions")]
 fn reap_by_itself() {
     // SAFETY: no handler is installed, and this process has one thread.

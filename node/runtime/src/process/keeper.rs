@@ -1,5 +1,5 @@
-//! The keeper: a small process that starts one additional program in a running task and forwards its input and
-//! output. It ends the program when the task or the daemon ends, or when the user disconnects.
+//! The keeper: a small process that starts one additional program in a running task and forwards the program's
+//! input and output. The keeper kills the program when the task ends, the daemon exits or the user disconnects.
 //!
 //! The keeper is similar to a task's supervisor, but does not outlive the daemon: when the daemon is gone, the
 //! keeper's standard input closes. The keeper first reads which program to start. After that, `relay` forwards the
@@ -126,7 +126,7 @@ fn wire(record: &ExecRecord, task: &OwnedFd) -> io::Result<(Lines, SpawnOptions)
     Ok((lines, SpawnOptions { stdin, stdout, stderr, terminal: false, copy, beside, first }))
 }
 
-/// Makes all pipes non-blocking; returns a descriptor that reports the child's end.
+/// Makes all pipes non-blocking. Returns a descriptor that reports the child's exit.
 fn watch(lines: &Lines, child: Pid) -> io::Result<OwnedFd> {
     let (control, report) = (rustix::stdio::stdin(), rustix::stdio::stdout());
     let own = [&lines.input, &lines.output, &lines.errors];

@@ -1,6 +1,6 @@
 //! The launch record of a task: everything that its supervisor needs to know.
 //!
-//! The daemon writes it into the run directory, so its fields are a disk format.
+//! The daemon writes the record into the run directory, so the record's fields are a disk format.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -40,10 +40,11 @@ pub(super) struct LaunchRecord {
     pub(super) account: Option<Account>,
     #[serde(with = "path_text")]
     pub(super) workdir: PathBuf,
-    /// Whether the working directory is the task's private one, which other users cannot reach by its path.
+    /// Whether the working directory is the task's private directory. Other users cannot reach that directory by
+    /// its path.
     pub(super) own_workdir: bool,
     pub(super) hostname: Option<String>,
-    /// Its private namespaces; missing in records of older daemons.
+    /// The task's private namespaces; missing in records of older daemons.
     #[serde(default)]
     pub(super) namespaces: BTreeSet<Namespace>,
     pub(super) group: Group,
@@ -72,10 +73,10 @@ pub(super) struct LaunchRecord {
     /// The secrets of a host program, without their contents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secrets: Option<Secrets>,
-    /// Its interface in the networks of the cluster.
+    /// The task's interface in the networks of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) interface: Option<Interface>,
-    /// The versions of its configs and secrets, as in [`Launch::files_version`].
+    /// The versions of the task's configs and secrets, as in [`Launch::files_version`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) files_version: String,
     /// The published ports, if the kernel translates them to the target ports on which the programs listen.
@@ -84,7 +85,7 @@ pub(super) struct LaunchRecord {
 }
 
 impl LaunchRecord {
-    /// Whether it has hooks or sidecars, so that its life has several stages.
+    /// Whether the task has hooks or sidecars, and therefore runs in several stages.
     pub(super) fn is_staged(&self) -> bool {
         let has_init = self.inside.as_ref().is_some_and(|inside| inside.spec.init);
         self.has_pre() || self.has_cleanup() || has_init
@@ -95,7 +96,7 @@ impl LaunchRecord {
         self.pre.is_some() || !self.inits.is_empty()
     }
 
-    /// What the task shares with the other tasks of its standalone container.
+    /// The state that the task shares with the other tasks of its standalone container.
     pub(super) fn kept(&self) -> Option<&crate::StandaloneState> {
         self.inside.as_ref()?.spec.kept.as_ref()
     }
@@ -105,7 +106,8 @@ impl LaunchRecord {
         self.env.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Whether a user has paused the task. Other tasks are only frozen while they are being killed.
+    /// Whether a user has paused the task. Only standalone containers can be paused. Any other task is frozen only
+    /// while it is being killed.
     pub(super) fn is_paused(&self) -> bool {
         self.kept().is_some() && self.group.is_frozen()
     }
@@ -143,8 +145,8 @@ impl LaunchRecord {
         tcp.find(|it| it.published == port).map_or(port, |it| it.target)
     }
 
-    /// Time limit for the supervisor's first report. It allows for a program on a slow disk, and for filling a
-    /// container's new volumes.
+    /// Time limit for the supervisor's first report. The limit leaves time to load a program from a slow disk, and
+    /// to fill a container's new volumes.
     pub(super) fn patience(&self) -> Duration {
         let is_volume =
             |mount: &Mount| matches!(mount.source, Source::Volume { .. } | Source::Own {});
@@ -162,7 +164,7 @@ impl LaunchRecord {
     }
 
     /// A copy of this record for another program, with additional `variables`. `apart` is that program's
-    /// container, if it has its own.
+    /// container, if the program has its own container.
     pub(super) fn with(
         &self,
         program: &Path,
@@ -272,20 +274,20 @@ pub(super) struct Inside {
     pub(super) mount_points: Option<PathBuf>,
     /// Whether the kernel enforces device rules.
     pub(super) has_device_rules: bool,
-    /// Whether this container runs beside the task's container, and shares its network, IPC namespace and host
-    /// name.
+    /// Whether this container runs beside the task's container, and shares the network, IPC namespace and host
+    /// name of the task's container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_beside: bool,
-    /// Whether it has configs and secrets of its own, instead of those of the task's container.
+    /// Whether this container has its own configs and secrets, instead of those of the task's container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_own_files: bool,
-    /// Only known to the supervisor.
+    /// The container's peers. Only the supervisor knows the peers, so they are not stored.
     #[serde(skip)]
     pub(super) peers: Peers,
 }
 
-/// The peers of a container: it shares namespaces with other containers, and each of them is identified by its
-/// program.
+/// The peers of a container: the other containers whose namespaces it shares. Each peer is identified by the
+/// process of its program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Peers {
     pub(super) network: Option<ProcessRef>,
@@ -293,7 +295,7 @@ pub(super) struct Peers {
     pub(super) ipc: Option<ProcessRef>,
 }
 
-/// The container of a hook or sidecar that has its own image. It is part of the launch record.
+/// The container of a hook or sidecar that has its own image. This type is part of the launch record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Apart {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -352,8 +354,8 @@ impl Apart {
                 tty: false,
                 ..base.clone()
             };
-            // The cgroup of a privileged task allows all devices. Its unprivileged containers are therefore
-            // treated as having no device rules, so that they get no device nodes.
+            // The cgroup of a privileged task allows all devices. Unprivileged containers in such a task are
+            // therefore treated as having no device rules, which keeps them from creating or using device nodes.
             let has_device_rules =
                 inside.has_device_rules && (spec.privileged || !inside.spec.privileged);
             Inside {

@@ -21,7 +21,7 @@ use crate::{Failure, Launch, Started};
 /// Size limit; a report is much smaller.
 const MAX_REPORT: u64 = 4096;
 
-/// Starts a prepared task. Returns `None` if its pre hook runs first. Blocks for at most
+/// Starts a prepared task. Returns `None` if the task's pre hook has to run first. Blocks for at most
 /// [`LaunchRecord::patience`](super::record::LaunchRecord::patience).
 pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Failure> {
     let task = asked.task;
@@ -51,7 +51,7 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
             Err(why.into_failure(&launch))
         }
         Err(error) => {
-            // The program ends with the supervisor.
+            // Killing the supervisor also kills the program.
             kill_process(supervisor, Signal::KILL).ok();
             reap(supervisor);
             launch.group.kill();
@@ -97,7 +97,7 @@ fn report(line: File, patience: Duration) -> io::Result<Report> {
     let timeout = Timespec { tv_sec: seconds, tv_nsec: 0 };
     let ready = loop {
         match poll(&mut [PollFd::new(&line, PollFlags::IN)], Some(&timeout)) {
-            // A signal has interrupted the wait, probably because another child has ended.
+            // A signal has interrupted the wait, probably because another child has exited.
             Err(Errno::INTR) => {}
             polled => break polled?,
         }

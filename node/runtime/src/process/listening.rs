@@ -1,7 +1,7 @@
 //! Finds where a task listens: compares the sockets of its processes with the kernel's list of listening sockets.
 //!
-//! As a result, a connection to a task's port is made only if the task itself listens on it, and never reaches
-//! another program on the machine.
+//! As a result, a connection to a task's port is made only if the task itself listens on that port. The connection
+//! never reaches another program on the machine.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -26,7 +26,7 @@ const LISTENS: &str = "0A";
 /// privileges cannot inspect a program that has file capabilities.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hidden {
-    /// Assume that it has no listening sockets.
+    /// Assume that the process has no listening sockets.
     HoldsNone,
     /// Assume that every listening socket may belong to the process.
     MayHoldAll,
@@ -63,7 +63,8 @@ pub(super) fn find(
     let (start, launch) = usage::running(inner, task)?;
     let real = launch.real_port(port);
     let processes = || processes(&start, &launch.group, task);
-    // The task's network is the network of its main program. Other networks that its processes create are ignored.
+    // The task's network is the network namespace of its main program. Other network namespaces that the task's
+    // processes create are ignored.
     let pid = processes().next().unwrap_or_default();
     let recent = inner.sockets.get(task, port).filter(|_| hidden == Hidden::HoldsNone);
     if let Some(recent) = recent.filter(|it| held(processes(), &it.inodes, hidden) == it.inodes) {
@@ -75,8 +76,8 @@ pub(super) fn find(
     let own = held(processes(), &there, hidden);
     if !own.is_empty() {
         let at = ways(&all, &own, real);
-        // Cache only IPv4 sockets. If the task has an IPv6 socket, another program can still bind the same port
-        // for IPv4, and would get those connections.
+        // Cache only IPv4 sockets. If the task has an IPv6 socket, another program could later bind the same port
+        // for IPv4, and would then get the IPv4 connections.
         let is_exclusive = all.iter().all(|it| !own.contains(&it.inode) || it.at.is_ipv4());
         if is_exclusive && hidden == Hidden::HoldsNone {
             inner.sockets.insert(task, port, Sockets { inodes: own, at: at.clone() });
@@ -101,8 +102,8 @@ fn processes(start: &StartRecord, group: &Group, task: TaskId) -> impl Iterator<
     program.into_iter().chain(others)
 }
 
-/// Finds the sockets in `among` that these processes have open. The search stops as early as possible: a server
-/// may have thousands of connections, but its listening sockets come first because it opened them first.
+/// Finds the sockets in `among` that these processes have open. The search stops as early as possible. A server
+/// may have thousands of connections, but its listening sockets were opened first, so they are found first.
 fn held(
     processes: impl Iterator<Item = i32>,
     among: &BTreeSet<u64>,
@@ -125,15 +126,15 @@ fn held(
             Err(error) if hidden == Hidden::MayHoldAll && hides(pid, &error) => {
                 return among.clone();
             }
-            // The process has ended, or access to it is denied.
+            // The process has exited, or access to it is denied.
             Err(_unseen) => {}
         }
     }
     found
 }
 
-/// Whether access to a running process was denied. The error alone does not show this, because an ending process
-/// causes the same error once its memory has been freed.
+/// Whether access to a running process was denied. The error alone is ambiguous, because an exiting process causes
+/// the same error once its memory has been freed.
 fn hides(pid: i32, error: &io::Error) -> bool {
     let lives = || Stat::read(pid).is_some_and(|stat| stat.resident_pages > 0);
     error.kind() == io::ErrorKind::PermissionDenied && lives()
@@ -148,15 +149,15 @@ fn sockets(pid: i32) -> io::Result<impl Iterator<Item = u64>> {
     }))
 }
 
-/// The listening sockets in the network namespace of a process. The kernel lists them first, so the connected
-/// sockets need not be read. There may be a hundred thousand connected sockets.
+/// The listening sockets in the network namespace of a process. The kernel lists listening sockets first, so
+/// reading stops before the connected sockets. There may be a hundred thousand connected sockets.
 fn listeners(table: &str) -> Vec<Listener> {
     let Ok(file) = File::open(table) else { return Vec::new() };
     let lines = BufReader::new(file).lines().map_while(Result::ok);
     lines.skip(1).map_while(|line| listener(&line)).collect()
 }
 
-/// Parses a line of the kernel's list, if it has a listening socket.
+/// Parses a line of the kernel's list; `None` unless the line describes a listening socket.
 fn listener(line: &str) -> Option<Listener> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [_number, local, _remote, state, _queues, _timer, _retries, _uid, _timeout, inode, ..] =
@@ -199,8 +200,8 @@ fn ways(all: &[Listener], own: &BTreeSet<u64>, port: u16) -> Vec<SocketAddr> {
     let mut ways: Vec<_> = mine.flat_map(|it| reachable(it.at)).collect();
     ways.sort_by_key(|way| (!way.ip().is_loopback(), *way));
     ways.dedup();
-    // Another socket may match better. A wildcard socket for both address families gets only the connections that
-    // no other socket takes.
+    // Drop the addresses that another program's socket matches better. For example, a wildcard socket for both
+    // address families gets only the connections that no other socket takes.
     ways.retain(|way| {
         let closest = |mine: bool| {
             let those = there().filter(|it| own.contains(&it.inode) == mine);

@@ -103,8 +103,8 @@ impl ProcessRuntime {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Stops every running task because the machine is shutting down, each with its own signal, grace period and
-    /// post hook. The next daemon starts them again.
+    /// Stops every running task because the machine is shutting down. Each task is stopped with its own signal,
+    /// grace period and post hook. The next daemon starts the tasks again.
     ///
     /// # Errors
     /// When the tasks cannot be found.
@@ -150,7 +150,8 @@ impl TaskRuntime for ProcessRuntime {
         let (inner, task) = (Arc::clone(&self.inner), launch.task);
         async move {
             let starting = Arc::clone(&inner);
-            // The semaphore is never closed; an error would only remove the limit.
+            // Acquiring cannot fail, because the semaphore is never closed. If it did fail, only the concurrency
+            // limit would be lost.
             let permit = inner.starts.acquire().await.ok();
             let started = blocking(move || launcher::start(&starting, &launch)).await?;
             drop(permit);
@@ -271,7 +272,8 @@ impl TaskRuntime for ProcessRuntime {
         let inner = Arc::clone(&self.inner);
         async move {
             let looking = Arc::clone(&inner);
-            // The semaphore is never closed; an error would only remove the limit.
+            // Acquiring cannot fail, because the semaphore is never closed. If it did fail, only the concurrency
+            // limit would be lost.
             let _permit = inner.looks.acquire().await.ok();
             let sampled = blocking(move || Ok(usage::sample(&looking, &tasks))).await;
             // The result is empty if the daemon is shutting down.

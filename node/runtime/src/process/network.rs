@@ -36,9 +36,9 @@ pub(super) fn connect(launch: &LaunchRecord) -> io::Result<()> {
     launch.variable(MAC_VARIABLE).map_or(Ok(()), swarm_network::set_mac)
 }
 
-/// Removes the interface of an ended task. The interface usually disappears with the task's network namespace. But
-/// if another container keeps that namespace alive, that container would get the packets for the next task with
-/// the same address. Blocking.
+/// Removes the interface of an ended task. The interface usually disappears with the task's network namespace, but
+/// another container may keep that namespace alive. If the interface stayed, that container would get the packets
+/// for the next task with the same address. Blocking.
 pub(super) fn disconnect(launch: &LaunchRecord) {
     let Some(Interface { data_plane, .. }) = &launch.interface else { return };
     if let Err(error) = Client::new(data_plane).detach(launch.task) {
@@ -50,7 +50,7 @@ pub(super) fn disconnect(launch: &LaunchRecord) {
 /// network.
 ///
 /// # Errors
-/// When the kernel or the data plane refuses it.
+/// When the kernel or the data plane refuses.
 pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     let Some(interface) = &launch.interface else { return Ok(()) };
     unshare(UnshareFlags::NEWNS | UnshareFlags::NEWNET)?;
@@ -74,7 +74,7 @@ pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
 /// the same files.
 ///
 /// # Errors
-/// When the kernel refuses it.
+/// When the kernel refuses.
 pub(super) fn share(launch: &LaunchRecord, program: &OwnedFd) -> Result<(), Errno> {
     match launch.interface {
         Some(_) => {
@@ -94,6 +94,6 @@ fn replace(files: &[(&'static str, String)]) -> io::Result<()> {
         fs::write(&file, text)?;
         mount_bind(&file, *path)?;
     }
-    // The files stay mounted.
+    // The replacement files stay mounted after the temporary mount point is detached.
     Ok(unmount(STAGE, UnmountFlags::DETACH)?)
 }

@@ -1,5 +1,5 @@
-//! Finds a container's peers: the other containers that it shares namespaces with. Runs in the supervisor, just
-//! before the start.
+//! Finds a container's peers: the other containers whose namespaces it shares. Runs in the supervisor, just before
+//! the start.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,4 @@
-//! Checks a launch against this machine and writes everything that its supervisor needs.
+//! Checks a launch against this machine and writes everything that the task's supervisor needs.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -91,8 +91,8 @@ struct Finder<'a> {
 }
 
 impl Finder<'_> {
-    /// Finds the program that `command` names. If a pre hook runs first, a program that is given by its path need
-    /// not exist yet, because the hook may create it.
+    /// Finds the program that `command` names. If a pre hook runs first and the program is given by its path, the
+    /// program need not exist yet, because the hook may create it.
     fn find(&self, command: &[String], behind_hook: bool) -> Result<PathBuf, Failure> {
         let name = command.first().ok_or(Failure::EmptyCommand)?;
         without_nul(command, self.env)?;
@@ -154,7 +154,7 @@ fn write(
     dir.write_launch(record).map_err(failed)
 }
 
-/// Refuses arguments and variables that contain a NUL, because the kernel would truncate them there.
+/// Refuses arguments and variables that contain a NUL, because the kernel would truncate them at the NUL.
 pub(super) fn without_nul(command: &[String], env: &[(String, String)]) -> Result<(), Failure> {
     let mut texts = command.iter().chain(env.iter().flat_map(|(name, value)| [name, value]));
     if !texts.any(|text| text.contains('\0')) {
@@ -165,7 +165,8 @@ pub(super) fn without_nul(command: &[String], env: &[(String, String)]) -> Resul
     Err(Failure::NotExecutable { program, why })
 }
 
-/// The account that the program runs as, if a change of user is needed, and the variables that describe the user.
+/// Returns the program's account and the environment variables that describe the user. The account is `None` if no
+/// change of user is needed.
 pub(super) fn whom(
     user: Option<&str>,
     more: &[String],

@@ -57,7 +57,8 @@ pub(super) async fn probe(
             }
         }
     };
-    // A task that has ended is not unhealthy. Its end is reported after its post hook.
+    // A task whose program has exited does not count as unhealthy. The exit is reported separately, after the post
+    // hook.
     match answer {
         Answer::Failed(_) if blocking(move || has_ended(&inner, task)).await.unwrap_or(false) => {
             Answer::Unknown("its program has ended".to_owned())
@@ -66,8 +67,8 @@ pub(super) async fn probe(
     }
 }
 
-/// The possible connections to a port of the task, or the probe's result if there are none. This search does not
-/// count towards the time limit of the probe.
+/// The possible connections to a port of the task. If there are none, returns the probe's result instead. This
+/// search does not count towards the time limit of the probe.
 async fn ways(inner: &Arc<Inner>, task: TaskId, port: u16) -> Result<Vec<Way>, Answer> {
     let looking = Arc::clone(inner);
     // If the search fails, the probe must not report a healthy task as unhealthy.
@@ -97,7 +98,7 @@ fn has_ended(inner: &Inner, task: TaskId) -> Result<bool, Failure> {
 }
 
 /// Starts a prober for the command `words`. If the future is dropped, the daemon's end of the pipe closes, and the
-/// prober kills everything that it started.
+/// prober kills all processes of the probe.
 async fn ask(
     inner: &Inner,
     task: TaskId,
@@ -120,8 +121,8 @@ async fn ask(
     let stdout = child.stdout.take().ok_or_else(ended)?;
     let mut line = Vec::new();
     stdout.take(ANSWER_MAX).read_to_end(&mut line).await?;
-    // `wait` closes the prober's standard input first, which would cancel the probe. So call it only after reading
-    // the answer.
+    // Call `wait` only after reading the answer. `wait` closes the prober's standard input, which would cancel the
+    // probe.
     child.wait().await?;
     if line.is_empty() {
         return Err(ended());

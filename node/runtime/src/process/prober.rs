@@ -1,8 +1,9 @@
 //! The prober: a small process that runs one probe's command as a part of a task, with a time limit, and then
 //! kills everything that the command left running.
 //!
-//! The prober is a child of the daemon. It exits when the daemon ends, because its standard input is a pipe from
-//! the daemon. It has one thread and no async runtime. The daemon interprets the answer.
+//! The prober is a child of the daemon. Its standard input is a pipe from the daemon, so the prober notices when
+//! the daemon exits, and exits too. The prober has one thread and no async runtime. The daemon interprets the
+//! probe's result.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -57,7 +58,7 @@ struct Question {
 
 /// How waiting for the command ended.
 enum End {
-    /// The command ended by itself.
+    /// The command exited by itself.
     Own(Option<WaitStatus>),
     /// The time limit has passed.
     Late,
@@ -82,7 +83,7 @@ impl Question {
         let task = started.map_err(|error| unknown("cannot find the task's program", &error))?;
         let name = self.words.first().map_or("", String::as_str);
         let program = match &launch.inside {
-            // The program is looked up in the image when it starts.
+            // The program is looked up in the image later, when the command starts.
             Some(_) => PathBuf::from(name),
             None => resolve::in_task(name, &launch.env, &launch.workdir)
                 .map_err(|failure| Answer::Failed(failure.to_line()))?,
@@ -100,7 +101,7 @@ impl Question {
     }
 }
 
-/// Starts the command in the namespaces of the task's program, and waits for the command to end.
+/// Starts the command in the namespaces of the task's program, and waits for the command to exit.
 fn attend(record: &LaunchRecord, task: OwnedFd, within: Duration) -> Result<Answer, Answer> {
     let began = now();
     let broken = |error: io::Error| Answer::Unknown(format!("cannot wait for the probe: {error}"));
@@ -210,7 +211,7 @@ impl Said {
     }
 }
 
-/// The answer for a command that ended by itself.
+/// The answer for a command that exited by itself.
 fn verdict(status: Option<WaitStatus>, text: &[u8]) -> Answer {
     let code = status.and_then(WaitStatus::exit_status);
     let signal = status.and_then(WaitStatus::terminating_signal);

@@ -1,4 +1,5 @@
-//! A snapshot of all processes on the machine. It finds the processes of a task that has no cgroup.
+//! A snapshot of all processes on the machine. The snapshot is used to find the processes of a task that has no
+//! cgroup.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;

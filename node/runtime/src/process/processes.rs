@@ -48,7 +48,7 @@ impl ProcessRef {
             Some(stat) if stat.start_ticks == self.start_ticks && !stat.zombie => {
                 crate::SidecarRun::Running(self.start_ticks)
             }
-            // The daemon may have run out of descriptors.
+            // The process exists, but its state cannot be read. The daemon may have run out of descriptors.
             None if fs::exists(format!("/proc/{}", self.pid)).unwrap_or(true) => {
                 crate::SidecarRun::Unknown
             }
@@ -65,8 +65,8 @@ impl ProcessRef {
         (stat.start_ticks == self.start_ticks).then_some(fd)
     }
 
-    /// One of its namespaces, like `net`. Unlike `open`, this also works from a new pid namespace, as long as
-    /// `/proc` is the host's.
+    /// Opens one of the process's namespaces, like `net`. Unlike `open`, this method also works from a new pid
+    /// namespace, as long as `/proc` is the host's.
     pub(super) fn namespace(self, kind: &str) -> io::Result<OwnedFd> {
         let namespace = fs::File::open(format!("/proc/{}/ns/{kind}", self.pid))?;
         let is_same = Stat::read(self.pid).is_some_and(|it| it.start_ticks == self.start_ticks);
@@ -143,8 +143,8 @@ pub(super) fn descendants(root: i32) -> BTreeSet<i32> {
     }
 }
 
-/// Kills all processes that `find` returns. It first stops the processes, and repeats the search until no new
-/// process appears, so that none escapes by forking.
+/// Kills all processes that `find` returns. The processes are stopped first, and the search is repeated until no
+/// new process appears, so that no process escapes by forking.
 pub(super) fn kill_all(find: impl Fn() -> BTreeSet<i32>) {
     let send = |pid: i32, signal| Pid::from_raw(pid).map(|pid| kill_process(pid, signal));
     let mut stopped = BTreeSet::new();
@@ -163,8 +163,8 @@ pub(super) fn kill_all(find: impl Fn() -> BTreeSet<i32>) {
     }
 }
 
-/// Kills and reaps all descendants of this process; `at_once` may first kill most of them in one step. Gives up on
-/// processes that hang in the kernel.
+/// Kills and reaps all descendants of this process. `at_once` is called first, and may kill most of the
+/// descendants in one step. Gives up on processes that hang in the kernel.
 pub(super) fn end_tree(at_once: impl Fn() -> bool) {
     for round in 0..REAP_ROUNDS {
         loop {
@@ -205,8 +205,8 @@ pub(super) fn end_others(spared: &[Pid], at_once: impl Fn() -> bool) {
     }
 }
 
-/// Kills and reaps all processes of an additional program in a task: those in its subgroup, and the descendants of
-/// this process. Orphans in a private pid namespace are only found through the group.
+/// Kills and reaps all processes of an additional program in a task: the processes in the program's subgroup, and
+/// the descendants of this process. Orphans in a private pid namespace are only found through the subgroup.
 pub(super) fn end_part(part: &Part) {
     end_tree(|| {
         part.kill();
@@ -222,7 +222,7 @@ pub(super) fn end_part(part: &Part) {
     }
 }
 
-/// Waits for the end of a child.
+/// Waits for a child to exit.
 pub(super) fn reap(child: Pid) {
     retry_on_intr(|| waitpid(Some(child), WaitOptions::empty())).ok();
 }
@@ -264,8 +264,8 @@ pub(super) fn now() -> Instant {
     Instant::now()
 }
 
-/// The id of the current boot; empty if it cannot be read. It is read once, and forks of this process inherit the
-/// value.
+/// The id of the current boot; empty if the id cannot be read. The id is read once, and forks of this process
+/// inherit the value.
 pub(super) fn boot_id() -> &'static str {
     static READ: OnceLock<String> = OnceLock::new();
     if let Some(read) = READ.get() {

@@ -1,6 +1,6 @@
 //! Copies a program's output from its pipes into its log, and to attached clients.
 //!
-//! It runs in a separate thread or fork of the supervisor, so that reaping never waits for the disk.
+//! The copying runs in a separate thread or fork of the supervisor, so that reaping never waits for the disk.
 
 use std::fs::File;
 use std::os::fd::OwnedFd;
@@ -18,7 +18,7 @@ use crate::logs::{LogStream, LogWriter};
 /// Bytes per read: the default capacity of a pipe.
 const CHUNK: usize = 64 * 1024;
 
-/// Starts copying; the receiver is notified when both pipes have ended and everything is written.
+/// Starts copying. The returned receiver is notified when both pipes are closed and all output is written.
 pub(super) fn start(
     stdout: OwnedFd,
     stderr: OwnedFd,
@@ -35,7 +35,7 @@ pub(super) fn start(
     Ok(heard)
 }
 
-/// Copies until all pipes have ended and everything is written.
+/// Copies until all pipes are closed and all output is written.
 pub(super) fn pump(
     mut open: Vec<(Source, File)>,
     mut log: LogWriter,
@@ -44,8 +44,8 @@ pub(super) fn pump(
     // The buffer is not zeroed, so a program with little output uses little memory.
     let mut chunk = Vec::with_capacity(CHUNK);
     while !open.is_empty() {
-        // While a client is behind, the pipes are not polled for input. `poll` still reports a pipe that has no
-        // writers left, so the final output is read anyway.
+        // While a client has not read the earlier output, the pipes are not polled for input. `poll` still reports
+        // a pipe that has no writers left, so the final output is read anyway.
         let is_behind = console.as_ref().is_some_and(Console::is_behind);
         let wanted = if is_behind { PollFlags::empty() } else { PollFlags::IN };
         let mut polled: Vec<PollFd<'_>> =

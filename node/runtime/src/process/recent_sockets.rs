@@ -1,7 +1,7 @@
 //! The listening sockets that were recently found for the ports of tasks.
 //!
-//! Reading the kernel's list of sockets takes several milliseconds, which is too long for each connection of a
-//! proxy. The caller still has to check that the task has these sockets open.
+//! Reading the kernel's list of sockets takes several milliseconds, which is too slow to repeat for each
+//! connection of a proxy. The caller still has to check that the task has the cached sockets open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

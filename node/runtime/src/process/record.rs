@@ -1,10 +1,10 @@
 //! The run directory of one task and the records in it.
 //!
-//! The daemon writes `launch`; the supervisor writes `start` and `exit`, and holds `lock` while it lives. `wanted`
+//! The daemon writes `launch`. The supervisor writes `start` and `exit`, and holds `lock` while it runs. `wanted`
 //! is removed to stop a task whose program waits for its pre hook. `shutdown` exists if the task ended because its
 //! machine shut down. `start-NAME.pid` names the process of a sidecar or init container, and `input` exists if
-//! clients can attach to the program. Nothing is synced: after a power cut no process of the task is running,
-//! and a missing or damaged record then means "lost".
+//! clients can attach to the program. The files need no sync: after a power cut no process of the task is running,
+//! and a missing or damaged record simply means that the task is lost.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -25,7 +25,7 @@ use crate::Exit;
 
 /// The format of all records here.
 const FORMAT: u32 = 1;
-/// Space that is reserved for the exit record, so that a full disk does not lose it.
+/// Space that is reserved for the exit record, so that the record can be written even to a full disk.
 const EXIT_ROOM: u64 = 4096;
 
 /// A running task.
@@ -52,13 +52,13 @@ impl StartRecord {
 /// The stage of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// Its pre hook is running; the record has the hook's process instead of the program's.
+    /// The pre hook is running. The record has the hook's process instead of the program's.
     Pre,
-    /// Its program is running.
+    /// The program is running.
     #[default]
     Program,
-    /// Its program has ended, and its post hook or sidecars still run. Contains the program's result, in case the
-    /// supervisor cannot record the end of the task.
+    /// The program has exited, and the post hook or sidecars are still running. Contains the program's result, in
+    /// case the supervisor cannot record the end of the task.
     Post(Exit),
 }
 
@@ -146,7 +146,8 @@ impl RunDir {
     /// Reserves the space for the exit record.
     pub(super) fn reserve_exit(&self) -> io::Result<File> {
         let file = create(&self.0.join("exit.new"))?;
-        // Not every file system supports preallocation. Without it, a full disk may lose the record.
+        // Not every file system supports preallocation. Without preallocation, the record is lost if the disk is
+        // full.
         fallocate(&file, FallocateFlags::empty(), 0, EXIT_ROOM).ok();
         Ok(file)
     }
@@ -186,7 +187,7 @@ impl RunDir {
         self.0.join("shutdown").exists()
     }
 
-    /// Records that another container joins the task's network namespace, which may therefore outlive the task.
+    /// Records that another container joins the task's network namespace. The namespace may then outlive the task.
     pub(super) fn note_shared(&self) -> io::Result<()> {
         create(&self.0.join("shared")).map(drop)
     }
@@ -201,16 +202,17 @@ impl RunDir {
         ["start", "exit"].iter().any(|name| self.0.join(name).exists())
     }
 
-    /// Locks the configs and secrets that the task has mounted: shared for using them, exclusive for replacing
-    /// them. Waits for other locks. Closing the returned file releases the lock.
+    /// Locks the configs and secrets that the task has mounted. Take a shared lock to use the files, and an
+    /// exclusive lock to replace them. Blocks while a conflicting lock is held. Closing the returned file releases
+    /// the lock.
     pub(super) fn lock_files(&self, operation: FlockOperation) -> io::Result<File> {
         let dir = File::open(&self.0)?;
         retry_on_intr(|| flock(&dir, operation))?;
         Ok(dir)
     }
 
-    /// Takes the lock if it is free. The supervisor inherits the lock, which is therefore released when the
-    /// supervisor ends.
+    /// Takes the lock if it is free. The supervisor inherits the lock, so the lock is released when the supervisor
+    /// exits.
     pub(super) fn lock(&self) -> io::Result<Option<File>> {
         self.try_lock(FlockOperation::NonBlockingLockExclusive)
     }

@@ -1,7 +1,8 @@
 //! Forwards chunks between the daemon and a keeper's program, until the daemon, the program or the task ends.
 //!
-//! The relay is a single-threaded poll loop. Nothing is read while earlier data waits to be written, so memory is
-//! limited and each side can slow down the other. The relay notices when a side ends, even while data is waiting.
+//! The relay is a single-threaded poll loop. Nothing is read while earlier data waits to be written, so memory use
+//! is bounded and each side can slow down the other. The relay notices when a side exits or disconnects, even
+//! while data is waiting.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::chunk::{Chunk, DATA_MAX, Ended};
 
 /// Maximum amount of output that waits for the daemon.
 const WAITING_MAX: usize = 64 << 10;
-/// Interval for reaping orphans of the program, which the keeper adopts.
+/// Interval for reaping the program's orphans. The keeper adopts these orphans.
 const REAP: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 /// Time limit for reading the final output. A process that the keeper cannot kill may keep the pipe open.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -36,7 +37,7 @@ pub(super) struct Lines {
     pub(super) input: Option<OwnedFd>,
     pub(super) output: Option<OwnedFd>,
     pub(super) errors: Option<OwnedFd>,
-    /// Its terminal, to be resized.
+    /// The program's terminal, which is kept for resizing.
     pub(super) terminal: Option<OwnedFd>,
 }
 
@@ -46,7 +47,7 @@ pub(super) struct Relay {
     lines: Lines,
     task: OwnedFd,
     child: Pid,
-    /// Reports the child's end.
+    /// Reports the child's exit.
     ended: OwnedFd,
     /// The groups of the program.
     part: Part,
@@ -64,7 +65,7 @@ pub(super) struct Relay {
 /// Why the forwarding stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stop {
-    /// The program has ended.
+    /// The program has exited.
     Exited,
     /// The task has ended.
     TaskEnded,
@@ -175,7 +176,7 @@ impl Relay {
         Ok(())
     }
 
-    /// Reads and writes what is possible; returns how much output and error output was read.
+    /// Reads and writes as much as possible without blocking. Returns how much output and error output was read.
     fn serve(&mut self, ready: &Ready) -> Result<[usize; 2], Errno> {
         if ready.control {
             self.listen()?;
@@ -194,7 +195,7 @@ impl Relay {
         Ok(read)
     }
 
-    /// Waits until a pipe is ready; `None` if that fails.
+    /// Waits until a pipe is ready; `None` if polling fails.
     fn look(&self, timeout: Option<&Timespec>) -> Option<Ready> {
         let room = self.outgoing.len() < WAITING_MAX;
         let over = self.over;
@@ -206,7 +207,7 @@ impl Relay {
             (line(&self.lines.errors, room), &self.lines.errors, PollFlags::IN),
         ];
         let (control, report) = (rustix::stdio::stdin(), rustix::stdio::stdout());
-        // A hang-up is always reported.
+        // `poll` reports a hang-up even if the descriptor is not polled for input.
         let listening = self.pending.is_empty() && !over;
         let mut polled = vec![
             PollFd::from_borrowed_fd(control, when(listening, PollFlags::IN)),

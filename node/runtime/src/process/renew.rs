@@ -117,8 +117,9 @@ fn replace(dir: &RunDir) -> io::Result<()> {
     files::replace(&secrets.dir, &files, launch.account.as_ref()).map_err(io::Error::other)
 }
 
-/// Calls `replace` for all mount namespaces of the task except `host`. A task may have several: programs with
-/// private namespaces have their own copies of the mounts, as do hooks and sidecars with their own images.
+/// Calls `replace` for all mount namespaces of the task except `host`. A task may have several mount namespaces.
+/// Programs with private namespaces have their own copies of the mounts, and so do hooks and sidecars with their
+/// own images.
 pub(super) fn replace_everywhere(
     replace: impl Fn(&OwnedFd) -> io::Result<()>,
     supervisor: i32,

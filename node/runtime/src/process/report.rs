@@ -20,18 +20,19 @@ const COMMAND_MAX: usize = 80;
 pub(super) enum Report {
     /// The program is running.
     Started { pid: u32, at: Timestamp },
-    /// The pre hook is running; the run directory will have the result.
+    /// The pre hook is running. The result of the start will be recorded in the run directory.
     Starting,
     /// Nothing is running.
     Failed(NotStarted),
 }
 
-/// Why a program was not started. It is stored in the exit record, so it is a disk format.
+/// Why a program was not started. This type is stored in the exit record, so it is a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum NotStarted {
     /// The program could not be started.
     Program(StartError),
-    /// The program does not exist, although the pre hook succeeded. Perhaps the pre hook should have created it.
+    /// The program does not exist, although the pre hook succeeded. The hook may have been meant to create the
+    /// program.
     Missing,
     /// The pre hook could not be started.
     PreHook(StartError),
@@ -84,7 +85,7 @@ pub(super) enum Step {
     Account,
     /// Entering the working directory.
     Workdir,
-    /// Tying the program to the supervisor.
+    /// Setting the parent-death signal, which ties the program to the supervisor.
     Bond,
     /// Executing the program.
     Execute,
@@ -190,7 +191,8 @@ fn in_short(words: &[String]) -> String {
 }
 
 impl StartError {
-    /// Encodes the error so that a child can report it through its pipe before it executes its program.
+    /// Encodes the error for the pipe from a child to the supervisor. The child uses that pipe until it executes
+    /// its program.
     pub(super) fn to_bytes(self) -> Vec<u8> {
         let step = u8::try_from(self.step as usize).expect("there are few steps");
         let mut bytes = vec![step];

@@ -21,8 +21,8 @@ pub(super) fn in_task(
     program(name, path, workdir)
 }
 
-/// The file of `program`: searched in `path` (directories separated by colons), or relative to `workdir` if it has
-/// a slash.
+/// The file of `program`. A name without a slash is searched in `path`, a list of directories separated by colons.
+/// A name with a slash is resolved relative to `workdir`.
 fn program(program: &str, path: &str, workdir: &Path) -> Result<PathBuf, Failure> {
     if program.contains('/') {
         let file = workdir.join(program);

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use super::{children, descriptors, keeper, prober, renew, sockets, supervisor, zygote};
 
 /// Runs as a supervisor, a zygote, a keeper, a prober or a renewer if `arguments` ask for that role. The first
-/// argument is the program's name. Call it first in `main`, before any thread is started.
+/// argument is the program's name. Call this function first in `main`, before any thread is started.
 ///
 /// This function also keeps inherited descriptors from being passed to programs that this process starts later.
 pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {

@@ -1,8 +1,8 @@
 //! Lets a task's user reach the task's own directory. The path passes through the daemon's directories, which the
 //! user must not read.
 //!
-//! The kernel requires search permission (`x`) on each directory of a path. Without it, a program can work in its
-//! directory but cannot use its path.
+//! The kernel requires search permission (`x`) on each directory of a path. Without that permission, a program can
+//! work in its directory, but cannot access the directory by its absolute path.
 
 use std::fs::{self, DirBuilder, DirEntry, File, Permissions};
 use std::io;
@@ -26,7 +26,7 @@ const SET_GROUP: u32 = 0o2000;
 ///
 /// # Errors
 /// When the directory cannot be created, or belongs to another user. That user could read or replace everything in
-/// it.
+/// the directory.
 pub(super) fn make(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(PASSABLE).create(dir)?;
     let opened = File::open(dir)?;
@@ -46,7 +46,7 @@ pub(super) fn make(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Lets other users pass through the data directory. Before that, removes their access to all entries of the
+/// Lets other users pass through the data directory. First removes other users' access to all entries of the
 /// directory except `tasks`.
 ///
 /// The data directory's group gets no additional access, because the node's socket is open to members of the
@@ -55,8 +55,8 @@ pub(super) fn open(tasks: &Path) -> io::Result<()> {
     let Some(data_dir) = tasks.parent() else { return Ok(()) };
     let found = fs::metadata(data_dir)?;
     let mode = found.mode() & 0o7777;
-    // Proceed only if the socket has the same group as the directory. If it had another group, the members of that
-    // group would gain access to the socket.
+    // Proceed only if the socket has the same group as the directory. If the socket had another group, the members
+    // of that group would gain access to the socket.
     let is_safe = found.gid() == getegid().as_raw() || mode & SET_GROUP != 0;
     if mode & SEARCH != 0 || !is_safe {
         return Ok(());

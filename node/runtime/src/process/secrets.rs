@@ -1,7 +1,7 @@
 //! Secrets of a host program: files in memory that only its task can read.
 //!
-//! The daemon passes their contents to the supervisor in memory. If the supervisor runs as root, it creates a
-//! mount namespace with a tmpfs that disappears when the task ends. Without root, the files are in an in-memory
+//! The daemon passes the secrets to the supervisor in memory. If the supervisor runs as root, it creates a mount
+//! namespace with a tmpfs that disappears when the task ends. Without root, the files are in an in-memory
 //! directory that only the user may enter, and are removed when the task has ended.
 
 use std::ffi::CString;
@@ -65,7 +65,8 @@ impl Secrets {
         files::create(&self.dir).map(drop).map_err(failed)
     }
 
-    /// Runs in the supervisor, while it has one thread and no children: writes the files and drops their contents.
+    /// Writes the files, and drops their contents from this record. Runs in the supervisor, while the supervisor
+    /// has one thread and no children.
     pub(super) fn place(&mut self, account: Option<&Account>) -> io::Result<()> {
         let is_mounted = geteuid().is_root() && self.mount(account)?;
         if !is_mounted {
@@ -91,7 +92,8 @@ impl Secrets {
         Ok(true)
     }
 
-    /// Writes the files to the directory. Other users either cannot enter it yet or cannot change it.
+    /// Writes the files to the directory. Other users cannot interfere, because they either cannot enter the
+    /// directory yet or cannot change it.
     fn fill(&self, account: Option<&Account>) -> io::Result<OwnedFd> {
         let dir = files::open(&self.dir)?;
         if fstatfs(&dir)?.f_type != TMPFS_MAGIC {
@@ -163,7 +165,7 @@ fn mount_own(dir: &Path, size: u64) -> io::Result<()> {
 /// Runs in the child of a keeper: joins the mount namespace of a program with secrets.
 ///
 /// # Errors
-/// When the kernel refuses it.
+/// When the kernel refuses.
 pub(super) fn share(launch: &LaunchRecord, program: &OwnedFd) -> Result<(), Errno> {
     if launch.secrets.is_none() || !geteuid().is_root() {
         return Ok(());

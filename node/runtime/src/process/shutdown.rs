@@ -29,11 +29,11 @@ pub(super) struct Shutdown {
 enum State {
     /// Not requested.
     Runs,
-    /// The program got its stop signal, and is killed at this time.
+    /// The program has received its stop signal, and will be killed at `kill_at`.
     Stops { kill_at: Instant },
     /// The program was killed.
     Killed,
-    /// The program has ended.
+    /// The program has exited.
     Ended { at: Instant },
 }
 
@@ -54,7 +54,8 @@ impl Shutdown {
                 self.state = State::Stops { kill_at: now() + self.stop.grace() };
                 // A program that waits for its pre hook must not start any more.
                 dir.unwant().ok();
-                // If the disk is full, the task is treated as if it had ended by itself.
+                // If the disk is full, the mark is missing, and the task is later treated as if it had ended by
+                // itself.
                 dir.note_shutdown().ok();
             }
             State::Ended { at } if now().saturating_duration_since(at) < TOGETHER => {
@@ -95,8 +96,8 @@ impl Shutdown {
     }
 }
 
-/// Whether the program still needs its stop signal. It must not get SIGTERM twice, because many programs exit at
-/// once on a second SIGTERM.
+/// Whether the program still needs its stop signal. The program must not get SIGTERM twice, because many programs
+/// exit at once on a second SIGTERM.
 fn needs_signal(signal: Signal, reach: Reach) -> bool {
     match reach {
         Reach::Supervisor => true,

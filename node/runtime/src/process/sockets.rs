@@ -23,8 +23,7 @@ use crate::{Failure, Source};
 /// The first argument that makes this binary mount sockets. The run directory and the sockets follow.
 pub(super) const ARGUMENT: &str = "task-sockets";
 
-/// Replaces the old mounts of `sockets` in all running containers. If that fails for a task, the failure is
-/// logged. Blocking.
+/// Replaces the old mounts of `sockets` in all running containers. A failure in one task is only logged. Blocking.
 pub(super) fn remount(inner: &Inner, sockets: &[PathBuf]) -> Result<(), Failure> {
     for task in control::known(inner)? {
         if let Err(error) = remount_in(inner, task, sockets) {
@@ -36,7 +35,7 @@ pub(super) fn remount(inner: &Inner, sockets: &[PathBuf]) -> Result<(), Failure>
 
 fn remount_in(inner: &Inner, task: TaskId, sockets: &[PathBuf]) -> io::Result<()> {
     let dir = inner.run_dir(task);
-    // Without a record, the task is being created or removed.
+    // A task without a launch record is being created or removed.
     let Ok(launch) = dir.launch() else { return Ok(()) };
     let inode = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
     let sources = launch.containers().flat_map(|it| it.mounts).filter_map(|mount| {

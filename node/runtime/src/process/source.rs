@@ -9,17 +9,17 @@ pub(super) struct Source {
     beside: Option<Beside>,
 }
 
-/// Output of a program other than the task's main program. Its lines are marked, and are written only as whole
-/// lines, since other programs write to the same log at the same time.
+/// Output of a program other than the task's main program. Each line gets a mark as its prefix. Only whole lines
+/// are written, because other programs write to the same log at the same time.
 #[derive(Debug)]
 struct Beside {
     mark: Vec<u8>,
-    /// The mark, and the start of a line whose end was not read yet.
+    /// The mark, followed by the first part of a line whose end has not been read yet.
     line: Vec<u8>,
 }
 
 impl Source {
-    /// For the task's own program and its hooks.
+    /// The source for the task's own program and its hooks.
     pub(super) fn own(stream: LogStream) -> Self {
         Self { stream, beside: None }
     }
@@ -35,7 +35,7 @@ impl Source {
         self.beside.is_none().then_some(self.stream)
     }
 
-    /// Adds output as read.
+    /// Adds a chunk of raw output.
     pub(super) fn push(&mut self, log: &mut LogWriter, bytes: &[u8]) {
         let Some(beside) = &mut self.beside else { return log.push(self.stream, bytes) };
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {

@@ -1,5 +1,5 @@
 //! Forks and executes the program of a task. The program starts in the task's cgroup, in its own session, as the
-//! task's user. It is killed when its supervisor ends.
+//! task's user. The program is killed when its supervisor exits.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -23,7 +23,7 @@ use super::launch_record::LaunchRecord;
 use super::report::{StartError, Step};
 use super::{container_spawn, copy, isolate, network, secrets};
 
-/// Starts the program; returns when it is executed. The calling process must have one thread.
+/// Starts the program, and returns once the program has been executed. The calling process must have one thread.
 ///
 /// # Errors
 /// The failed step; no child is left in that case.
@@ -53,7 +53,7 @@ pub(super) fn spawn(launch: &LaunchRecord, mut options: SpawnOptions) -> Result<
         File::from(write).write_all(&error.to_bytes()).ok();
         leave(127)
     };
-    // The parent closes its copies of the pipes here, so that it notices the child's end.
+    // The parent closes its copies of the pipes here, so that it notices the child's exit.
     drop((options, write));
     let mut message = Vec::new();
     File::from(read).read_to_end(&mut message).map_err(fork_failed)?;
@@ -82,7 +82,7 @@ fn execute(launch: &LaunchRecord, options: SpawnOptions) -> io::Error {
 }
 
 /// Runs in the child, and performs every step before the program is executed. `late` is the v2 group to join if
-/// the child was not created in it.
+/// the child was not created in that group.
 fn prepare_child(
     launch: &LaunchRecord,
     options: &SpawnOptions,
@@ -109,7 +109,7 @@ fn prepare_child(
             network::share(launch, program).map_err(at(Step::Namespaces))?;
         }
     }
-    // The supervisor is protected from the out-of-memory killer; its program must not be.
+    // The supervisor is protected from the out-of-memory killer. The program must not inherit that protection.
     std::fs::write("/proc/self/oom_score_adj", "0").ok();
     umask(Mode::from_raw_mode(0o022));
     limit_open_files();
@@ -134,7 +134,7 @@ fn prepare_child(
     if !launch.own_workdir {
         enter()?;
     }
-    // Set the parent-death signal after the change of user, because that change would clear it.
+    // Set the parent-death signal after the change of user, because changing the user clears the signal.
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(at(Step::Bond))?;
     // In a private pid namespace, the parent process is not visible, so `getppid` returns `None` as long as the
     // parent runs.
@@ -149,7 +149,7 @@ fn prepare_child(
 fn share_hostname(program: &OwnedFd) -> rustix::io::Result<()> {
     let hostname = ThreadNameSpaceType::HOST_NAME_AND_NIS_DOMAIN_NAME;
     match move_into_thread_name_spaces(program.as_fd(), hostname) {
-        // If this process may not join a UTS namespace, the program could not create one either.
+        // If this process may not join a UTS namespace, the program could not have created one either.
         Err(rustix::io::Errno::PERM) => Ok(()),
         joined => joined,
     }

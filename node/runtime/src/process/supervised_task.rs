@@ -1,4 +1,4 @@
-//! The task of a supervisor: its files, its records, and its reports to the daemon.
+//! The task that a supervisor runs: the task's files and records, and the supervisor's reports to the daemon.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -36,7 +36,7 @@ pub(super) enum Origin {
     Forked,
 }
 
-/// The task of a supervisor, and the files that it writes.
+/// The task of a supervisor, and the files that the supervisor writes.
 pub(super) struct SupervisedTask {
     pub(super) launch: LaunchRecord,
     pub(super) log: LogWriter,
@@ -65,8 +65,8 @@ impl SupervisedTask {
     }
 }
 
-/// Locks the files of a standalone container until this process ends, because a layer must not be mounted twice.
-/// Waits up to 5 s for the lock, because a file copy may still hold the lock.
+/// Locks the files of a standalone container until this process exits, because a layer must not be mounted twice.
+/// Waits up to 5 s, because a file copy may still hold the lock.
 fn lock_kept(path: &std::path::Path, spec: &crate::Container) -> io::Result<()> {
     const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
     const TRIES: u32 = 500;
@@ -80,7 +80,8 @@ fn lock_kept(path: &std::path::Path, spec: &crate::Container) -> io::Result<()> 
     container::prepare_kept(path, spec)
 }
 
-/// Reads the contents of files that must not be on a disk. The daemon passes them in place of standard error.
+/// Reads the contents of files that must not be written to disk. The daemon passes the contents in a descriptor
+/// that takes the place of standard error.
 fn receive_files(launch: &mut LaunchRecord) -> io::Result<()> {
     let files = match (&mut launch.inside, &mut launch.secrets) {
         (Some(inside), _) => &mut inside.spec.mounts,
@@ -118,7 +119,7 @@ pub(super) fn wall_clock() -> Timestamp {
 }
 
 /// Detaches this process from everything that could terminate it together with the daemon, and sets the process
-/// name to `name`. Forks have to call this function again.
+/// name to `name`. Each fork has to call this function again.
 pub(super) fn detach(name: &std::ffi::CStr) {
     // `setsid` is allowed, because this process is not a session leader yet. If one of these calls fails, the
     // process still works, but with less protection.
@@ -154,7 +155,7 @@ pub(super) fn record_start(
     })
 }
 
-/// Reports to the daemon, then closes the pipe to it.
+/// Reports to the daemon, then closes the pipe to the daemon.
 pub(super) fn tell(report: &Report) {
     let mut line = serde_json::to_vec(report).unwrap_or_default();
     line.push(b'\n');

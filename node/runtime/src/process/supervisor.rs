@@ -1,9 +1,9 @@
-//! The supervisor: a small process that starts one task's program, stores its output, reaps it and records its
-//! end. It outlives the daemon.
+//! The supervisor: a small process that starts one task's program, stores the program's output, reaps the program
+//! and records the result. The supervisor outlives the daemon.
 //!
 //! The daemon reads the supervisor's files, and sends signals directly to the program. The supervisor itself
-//! reacts only to SIGTERM, which makes it stop its task. It has no async runtime, and only one thread until the
-//! program runs. `staged` handles tasks with hooks or sidecars.
+//! reacts only to SIGTERM, by stopping its task. The supervisor has no async runtime, and has only one thread
+//! until the program runs. `staged` handles tasks with hooks or sidecars.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -141,14 +141,14 @@ fn wire(launch: &LaunchRecord) -> io::Result<(OwnedFd, OwnedFd, SpawnOptions)> {
     Ok((output, errors, options))
 }
 
-/// Waits for the program's end, kills its remaining processes, and records the end.
+/// Waits for the program to exit, kills the task's remaining processes, and records the result.
 fn await_end(dir: &RunDir, children: &Children, running: Running) -> io::Result<()> {
     let program = running.program;
     let mut shutdown = Shutdown::new(running.launch.stop.unwrap_or_default());
     let status = loop {
         match children.next(shutdown.due()) {
             Wake::Ended(pid, status) if pid == program => break Some(status),
-            // An orphan of the task has ended.
+            // An orphan of the task has exited.
             Wake::Ended(..) => {}
             Wake::Terminated(reach) => shutdown.begin(dir, Some(program), reach),
             Wake::Late => shutdown.enforce(Some(program)),
@@ -162,7 +162,7 @@ fn await_end(dir: &RunDir, children: &Children, running: Running) -> io::Result<
     end_tree(|| running.launch.group.kill());
     running.output.recv_timeout(DRAIN).ok();
     let exit = exit(&running.launch, status, at);
-    // The group is empty now. If the kernel still holds it, the daemon's `remove` tries again.
+    // The group is empty now. If the kernel does not allow its removal yet, the daemon's `remove` tries again.
     running.launch.group.remove().ok();
     shutdown.finish(dir, children);
     dir.write_end(running.exit_file, &End::Exited(exit))

@@ -1,7 +1,7 @@
 //! Resource usage of the processes of tasks. A task's processes are those in its cgroup. Without a cgroup, they
 //! are the processes in the task's session, and those with the task's id in their environment.
 //!
-//! `sample` has one entry per process, for display; `cpu_times` has one number per task, for autoscaling.
+//! `sample` returns one entry per process, for display. `cpu_times` returns one number per task, for autoscaling.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -28,7 +28,7 @@ pub(super) fn sample(inner: &Inner, tasks: &[TaskId]) -> Samples {
     let of_task = |task: &TaskId| match pids(inner, *task, &machine.census) {
         Err(Failure::UnknownTask { .. }) => None,
         Err(failure) => Some((*task, Err(failure))),
-        // Processes that end in the meantime are left out.
+        // Processes that exit in the meantime are left out.
         Ok(pids) => {
             Some((*task, Ok(pids.into_iter().filter_map(|pid| machine.one(pid)).collect())))
         }

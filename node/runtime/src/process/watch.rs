@@ -1,4 +1,5 @@
-//! Reads the current state of a task from its run directory; waits for the start of its program, and for its end.
+//! Reads the current state of a task from its run directory. Also waits for the task's program to start, and for
+//! the task to end.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -31,17 +32,17 @@ const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 pub(super) enum State {
     /// The task does not exist.
     Unknown,
-    /// It was not started yet.
+    /// The task was not started yet.
     Prepared,
-    /// Its supervisor is in the middle of starting or ending.
+    /// The supervisor is in the middle of starting or exiting.
     Between,
-    /// It is running, at the stage in the record. `supervisor` is a pidfd for the task's supervisor.
+    /// The task is running, and `start` records its stage. `supervisor` is a pidfd for the task's supervisor.
     Running { start: StartRecord, supervisor: OwnedFd },
     /// It has ended.
     Exited(Exit),
-    /// It ended before its program was started.
+    /// The task ended before its program was started.
     NotStarted(NotStarted),
-    /// Its supervisor is gone and left no exit record.
+    /// The supervisor is gone and left no exit record.
     Lost { start: Option<StartRecord> },
 }
 
@@ -69,7 +70,7 @@ pub(super) fn look(dir: &RunDir) -> io::Result<State> {
     })
 }
 
-/// Waits until the task has ended and the machine is not shutting down.
+/// Waits until the task has ended. If a shutdown of the machine has ended the task, the result is delayed.
 pub(super) async fn wait(inner: Arc<Inner>, task: TaskId) -> Exit {
     let End { exit, by_shutdown } = end(inner, task).await;
     if by_shutdown {
@@ -171,7 +172,7 @@ pub(super) async fn program_end(inner: Arc<Inner>, task: TaskId) -> Exit {
 enum Progress {
     /// The program is running, or has run.
     Started(Started),
-    /// The start cannot continue until this process has ended.
+    /// The start cannot continue until the process with this handle has exited.
     Behind(OwnedFd),
     /// The start is being completed at this moment.
     Soon,
@@ -226,7 +227,7 @@ fn progress(inner: &Inner, task: TaskId) -> Result<Progress, Failure> {
     Err(why.into_failure(&dir.launch().map_err(failed)?))
 }
 
-/// Waits for the end of a process by its handle.
+/// Waits until the process with this handle has exited.
 async fn end_of(process: OwnedFd) {
     #[expect(
         deprecated,
@@ -237,7 +238,7 @@ async fn end_of(process: OwnedFd) {
         Ok(process) => {
             process.readable().await.ok();
         }
-        // There is no free handle: check again later.
+        // No file descriptor is free: check again later.
         Err(_full) => tokio::time::sleep(RETRY).await,
     }
 }

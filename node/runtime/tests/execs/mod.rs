@@ -1,5 +1,5 @@
-//! Tests of additional programs in a process task: what they share with the task's main program, and that they
-//! leave nothing behind.
+//! Tests of additional programs in a process task. The tests check what these programs share with the task's main
+//! program, and that the programs leave nothing behind.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -156,7 +156,7 @@ async fn an_archive_that_ends_early_is_reported_at_once() {
     ends(&bench, task).await;
 }
 
-/// The process id of `command` in a task, as soon as it exists.
+/// Waits until `command` runs in a task, and returns its process id.
 async fn process(bench: &ProcessBench, task: TaskId, command: &str) -> u32 {
     within(async {
         loop {

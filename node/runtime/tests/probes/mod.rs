@@ -72,7 +72,7 @@ fn hanging(seconds: &str) -> String {
     )
 }
 
-/// A server whose socket is open only in a child process. It prints its port.
+/// A server whose socket is open only in a child process. The server prints its port.
 const SERVER: &str = r#"use IO::Socket::INET; $| = 1; $SIG{PIPE} = "IGNORE";
     my $l = IO::Socket::INET->new(LocalAddr => "127.0.0.1", Listen => 9) or die $!;
     if (fork) { close $l; sleep 1000 } print $l->sockport, "\n";

@@ -96,7 +96,7 @@ impl Image {
     }
 }
 
-/// Containers in the test suite for all runtimes.
+/// Runs the conformance suite for all runtimes with containers.
 struct Contained {
     processes: ProcessBench,
     image: Image,

@@ -37,7 +37,7 @@ pub(super) async fn refused(bench: &ProcessBench, launch: Launch) -> Failure {
     failure
 }
 
-/// Starts a task with a slow pre hook; the handle has the result.
+/// Starts a task with a slow pre hook. The returned handle yields the result of the start.
 #[expect(clippy::disallowed_methods, reason = "the test waits for the task")]
 fn starts(
     bench: &ProcessBench,

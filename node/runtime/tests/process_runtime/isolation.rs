@@ -22,8 +22,8 @@ fn own(kind: &str) -> String {
 /// Prints the namespaces of a program, one per line.
 pub(super) const KINDS: &str = "for kind in mnt pid net ipc; do readlink /proc/self/ns/$kind; done";
 
-/// Starts a task with all private namespaces. Returns the names of the namespaces, which the task also writes to
-/// its file `ns`.
+/// Starts a task with all private namespaces. Returns the names of the namespaces. The task also writes these
+/// names to its file `ns`.
 pub(super) async fn alone(bench: &ProcessBench) -> (TaskId, String) {
     let script = format!("({KINDS}) > ns; exec sleep 1000");
     let launch = apart(Namespace::ALL, &script);
@@ -135,7 +135,7 @@ async fn all_processes_of_a_private_namespace_end_with_its_program_or_its_superv
     }
 }
 
-/// Distinguishes the sleeps of one test from those of others.
+/// Distinguishes the `sleep` processes of one test from those of other tests.
 fn base(bench: &ProcessBench) -> String {
     format!("{}", 1_000_000 + bench.base % 1_000_000)
 }

@@ -23,7 +23,8 @@ const SERVER: &str = r#"use IO::Socket::IP; $| = 1; my ($host, $port) = @ARGV;
         ReusePort => 1, V6Only => 0) or die "$host $port: $@" } 1, 2;
     print join(" ", map { $_->sockport } @all), "\n"; sleep 1000"#;
 
-/// A server and a client that exchange datagrams. Prints the server's port as each of them sees it.
+/// A server and a client that exchange datagrams. Prints the server's port as seen by the server and by the
+/// client.
 const DATAGRAMS: &str = r#"use Socket; $| = 1; my $port = shift;
     socket(my $server, PF_INET, SOCK_DGRAM, 0); socket(my $client, PF_INET, SOCK_DGRAM, 0);
     bind($server, sockaddr_in($port, INADDR_ANY)) or die $!;

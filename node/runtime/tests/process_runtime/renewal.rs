@@ -17,7 +17,8 @@ use super::containers::{Image, can_run};
 use super::execs::{told, well};
 use super::{GRACE, ProcessBench, conformance, is_root, isolation, shell};
 
-/// Prints the files whenever it gets SIGHUP. Ends if a file is ever missing, empty or cut short.
+/// A script that prints the files whenever it gets SIGHUP. The script exits if a file is ever missing, empty or
+/// truncated.
 const SERVER: &str = "trap 'cat $CONF $KEY' HUP; echo up; while :; do \
     for file in $CONF $KEY; do case \"$(cat $file)\" in *.) ;; *) echo damaged; exit 9 ;; esac; done; done";
 
@@ -160,15 +161,15 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-/// Exits once `go` exists, and is started again at once. The second run prints its secret once the secret has been
-/// replaced.
+/// A sidecar that exits once `go` exists, and is restarted at once. The second run prints the secret once the
+/// secret has been replaced.
 const RESTARTED: &str = "[ -e /shared/go ] || { until [ -e /shared/go ]; do sleep 0.01; done; exit; }; \
     until [ -e /shared/replaced ]; do sleep 0.01; done; cat /run/secrets/key; exec sleep 1000";
 
 #[tokio::test]
 async fn a_sidecar_that_starts_while_files_are_replaced_has_the_new_ones() {
-    // Number of mounts that precede the secret's mount. They delay the sidecar between finding the secret and
-    // mounting it.
+    // Number of mounts that precede the secret's mount. The sidecar makes these mounts after it has found the
+    // secret, so they delay the mounting of the secret.
     const MOUNTS: usize = 1_500;
     if !can_run() {
         return;

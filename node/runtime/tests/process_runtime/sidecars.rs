@@ -1,4 +1,4 @@
-//! Sidecars: restarted when they end, and never outliving their task.
+//! Tests that sidecars are restarted when they exit, and never outlive their task.
 
 use std::fs;
 use std::time::Duration;

@@ -24,7 +24,7 @@ fn zygote(bench: &ProcessBench) -> Option<String> {
     })
 }
 
-/// What a process has open, by descriptor.
+/// The files that a process has open, by descriptor.
 fn open_files(pid: &str) -> Vec<(String, PathBuf)> {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
     let name = |file: &fs::DirEntry| file.file_name().into_string().unwrap();

@@ -43,8 +43,8 @@ pub(super) fn add_companion(
             sidecar.map(|sidecar| &mut sidecar.command)
         }
     };
-    // Use the image's entrypoint and command only if no command is given. A given command replaces both, because
-    // it may need a shell.
+    // Use the image's entrypoint and command only if no command is given. A given command replaces the entrypoint
+    // too, because the command may need a shell.
     if let Some(words) = words.filter(|words| words.is_empty()) {
         *words = command(None, &[], &config).ok_or_else(|| {
             format!("image {name} has no default command: add a command to {which} of the service")

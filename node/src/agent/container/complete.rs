@@ -46,8 +46,8 @@ pub(in crate::agent) fn complete(
         let named = !config.working_dir.is_empty();
         launch.workdir = Some(if named { config.working_dir.clone() } else { "/".to_owned() });
     }
-    // A service that sets no stop signal gets TERM by default. So use the image's stop signal only if the launch
-    // has TERM.
+    // TERM is the default for a service that sets no stop signal. The image's stop signal is therefore used only
+    // if the launch has TERM.
     if launch.stop_signal == Signal::TERM
         && let Some(signal) = config.stop_signal.as_deref().and_then(|text| text.parse().ok())
     {
@@ -95,8 +95,8 @@ pub(super) fn command(
     command.first().is_some_and(|program| !program.is_empty()).then_some(command)
 }
 
-/// The variables of the image and the service. Those of the service take precedence. An image cannot choose the
-/// MAC address.
+/// The environment variables of the image and the service. The service's variables take precedence. An image
+/// cannot set the variable for the MAC address.
 pub(super) fn environment(
     image: &ImageConfig,
     asked: Vec<(String, String)>,
@@ -125,7 +125,7 @@ fn probe(check: &Healthcheck) -> Option<Probe> {
         Ok(given) => given,
     };
     Some(Probe {
-        // An image must not be able to overload its node.
+        // Enforce a minimum interval, so that an image cannot overload its node with probes.
         interval_ms: millis(check.interval, 30_000).max(PROBE_INTERVAL_MIN_MS),
         timeout_ms: millis(check.timeout, 30_000),
         retries: if check.retries == 0 { 3 } else { check.retries },

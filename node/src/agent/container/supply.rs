@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use swarm_images::{Digest, ImageConfig};
 use swarm_runtime::Access;
 
-/// Called with a short text about the progress of an image.
+/// A callback that receives a short text about the progress of providing an image.
 pub type Progress = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The source of this node's images.

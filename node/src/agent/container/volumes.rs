@@ -36,8 +36,8 @@ pub(in crate::agent) struct FreshVolumes {
 }
 
 impl VolumeDisk {
-    /// Sets the directories of the volumes that `launch` mounts, and creates missing ones. Also creates the host
-    /// directories of bind mounts, if the service asks for that.
+    /// Sets the directories of the volumes that `launch` mounts, and creates missing directories. Also creates the
+    /// host directories of bind mounts, if the service requests their creation.
     ///
     /// # Errors
     /// The reason why a volume or a directory is not available, for users.

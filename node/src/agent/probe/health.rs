@@ -8,8 +8,8 @@ use swarm_model::probe::Probe;
 
 use swarm_runtime::Answer;
 
-/// The interval between the first probes. It starts short because most programs start quickly, and doubles until
-/// the first success.
+/// The interval between the first probes. The interval starts short because most programs start quickly, and
+/// doubles until the first success.
 pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
 /// The state that follows from the answers so far.
@@ -80,13 +80,14 @@ impl Health {
                     self.standing = Standing::Failing;
                 }
             }
-            // The probe could not run. A problem of the node must not restart its tasks.
+            // The probe could not run. That is a problem of the node, and must not cause the node's tasks to be
+            // restarted.
             Answer::Unknown(_) => {}
         }
     }
 
-    /// The time from the start of the last probe to the start of the next one. For the first probe, it is the time
-    /// from the start of monitoring.
+    /// The time from the start of the last probe to the start of the next probe. Before the first probe, the time
+    /// counts from the start of monitoring.
     pub(super) fn pause(&self, probe: &Probe) -> Duration {
         let interval = Duration::from_millis(probe.interval_ms);
         match self.standing {
@@ -116,8 +117,8 @@ mod tests {
         Answer::Failed("port 80: connection refused".to_owned())
     }
 
-    /// Simulates probes at the right times. Each answer comes with the duration of its probe. Returns the start of
-    /// each probe and the state after it.
+    /// Simulates probes at the right times. Each answer comes with the duration of its probe. Returns the start
+    /// time of each probe, and the state after that probe.
     fn run(
         probe: &Probe,
         from: Duration,

@@ -1,4 +1,4 @@
-//! Monitors a running task: probes it repeatedly, and posts the result.
+//! Monitors a running task: probes the task repeatedly, and posts the result to the status table.
 //!
 //! [`health`] interprets the answers, the runtime runs the probes, and the actor stops an unhealthy task.
 
@@ -41,7 +41,8 @@ pub(super) struct Probes {
     pub(super) health: Option<Probe>,
     /// The readiness probe.
     pub(super) ready: Option<Probe>,
-    /// Whether health is only reported: the task counts as running at once, and is never stopped.
+    /// Whether health is only reported. If so, the task counts as running at once, and is never stopped for being
+    /// unhealthy.
     pub(super) only_report: bool,
     /// Whether the task only counts as running once its readiness probe has succeeded, too.
     pub(super) wait_for_ready: bool,
@@ -57,9 +58,9 @@ enum Which {
 /// How the monitored task was started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// It has just been started.
+    /// The task has just been started.
     Started,
-    /// An earlier daemon started it.
+    /// An earlier daemon started the task.
     Adopted,
 }
 
@@ -87,7 +88,7 @@ struct Seen {
     companions: CompanionHealth,
     health: Option<Health>,
     ready: Option<Health>,
-    /// The time since which the task has counted as running.
+    /// The time at which the task began to count as running.
     runs_since: Option<Timestamp>,
     draining: bool,
     posted: Option<(TaskStatus, Instant)>,
@@ -227,8 +228,8 @@ impl Watcher {
         self.post(&mut seen);
     }
 
-    /// Whether the task has to become ready before it counts as running. An adopted task may have
-    /// been ready before.
+    /// Whether the task has to become ready before it counts as running. An adopted task does not have to wait if
+    /// the cluster already records it as running.
     fn waits_for_readiness(&self) -> bool {
         let views = self.views.borrow();
         let state = views.tasks.get(&self.task).map(|task| task.status.state);
@@ -236,8 +237,9 @@ impl Watcher {
             && (self.origin == Origin::Started || state != Some(ObservedState::Running))
     }
 
-    /// The time since which the task counts as running. Called when this daemon sees the first success of
-    /// the probes that the task waits for. An adopted task may have passed them much earlier.
+    /// The time at which the task began to count as running. This method is called when this daemon first sees the
+    /// required probes succeed. An adopted task may have passed these probes much earlier, under an earlier
+    /// daemon.
     fn runs_since(&self) -> Timestamp {
         let now = self.clock.now();
         match (self.origin, self.views.borrow().tasks.get(&self.task)) {
@@ -250,7 +252,7 @@ impl Watcher {
         }
     }
 
-    /// Posts that a ready task is no longer ready. Returns whether it was ready.
+    /// Posts that a ready task is no longer ready. Returns whether the task was ready.
     pub(super) fn drain(&self) -> bool {
         let mut seen = self.lock();
         let was_ready = self.is_unasked(&seen)

@@ -1,4 +1,4 @@
-//! Tasks with probes: when they count as running, what happens when they are unhealthy, and how they are drained.
+//! Tasks with probes: when a task counts as running, what happens to an unhealthy task, and how a task is drained.
 
 use swarm_model::meta::Version;
 use swarm_model::probe::{Check, HealthState, Probe};

@@ -1,4 +1,4 @@
-//! Free ports of a machine: each task gets its own port, and its replacement gets the same one.
+//! Free ports of a machine: each task gets its own port, and the task's replacement gets the same port.
 
 use swarm_model::fuzz::sample;
 use swarm_model::meta::{Meta, Version};
@@ -17,7 +17,7 @@ fn publishes(task: u128, ports: &[Port], desired: DesiredState) -> Assignment {
     assignment
 }
 
-/// The port in the environment of a running task, which must be the same as in its status.
+/// The port in the environment of a running task. Also checks that the task's status has the same port.
 async fn told(machine: &Machine, daemon: &Daemon, task: u128) -> HostPort {
     let status = daemon.until(task, RUNNING).await.expect("the task runs");
     let told = machine.runtime.variable(id(task), "SWARM_PORT_80");

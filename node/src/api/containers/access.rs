@@ -19,7 +19,7 @@ use crate::api::types::{ErrorBody, LogEntry};
 use crate::api::{answer, logs};
 use crate::reach::request::{ExecAsk, Reach};
 
-/// Streams the output of a container, including that of earlier starts.
+/// Streams the output of a container, including the output of earlier starts.
 #[utoipa::path(get, path = "/v1/containers/{ref}/logs", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("follow" = Option<bool>, Query, description = "continue until `until`, or until its program has ended"),

@@ -1,4 +1,5 @@
-//! The routes that change the cgroups of a running standalone container. They change nothing in the cluster.
+//! The routes that change the cgroups of a running standalone container. These routes change nothing in the
+//! cluster's state.
 
 use axum::response::Response;
 use http::StatusCode;

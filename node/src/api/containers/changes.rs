@@ -1,4 +1,4 @@
-//! Proposes the start or the stop of a container, and waits until it takes effect.
+//! Proposes the start or the stop of a container, and waits until the change takes effect.
 
 use std::net::UdpSocket;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use crate::api::request::Write;
 use crate::api::state::write_deadline;
 use crate::standalone_options::StandaloneOptions;
 
-/// The number of checks of a port, and the pause between them. The data plane frees the port of an ended task with
-/// a short delay.
+/// How many times a port is checked, and the pause between the checks. Several checks are needed because the data
+/// plane frees the port of an ended task with a short delay.
 const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
 
 /// How long to wait until the cluster shows the exit of a task that has ended.
@@ -61,8 +61,8 @@ impl Target {
             }
         })?;
         if let Some(task) = running.filter(|_task| stop.signal == Some(Signal::KILL)) {
-            // An earlier stop may be waiting for its grace period. An error is ignored, because the task may have
-            // exited already.
+            // Send SIGKILL directly, because an earlier stop may still be waiting for its grace period. An error
+            // is ignored, because the task may have exited already.
             drop(local.signal(task, Signal::KILL).await);
         }
         let mut events = Vec::new();
@@ -88,7 +88,7 @@ impl Target {
             }
             other => drop(other?),
         }
-        // Another client may start the container again at once, so only the current tasks count.
+        // Wait only for the current tasks, because another client may start the container again at once.
         let tasks: Vec<_> = self.found.tasks.iter().map(|task| task.id).collect();
         while tasks.iter().filter_map(|id| self.view.tasks.get(id)).any(|task| task.takes_slot()) {
             self.advance().await?;

@@ -31,7 +31,7 @@ pub(super) fn all(view: &View, node: NodeId) -> impl Iterator<Item = Container> 
     own.chain(view.tasks_on(node).filter_map(move |task| of_task(view, node, task)))
 }
 
-/// The container of `service`, if that is a standalone container on `node`.
+/// The container of `service`, if the service is a standalone container on `node`.
 pub(super) fn standalone(view: &View, node: NodeId, service: &Arc<Service>) -> Option<Container> {
     service.template.standalone().filter(|it| it.node == node)?;
     let mut tasks: Vec<_> = view.tasks_of(service.id).cloned().collect();
@@ -49,7 +49,7 @@ fn of_task(view: &View, node: NodeId, task: &Arc<Task>) -> Option<Container> {
 /// Finds a container of `node` by its id, its name, or a unique prefix of its id.
 ///
 /// # Errors
-/// When there is none, or several.
+/// When no container matches, or several do.
 pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Container, ApiError> {
     let name = reference.trim_start_matches('/');
     let exact = name.parse().ok().and_then(|id: ServiceId| view.services.get(&id));
@@ -86,7 +86,7 @@ impl Container {
             .map_or_else(|| name.to_string(), |it| format!("{name}.{}.{}", it.slot, it.id))
     }
 
-    /// The same container in a newer view; `None` if it is gone.
+    /// The same container in a newer view; `None` if the container is gone.
     pub(super) fn again(&self, view: &View, node: NodeId) -> Option<Self> {
         match self.of_service() {
             Some(task) => of_task(view, node, view.tasks.get(&task.id)?),
@@ -103,7 +103,7 @@ impl Container {
         )))
     }
 
-    /// The task whose program runs.
+    /// The task whose program is running.
     pub(super) fn running(&self) -> Option<&Arc<Task>> {
         // A service's task stays in the starting state until it is healthy, although its program already runs.
         let runs = |task: &&Arc<Task>| {
@@ -145,7 +145,8 @@ impl Container {
         }
     }
 
-    /// The container for clients. Only the runtime knows whether it is paused, so the caller has to set that.
+    /// The container in the API's format. The caller has to set the field `paused`, because only the runtime knows
+    /// whether the container is paused.
     pub(super) fn entry(&self, view: &View, node: NodeId) -> ContainerEntry {
         let running = self.running();
         let newest = running.or(self.tasks.last());

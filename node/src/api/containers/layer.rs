@@ -1,5 +1,5 @@
-//! The routes that read the writable layer of a standalone container: its changes, its size, an archive of all
-//! files, and a new image. The container may be running.
+//! The routes that read the writable layer of a standalone container. They list the container's changes, report
+//! the size of the changes, export all files as an archive, and create a new image. The container may be running.
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
@@ -70,7 +70,7 @@ pub(in crate::api) async fn size(params: Params, target: Target) -> Result<Respo
     Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await.map_err(failed)?))
 }
 
-/// Returns all files of a standalone container as an archive, without those of its mounts.
+/// Returns all files of a standalone container as an archive. The files of mounts are not included.
 #[utoipa::path(get, path = "/v1/containers/{ref}/export", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
     responses((status = 200, description = "the archive", body = Vec<u8>, content_type = "application/x-tar"),
@@ -87,7 +87,7 @@ pub(in crate::api) async fn export(params: Params, target: Target) -> Result<Res
     Ok(response)
 }
 
-/// Creates an image from the files of a standalone container, without those of its mounts.
+/// Creates an image from the files of a standalone container. The files of mounts are not included.
 #[utoipa::path(post, path = "/v1/containers/{ref}/commit", tag = "containers", request_body = CommitRequest,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
     responses((status = 201, description = "the image", body = ImageName),
@@ -114,7 +114,7 @@ pub(in crate::api) async fn commit(
     let (local, task) = (target.local()?, target.running().ok().filter(|_task| pause));
     let (done, stored) = oneshot::channel();
     let commits = target.api.commits.clone();
-    // This task also unpauses the container if the client disconnects.
+    // Run the commit in its own task, so that the container is unpaused even if the client disconnects.
     target.api.tasks.spawn("container commit", async move {
         let result = async {
             let Some(task) = task else { return Blocking::Threads.run(store).await };

@@ -1,4 +1,4 @@
-//! The routes that start, stop and remove containers. Each route answers when the change has taken effect.
+//! The routes that start, stop and remove containers. Each route responds when the change has taken effect.
 
 use std::time::Duration;
 
@@ -76,8 +76,8 @@ pub(in crate::api) async fn start(
     Err(ApiError::invalid(format!("container {} did not start: {reason}", target.found.name())))
 }
 
-/// Stops a standalone container. Its restart policy does not start it again. The container of a service exits,
-/// and the service's restart policy decides whether a new task follows.
+/// Stops a container. A standalone container is not started again by its restart policy. For the container of a
+/// service, the service's restart policy decides whether a new task follows.
 #[utoipa::path(post, path = "/v1/containers/{ref}/stop", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("signal" = Option<String>, Query, description = "default: its stop signal"),

@@ -1,9 +1,9 @@
 //! `/v1/containers`: the containers of the node that serves the request. These are the node's standalone
 //! containers and the containers of its tasks.
 //!
-//! A standalone container is a job (see [`swarm_model::standalone`]), so `/v1/services` changes its spec.
-//! `lifecycle` starts and stops containers, and `access` serves their output, input and files. `cgroups` pauses
-//! and limits them, and `layer` reads their writable layers.
+//! A standalone container is a job (see [`swarm_model::standalone`]), so its spec is changed through
+//! `/v1/services`. `lifecycle` starts and stops containers, and `access` serves their output, input and files.
+//! `cgroups` pauses and limits containers, and `layer` reads their writable layers.
 
 pub(super) mod access;
 pub(super) mod cgroups;

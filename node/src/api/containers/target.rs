@@ -22,7 +22,7 @@ pub(in crate::api) struct Target {
     pub(super) node: NodeId,
     pub(super) view: Arc<View>,
     pub(super) found: Container,
-    /// Whether it was removed since the request began. If so, `found` holds its last known state.
+    /// Whether the container was removed since the request began. If so, `found` holds its last known state.
     pub(super) is_gone: bool,
 }
 
@@ -52,15 +52,15 @@ impl Target {
             .ok_or_else(|| ApiError::unavailable("this node runs no tasks"))
     }
 
-    /// The task whose program runs.
+    /// The task whose program is running.
     pub(super) fn running(&self) -> Result<TaskId, ApiError> {
         let stopped =
             || ApiError::conflict(format!("container {} is not running", self.found.name()));
         self.found.running().map(|task| task.id).ok_or_else(stopped)
     }
 
-    /// Waits for a newer view. Returns the events of the container's tasks since the previous view, because a
-    /// container may have ended and been removed between two views.
+    /// Waits for a newer view. Returns the events of the container's tasks since the previous view. Callers need
+    /// the events because a container may have exited and been removed between two views.
     pub(super) async fn advance(&mut self) -> Result<Vec<Arc<Event>>, ApiError> {
         let (mut views, before) = (self.api.backend.views(), self.view.revision);
         let newer = views.wait_for(|view| view.revision > before).await.map(|view| view.clone());

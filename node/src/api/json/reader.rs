@@ -16,7 +16,7 @@ use super::tree::Tree;
 /// What the reader collects besides the value.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
-    /// The path of the current value. After an error, it is the path of the wrong value.
+    /// The path of the current value. After an error, this is the path of the invalid value.
     pub(super) path: Vec<String>,
     /// The paths of the fields that were not read.
     pub(super) unknown: Vec<String>,
@@ -206,8 +206,8 @@ impl<'de> MapAccess<'de> for Fields<'_> {
     }
 }
 
-/// A variant of an enum: its name alone, or an object with its name as the only field. The variant's name is not
-/// included in paths.
+/// A variant of an enum. In JSON, a variant is either just its name, or an object with that name as the only
+/// field. The variant's name is not included in paths.
 struct Variant<'a> {
     name: String,
     content: Reader<'a>,

@@ -77,7 +77,7 @@ fn of_kind<S: Declaration>(objects: &[ObjectSpec]) -> Vec<S> {
 pub struct ApplyAnswer {
     /// The revision of the change. If nothing changed, the revision that the request was compared with.
     pub revision: Revision,
-    /// All objects of the request, and those that were removed.
+    /// All objects of the request, plus the objects that were removed.
     pub objects: Vec<AppliedObject>,
     /// Warnings, such as why no task runs yet.
     pub warnings: Vec<String>,
@@ -96,7 +96,7 @@ pub struct AppliedObject {
     /// Its id.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Its current version; `None` if it was removed, or for the changes of a dry run.
+    /// The object's current version; `None` if the object was removed, or if the change is only part of a dry run.
     pub version: Option<Version>,
     /// The change.
     pub change: ObjectChange,
@@ -108,13 +108,13 @@ pub struct AppliedObject {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ObjectChange {
-    /// It did not exist.
+    /// The object did not exist.
     Created,
-    /// It differed from the declaration.
+    /// The object differed from the declaration.
     Updated,
-    /// It belonged to the set, and is no longer declared.
+    /// The object belonged to the set, and is no longer declared.
     Removed,
-    /// It already matched the declaration.
+    /// The object already matched the declaration.
     Unchanged,
     /// The object is no longer declared, but is still used by tasks that have not ended yet. Repeat the request to
     /// remove the object.

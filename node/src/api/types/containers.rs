@@ -12,7 +12,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use utoipa::ToSchema;
 
-/// A container of this node: a standalone one, or that of a service's task.
+/// A container of this node: either a standalone container, or the container of a service's task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerEntry {
@@ -29,13 +29,13 @@ pub struct ContainerEntry {
     /// This node.
     #[serde(rename = "NodeID")]
     pub node: NodeId,
-    /// When it was created.
+    /// When the container was created.
     pub created_at: Timestamp,
     /// Its settings.
     pub task_template: TaskTemplate,
     /// Its state.
     pub state: ContainerState,
-    /// Whether its processes are frozen. Its state is `running` in that case.
+    /// Whether the container's processes are frozen. The state of a paused container is `running`.
     #[serde(default)]
     pub paused: bool,
     /// Its newest task.
@@ -47,9 +47,9 @@ pub struct ContainerEntry {
     pub started_at: Option<Timestamp>,
     /// The exit code of its last program, as a shell shows it; 0 while a program is running.
     pub exit_code: i32,
-    /// Number of restarts by its policy since the last start by a user.
+    /// How many times the restart policy has restarted the container since a user last started it.
     pub restarts: u32,
-    /// Its addresses while it runs, by the names of their networks.
+    /// The addresses of the running container, by network name.
     #[schema(value_type = BTreeMap<String, String>)]
     pub addresses: BTreeMap<String, Ipv4Addr>,
 }
@@ -60,13 +60,13 @@ pub struct ContainerEntry {
 pub enum ContainerState {
     /// Its program has never run.
     Created,
-    /// It was started, but its program is not running yet.
+    /// The container was started, but its program is not running yet.
     Starting,
     /// Its program runs.
     Running,
-    /// Its program has ended, and its restart policy will start it again.
+    /// The program has exited, and the restart policy will start it again.
     Restarting,
-    /// Its program has ended.
+    /// The program has exited.
     Exited,
 }
 
@@ -84,10 +84,11 @@ impl ContainerState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerRequest {
-    /// Unique among services and containers of the cluster; made from its id when unset.
+    /// The container's name, which must be unique among the services and containers of the cluster. If unset, the
+    /// name is derived from the container's id.
     #[serde(default)]
     pub name: Option<Name>,
-    /// Its settings. Its placement is always this node.
+    /// The container's settings. The container is always placed on this node.
     pub task_template: TaskTemplate,
 }
 
@@ -123,7 +124,7 @@ pub struct CommitRequest {
     pub changes: Vec<String>,
     /// Its author.
     pub author: Option<String>,
-    /// The comment of its entry in the history.
+    /// The comment for the new entry in the image's history.
     pub comment: String,
     /// Whether a running container is paused while its files are read.
     pub pause: bool,

@@ -17,7 +17,7 @@ pub enum EventLine {
     /// The position of the stream, if positions were requested.
     #[serde(rename_all = "PascalCase")]
     Position {
-        /// All matching events up to this revision were sent; use it as `since` to continue.
+        /// All matching events up to this revision were sent. Pass the revision as `since` to continue.
         position: Revision,
     },
 }
@@ -28,8 +28,8 @@ pub enum EventLine {
 pub struct EventEntry {
     /// Its revision; one revision may have several events.
     pub revision: Revision,
-    /// Its cursor, `REVISION.NUMBER`, which is the same on every node; use it as `since` to continue after this
-    /// event.
+    /// The event's cursor, `REVISION.NUMBER`, which is the same on every node. Pass the cursor as `since` to
+    /// continue after this event.
     #[serde(default)]
     pub cursor: String,
     /// When it happened.

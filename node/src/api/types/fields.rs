@@ -13,7 +13,7 @@ pub struct Field {
     pub name: String,
     /// Its description.
     pub about: String,
-    /// Whether it has no default.
+    /// Whether the field has no default.
     pub is_required: bool,
     /// The type of its value.
     pub form: Form,

@@ -17,11 +17,11 @@ pub struct ImageEntry {
     pub id: String,
     /// Its names, such as `nginx:1.27`.
     pub repo_tags: Vec<String>,
-    /// The name with which it was pulled or loaded, with its digest.
+    /// The name that was used to pull or load the image, together with the image's digest.
     pub repo_digests: Vec<String>,
     /// Its platforms, such as `linux/arm64/v8`.
     pub platforms: Vec<String>,
-    /// When it was built; `None` if unknown.
+    /// When the image was built; `None` if unknown.
     pub created_at: Option<Timestamp>,
     /// Size of its compressed data on this node in bytes.
     pub size: u64,
@@ -42,10 +42,10 @@ pub struct ImageDetails {
     /// For an image that was created from a container, the id of that container's image. Missing for other images.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub parent: String,
-    /// Its author, if it names one.
+    /// The image's author, if the image names one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub author: String,
-    /// A remark of its author, if it has one.
+    /// A comment by the image's author, if there is one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub comment: String,
 }
@@ -54,13 +54,13 @@ pub struct ImageDetails {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageStep {
-    /// When it was performed; `None` if unknown.
+    /// When the step was performed; `None` if unknown.
     pub created_at: Option<Timestamp>,
     /// Its instruction.
     pub created_by: String,
-    /// A remark of its author.
+    /// A comment by the step's author.
     pub comment: String,
-    /// Compressed size of its layer in bytes; 0 if it has none.
+    /// Compressed size of the step's layer in bytes; 0 if the step has no layer.
     pub size: u64,
 }
 
@@ -68,9 +68,9 @@ pub struct ImageStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageRequest {
-    /// Its name, such as `nginx:1.27` or `registry.example/team/app:2`.
+    /// The image's name, such as `nginx:1.27` or `registry.example/team/app:2`.
     pub name: String,
-    /// A login for this transfer, instead of the stored ones. It is ignored if it is for another registry.
+    /// A login for this transfer, instead of the stored logins. A login for another registry is ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<RegistryLogin>,
 }
@@ -79,7 +79,7 @@ pub struct ImageRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TagRequest {
-    /// Its current name or id.
+    /// The image's current name or id.
     pub source: String,
     /// The new name.
     pub name: String,
@@ -112,7 +112,7 @@ impl fmt::Debug for RegistryLogin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageName {
-    /// Its name; `None` if the archive has none.
+    /// The image's name; `None` if the archive has no name for the image.
     pub name: Option<String>,
     /// Its id.
     #[serde(rename = "ID")]

@@ -13,7 +13,7 @@ use swarm_model::view::View;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NetworkAddresses {
-    /// Its subnet, even if its spec has none.
+    /// The network's subnet. It is set even if the network's spec has no subnet.
     pub subnet: Subnet,
     /// The virtual addresses of services, by their ids.
     pub services: BTreeMap<ServiceId, Ipv4Addr>,

@@ -40,7 +40,7 @@ pub enum Planned {
     RollbackService {
         /// Name, id or unique prefix of the id.
         service: String,
-        /// A version in its history; by default the last one that ran.
+        /// A version in the service's history. The default is the last version that ran.
         #[serde(default)]
         to: Option<Version>,
     },

@@ -54,8 +54,8 @@ pub struct ProgressEntry {
     pub code: String,
     /// The state in words.
     pub message: String,
-    /// Number of tasks that are as declared: they run, have the new version, or have succeeded. For a node, the
-    /// number of tasks that are still on the node.
+    /// Number of tasks that are as declared: they are running, have the new version, or have succeeded. For a
+    /// node, the number of tasks that are still on the node.
     pub ready_tasks: u32,
     /// Number of desired tasks; 0 for a node.
     pub desired_tasks: u32,

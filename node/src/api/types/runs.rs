@@ -13,11 +13,11 @@ use swarm_model::units::Timestamp;
 pub struct RunEntry {
     /// Its number, from 1.
     pub number: u64,
-    /// The revision at which it started.
+    /// The revision at which the run started.
     pub began: Revision,
     /// `active`, `complete`, `failed`, `replaced`, `stopped`, `skipped`.
     pub state: String,
-    /// Why the run failed or was skipped; for an active run, what it waits for.
+    /// Why the run failed or was skipped. For an active run, the reason why the run is waiting.
     pub reason: String,
     /// Number of slots that must succeed.
     pub completions: u32,

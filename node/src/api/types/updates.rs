@@ -16,9 +16,9 @@ pub struct UpdateStatus {
     pub state: String,
     /// When it started.
     pub started_at: Timestamp,
-    /// When it was completed.
+    /// When the update was completed.
     pub completed_at: Option<Timestamp>,
-    /// Why it is paused, or was rolled back.
+    /// Why the update is paused, or was rolled back.
     pub message: String,
 }
 
@@ -36,9 +36,9 @@ pub struct HistoryEntry {
     pub by: String,
     /// `created`, `updated`, or `rolled back to VERSION`.
     pub cause: String,
-    /// Whether its template has ever run in all slots.
+    /// Whether the spec's template has ever run in all slots.
     pub ran: bool,
-    /// Whether it is the service's spec now.
+    /// Whether this is the service's current spec.
     pub current: bool,
     /// The spec.
     pub spec: ServiceSpec,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::node_name::NodeName;
 use utoipa::ToSchema;
 
-/// Where a volume's data is stored, and which services use it.
+/// Where a volume's data is stored, and which services use the volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeStatus {
@@ -21,7 +21,7 @@ pub struct VolumeStatus {
     pub removing: bool,
 }
 
-/// Copies all files of a volume.
+/// A request to copy all files of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeCopy {

@@ -16,7 +16,7 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
 /// Maximum number of unanswered probes.
 const PROBES_MAX: usize = 64;
-/// The loss counters are halved at this number of frames, so that they reflect recent traffic.
+/// The loss counters are halved when they reach this number of frames, so that they reflect recent traffic.
 const FRAMES_MAX: u64 = 10_000;
 
 /// The traffic between this node and another one so far.
@@ -113,7 +113,7 @@ impl Path {
         self.answered_at
     }
 
-    /// The number of lost frames in a thousand; `None` before any were counted.
+    /// The number of lost frames per thousand; `None` if no frames have been counted yet.
     pub(super) fn loss(&self) -> Option<u64> {
         let Counted { sent, received } = self.recent;
         (sent > 0).then(|| 1000 - received * 1000 / sent)
@@ -149,8 +149,9 @@ impl Path {
         if has_received {
             self.silence.end();
         }
-        // Start the timer if anything was sent after the last received frame. Waiting for further packets could
-        // take a second, because their senders are waiting for a reply too.
+        // Start the silence timer if anything was sent after the last received frame. Do not wait for further
+        // outgoing packets first: the senders are waiting for a reply too, so their next packet could take a
+        // second.
         if has_sent && traffic.sent != traffic.answered {
             self.silence.wait(now, round_trip);
         }

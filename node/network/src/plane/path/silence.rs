@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Whether another node answers.
 #[derive(Debug, Default)]
 pub(super) struct Silence {
-    /// The time of the first packet without an answer.
+    /// The time at which the first unanswered packet was sent.
     since: Option<Instant>,
     asked: u32,
     next: Option<Instant>,
@@ -51,7 +51,7 @@ impl Silence {
         }
     }
 
-    /// Whether a probe is due. If so, it counts as sent.
+    /// Whether a probe is due. A due probe is recorded as sent.
     pub(super) fn asks(&mut self, now: Instant, round_trip: Duration) -> bool {
         let Some((since, next)) = self.since.zip(self.next) else { return false };
         if now < next {

@@ -10,7 +10,7 @@ const LINKS: [usize; 11] = [9000, 1500, 1492, 1472, 1440, 1420, 1400, 1360, 1320
 pub(in crate::plane) const LEAST: usize = 1200;
 /// How often a size is tried before it counts as too large.
 const TRIES: u8 = 3;
-/// A size in use is confirmed this often.
+/// While datagrams of the limit's size are being sent, a probe confirms the limit at this interval.
 const CONFIRMED_EVERY: Duration = Duration::from_secs(1);
 /// If this many large datagrams get no answer, the path may have changed.
 const LOST_MAX: u8 = 4;
@@ -47,7 +47,7 @@ impl Sizes {
         Self { headers, limit: LEAST, best: 0, refused: usize::MAX, is_used: false, state }
     }
 
-    /// The largest datagrams that arrive.
+    /// The size of the largest datagram that reaches the node.
     pub(super) fn limit(&self) -> usize {
         self.limit
     }

@@ -22,7 +22,7 @@ enum Origin {
     Forward,
 }
 
-/// How a chain chooses a number.
+/// How a chain picks the index of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Choice {
     Random(u32),
@@ -39,7 +39,7 @@ impl Origin {
         }
     }
 
-    /// The fields of its keys.
+    /// The fields that make up the map keys for this kind of front end.
     fn key(self) -> Vec<Expression> {
         match self {
             Self::Address => vec![read(Field::Destination, 0)],

@@ -141,8 +141,8 @@ fn reject_unencrypted(interfaces: Interfaces, mask: Ipv4Addr, subnets: &str) -> 
     rule(only(Field::OutputInterface, interfaces.host), to_network)
 }
 
-/// Drops packets that would skip NAT: those in the conntrack state INVALID, and replies whose route to their entry
-/// node is gone.
+/// Drops packets that would skip NAT. These are packets in the conntrack state INVALID, and replies that no longer
+/// have a route to their entry node.
 pub(super) fn untranslated(interfaces: Interfaces) -> [Vec<Expression>; 2] {
     let [mark, has_mark] = except(Field::ConnectionMark, 0);
     [
@@ -170,7 +170,7 @@ pub(super) fn entered(interfaces: Interfaces) -> [Vec<Expression>; 2] {
     [published, others]
 }
 
-/// Routes replies back through the node at which their connection entered.
+/// Routes replies back through the entry node of their connection.
 ///
 /// Each entry node has its own conntrack zone, for two reasons. A client may use the same source port for
 /// connections to two nodes, and a node must not take over another node's connections. A packet that arrives on
@@ -192,9 +192,9 @@ pub(super) fn returning(interfaces: Interfaces) -> [Chain; 3] {
     ]
 }
 
-/// Filters packets to this namespace itself. Only local containers may connect, for DNS. A packet from the host
-/// gets here only if its published port has no tasks. Rejecting such a packet leaves no conntrack entry, so the
-/// next packet can reach a new task.
+/// Filters packets to this namespace itself. Only local containers may connect, and only for DNS. A packet from
+/// the host reaches this chain only if its published port has no tasks. Rejecting such a packet leaves no
+/// conntrack entry, so the next packet can reach a new task.
 fn entering(interfaces: Interfaces) -> Chain {
     let known = rule(any(Field::State, KNOWN), [Expression::Accept]);
     let refuse = |interface| {

@@ -91,7 +91,7 @@ fn unreachable(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
     [is_gone, has_no_route, is_leaving].into_iter().flat_map(refuse).collect()
 }
 
-/// Decides about all packets from and to the outside: clients reach published ports, and get their replies.
+/// Filters all packets from and to the outside: clients can reach published ports, and get their replies.
 fn published(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
     let outward = lacks(Field::DestinationPrefix, prefix);
     let is_reply = Expression::Is { at: 0, value: vec![1] };

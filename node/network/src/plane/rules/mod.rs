@@ -30,7 +30,7 @@ const UDP: u8 = 17;
 const INVALID: u32 = 1;
 const KNOWN: u32 = 2 | 4;
 const NEW: u32 = 8;
-/// The connection status DST_NAT: its destination was changed.
+/// The connection status DST_NAT: the connection's destination was changed.
 const REDIRECTED: u32 = 32;
 /// The address type of a host's own addresses.
 const LOCAL: u32 = 2;
@@ -46,7 +46,7 @@ pub(super) struct Interfaces {
     pub(super) host: u32,
 }
 
-/// Maps and their elements while they are collected.
+/// Collects maps and their elements.
 #[derive(Default)]
 struct Maps(BTreeMap<String, Map>);
 
@@ -67,7 +67,7 @@ fn bytes(address: Ipv4Addr) -> Vec<u8> {
     address.octets().to_vec()
 }
 
-/// A port with its protocol as a key. Each field has a register of its own.
+/// Encodes a port and its protocol as a map key. Each field has a register of its own.
 fn port(protocol: Protocol, number: u16) -> Vec<u8> {
     let protocol = match protocol {
         Protocol::Tcp => TCP,
@@ -81,22 +81,22 @@ fn read(what: Field, at: u32) -> Expression {
     Expression::Read { what, at }
 }
 
-/// The beginning of a rule for packets with this value.
+/// The beginning of a rule that matches packets whose field `what` has this value.
 fn only(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::Is { at: 0, value: value.to_ne_bytes().to_vec() }]
 }
 
-/// The beginning of a rule for packets with another value.
+/// The beginning of a rule that matches packets whose field `what` does not have this value.
 fn except(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::IsNot { at: 0, value: value.to_ne_bytes().to_vec() }]
 }
 
-/// The beginning of a rule for IPv6 packets in which an address has this prefix.
+/// The beginning of a rule that matches IPv6 packets whose address `what` has this prefix.
 fn has(what: Field, prefix: Prefix) -> [Expression; 2] {
     [read(what, 0), Expression::Is { at: 0, value: prefix.octets().to_vec() }]
 }
 
-/// The beginning of a rule for IPv6 packets in which an address has another prefix.
+/// The beginning of a rule that matches IPv6 packets whose address `what` does not have this prefix.
 fn lacks(what: Field, prefix: Prefix) -> [Expression; 2] {
     [read(what, 0), Expression::IsNot { at: 0, value: prefix.octets().to_vec() }]
 }

@@ -47,7 +47,8 @@ pub(in crate::plane) fn outside<'a>(
         ],
     );
     // `route_localnet` is on so that replies can reach loopback clients. NAT restores the loopback address of such
-    // a reply only after this rule, so a packet that already has a loopback address here is forged.
+    // a reply only after this rule has run. A packet that already has a loopback address at this rule is therefore
+    // forged.
     let local = [Field::Source, Field::Destination].map(|address| {
         [&only(Field::InputInterface, device)[..], &loopback(address), &[Expression::Drop]].concat()
     });
@@ -88,7 +89,7 @@ fn inward(set: &str, behind: Ipv4Addr) -> Vec<Expression> {
     )
 }
 
-/// The part of a rule for packets in which this field is a loopback address.
+/// The part of a rule that matches packets whose field `address` is a loopback address.
 fn loopback(address: Field) -> [Expression; 3] {
     [
         read(address, 0),

@@ -41,7 +41,7 @@ fn raw(builder: &mut Builder<Vec<u8>>, kind: EntryType, name: &str, link: &str) 
     builder.append(&header, &b""[..]).unwrap();
 }
 
-/// An archive of such entries, without contents.
+/// An archive of entries that [`raw`] builds. The entries have no contents.
 pub(super) fn of(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
     for (kind, name, link) in entries {

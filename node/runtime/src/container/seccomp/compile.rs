@@ -10,7 +10,7 @@ pub(in crate::container) struct Instruction {
     code: u16,
     /// Number of instructions to skip if the comparison is true.
     yes: u8,
-    /// Number of instructions to skip if it is false.
+    /// Number of instructions to skip if the comparison is false.
     no: u8,
     value: u32,
 }
@@ -28,15 +28,15 @@ const NUMBER: u32 = 0;
 const ARCH: u32 = 4;
 const ARGUMENTS: u32 = 16;
 
-/// System call numbers from this one up belong to x32, another ABI of x86_64.
+/// System call numbers at or above this value belong to x32, another ABI of x86_64.
 const X32: u32 = 0x4000_0000;
 /// System calls from this number up exist only on arm (`__ARM_NR_BASE`). They flush caches and set the thread
 /// pointer. Every program needs them, although profiles do not list them.
 const ARM_OWN: u32 = 0x000F_0000;
 
-/// Number of ranges that one jump skips. Skipping ranges speeds up the start of a container. The kernel runs a new
-/// filter once for each system call number, in order to cache the calls that are always allowed, and these runs
-/// take longer than loading the filter itself.
+/// Number of ranges that one jump skips. These jumps make the filter faster, which speeds up the start of a
+/// container: the kernel runs a new filter once for each system call number, in order to cache the calls that are
+/// always allowed. Those runs take longer than loading the filter.
 const GROUP: usize = 6;
 
 fn instruction(code: u16, value: u32, yes: u8, no: u8) -> Instruction {
@@ -125,10 +125,10 @@ fn ranges(rules: &Rules) -> Vec<(u32, u32, Verdict)> {
     ranges
 }
 
-/// The code for one conditional rule. It ends by reloading the system call number.
+/// The code for one conditional rule. The code ends by reloading the system call number.
 fn conditional(number: u32, rule: &Rule) -> Vec<Instruction> {
     let mut body = vec![verdict(rule.then)];
-    // Built from the last condition to the first, so that the distance to the end is known.
+    // Generate the conditions from last to first, so that each jump's distance to the end of the rule is known.
     for condition in rule.when.iter().rev() {
         let mut test = test(condition, length(&body));
         test.append(&mut body);
@@ -145,12 +145,12 @@ fn length(program: &[Instruction]) -> u8 {
         .expect("a call has six arguments, a test seven instructions, and a group 18")
 }
 
-/// Generates a test. The filter continues with the next instruction if the condition holds, and skips `skip` more
-/// instructions if it does not.
+/// Generates the code for one condition. If the condition holds, the filter continues right after this code.
+/// Otherwise the filter skips the next `skip` instructions.
 fn test(condition: &Condition, skip: u8) -> Vec<Instruction> {
     let Condition { argument, test, value, is_int } = *condition;
     let at = ARGUMENTS + 8 * u32::from(argument);
-    // On both architectures the low half comes first.
+    // All supported architectures are little-endian, so the low half comes first.
     let (low, high) = ((value & 0xFFFF_FFFF) as u32, (value >> 32) as u32);
     let load_low = instruction(LOAD, at, 0, 0);
     let load_high = instruction(LOAD, at + 4, 0, 0);
@@ -224,7 +224,7 @@ mod tests {
     const EPERM: u32 = 0x0005_0001;
     const ENOSYS: u32 = 0x0005_0026;
 
-    /// The numbers for each verdict if all arguments are 0.
+    /// Lists the system call numbers for each verdict, with all arguments set to 0.
     fn summary(arch: Arch, held: CapabilitySet) -> String {
         let program = compile(&rules::default(arch, held), arch);
         let answer = |number: u32| run(&program, arch, number, [0; 6]);

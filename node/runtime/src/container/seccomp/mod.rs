@@ -1,7 +1,7 @@
 //! The system call filter of a container.
 //!
-//! `syscalls.txt` has Docker's list by name, and `rules` has the rules that depend on arguments. `profile` reads
-//! users' profiles. `compile` generates the filter, and `kernel` loads it.
+//! `syscalls.txt` has Docker's list of system calls by name, and `rules` has the rules that depend on arguments.
+//! `profile` reads users' profiles. `compile` generates the filter, and `kernel` loads it.
 
 mod compile;
 mod profile;

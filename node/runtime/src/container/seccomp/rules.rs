@@ -52,7 +52,7 @@ pub(super) enum Test {
 /// A condition for one argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Condition {
-    /// Its position, from 0.
+    /// The argument's position, from 0.
     pub(super) argument: u8,
     pub(super) test: Test,
     pub(super) value: u64,
@@ -70,7 +70,7 @@ pub(super) struct Rule {
 /// A whole filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Rules {
-    /// By number; the first matching rule applies.
+    /// The rules for each system call number. The first matching rule applies.
     pub(super) by_number: BTreeMap<u32, Vec<Rule>>,
     /// The verdict for all other calls. If the verdict is a refusal, calls that are newer than all known calls
     /// report "not implemented" instead, so that programs fall back to older calls.

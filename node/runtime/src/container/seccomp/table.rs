@@ -35,7 +35,7 @@ impl Arch {
         }
     }
 
-    /// Its name in profiles.
+    /// The architecture's name in profiles.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::X86_64 => "amd64",

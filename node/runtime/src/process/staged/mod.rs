@@ -1,7 +1,7 @@
 //! A task with several programs: a pre hook, its own program, sidecars, a post hook.
 //!
-//! All of them are children of this supervisor, in the same cgroup and namespaces. The supervisor stays
-//! single-threaded, since it may fork at any time.
+//! All these programs are children of the task's supervisor, and run in the same cgroup and namespaces. The
+//! supervisor stays single-threaded, since it may fork at any time.
 
 mod output;
 mod shared_namespaces;
@@ -40,7 +40,7 @@ struct Staged<'a> {
     output: Output,
     shared: Option<SharedNamespaces>,
     sidecars: Vec<Sidecar>,
-    /// The process that gets the stop signal: the pre hook or the program; `None` after their end.
+    /// The process that gets the stop signal: the pre hook or the program; `None` after that process has exited.
     foremost: Option<Pid>,
     shutdown: Shutdown,
     /// Whether the daemon has been told that something is running. If so, the task's end must be recorded in the
@@ -95,7 +95,7 @@ impl Staged<'_> {
         Ok(Exit { post, ..exit })
     }
 
-    /// Runs the pre hook or an init container. An init container writes to its own pipes, whose lines are marked
+    /// Runs the pre hook or an init container. An init container writes to its own pipes, and its lines are marked
     /// in the log. `pipes` is the index of these pipes.
     fn before(&mut self, hook: &HookRecord, pipes: Option<usize>) -> Result<(), NotStarted> {
         self.check_wanted()?;
@@ -121,8 +121,8 @@ impl Staged<'_> {
         if self.has_program()? { Ok(()) } else { Err(NotStarted::Missing) }
     }
 
-    /// Whether the program exists as seen by the task. The task may have its own mounts, so a fork joins its
-    /// namespaces and checks there.
+    /// Whether the program exists as seen by the task. The task may have its own mounts, so the check runs in a
+    /// fork that has joined the task's namespaces.
     fn has_program(&self) -> Result<bool, NotStarted> {
         let launch = &self.launch;
         if launch.inside.is_some() {
@@ -197,7 +197,7 @@ impl Staged<'_> {
         }
     }
 
-    /// Waits for the program's end, and restarts sidecars in the meantime.
+    /// Waits for the program to exit, and restarts sidecars in the meantime.
     fn attend(&mut self, program: Pid) -> Option<WaitStatus> {
         loop {
             self.start_sidecars();
@@ -219,7 +219,7 @@ impl Staged<'_> {
         }
     }
 
-    /// Waits until a child ends, or until `until`. If the log writer ends, it is replaced at once.
+    /// Waits until a child exits, or until `until`. If the log writer exits, it is replaced at once.
     fn next(&mut self, until: Option<Instant>) -> Option<(Pid, WaitStatus)> {
         let next = loop {
             let wake = [until, self.shutdown.due()].into_iter().flatten().min();
@@ -241,8 +241,8 @@ impl Staged<'_> {
         }
         let is_alone = self.launch.namespaces.contains(&Namespace::Pid);
         if is_alone {
-            // Start the log writer outside of the task's pid namespace, so that it does not end with that
-            // namespace. If leaving the namespace fails, the writer starts inside it anyway.
+            // Start the log writer outside of the task's pid namespace, so that the writer is not killed together
+            // with that namespace. If leaving the namespace fails, start the writer anyway, inside the namespace.
             Init::let_go().ok();
         }
         self.output.go_on(|| open_log(&self.launch));
@@ -263,7 +263,7 @@ impl Staged<'_> {
         self.output.note(&format!("sidecar {name} {how}; it is started again {when}"));
     }
 
-    /// Stops the sidecars: first with their signal, then by killing all remaining processes of the task.
+    /// Stops the sidecars: sends their stop signals first, then kills all remaining processes of the task.
     fn stop_sidecars(&mut self) {
         let mut left: Vec<Pid> = self.sidecars.iter().filter_map(Sidecar::pid).collect();
         self.sidecars.iter().for_each(Sidecar::stop);
@@ -297,7 +297,7 @@ impl Staged<'_> {
         self.finish(child, hook)
     }
 
-    /// Waits for a hook's end, up to its time limit, and kills everything that it started.
+    /// Waits for a hook to exit, up to the hook's time limit, and kills everything that the hook has started.
     fn finish(&mut self, child: Pid, hook: &HookRecord) -> Result<(), HookEnd> {
         let until = now() + Duration::from_millis(hook.timeout_ms);
         let status = loop {
@@ -318,7 +318,7 @@ impl Staged<'_> {
         }
     }
 
-    /// Kills all processes of the task except the helper processes that all its programs share.
+    /// Kills all processes of the task, except the helper processes that the task's programs share.
     fn clear(&mut self) {
         let keeper = self.shared.as_ref().map(SharedNamespaces::keeper);
         let spared: Vec<Pid> = keeper.into_iter().chain([self.output.writer()]).collect();
@@ -386,7 +386,7 @@ impl Staged<'_> {
         let Self { dir, launch, children, output, mut shutdown, is_told, .. } = self;
         output.close(&children);
         shutdown.finish(dir, &children);
-        // The group is empty now. If the kernel still holds it, the daemon's `remove` tries again.
+        // The group is empty now. If the kernel does not allow its removal yet, the daemon's `remove` tries again.
         launch.group.remove().ok();
         match end {
             Ok(exit) => dir.write_end(exit_file, &End::Exited(exit)),

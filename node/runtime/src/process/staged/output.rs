@@ -1,9 +1,9 @@
-//! Copies the output of a staged task to its log. The task's programs write to pipes, and a fork of the supervisor
-//! reads them.
+//! Copies the output of a staged task to its log. The task's programs write to pipes. A fork of the supervisor,
+//! the *writer*, reads the pipes.
 //!
-//! Other supervisors use a thread for this, but a staged supervisor cannot, because it may fork at any time. The
-//! supervisor also keeps the read ends open. That way, if the fork is killed, the programs wait for its
-//! replacement instead of failing with a broken pipe.
+//! Other supervisors copy output in a thread. A staged supervisor cannot have threads, because it may fork at any
+//! time. The supervisor also keeps the read ends of the pipes open. If the writer is killed, the programs
+//! therefore wait for the next writer instead of failing with a broken pipe.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -105,7 +105,7 @@ impl Output {
         Ok(Self { to, notes, from, writer })
     }
 
-    /// Whether the writing process has ended.
+    /// Whether the writer has exited.
     pub(super) fn is_stuck(&self) -> bool {
         self.writer.has_ended()
     }
@@ -116,7 +116,7 @@ impl Output {
             poll(&mut [], Some(&PAUSE)).ok();
         }
         let Self { to, notes, from, writer } = self;
-        // If no process can be created, the next attempt follows when another child ends.
+        // If no process can be created, the next attempt is made when another child exits.
         if let Ok(next) = Writer::start(to, notes, from, None, open) {
             *writer = next;
             self.note(REPLACED);
@@ -140,7 +140,7 @@ impl Output {
         }
     }
 
-    /// The process that writes.
+    /// The process id of the writer.
     pub(super) fn writer(&self) -> Pid {
         self.writer.pid
     }
@@ -204,7 +204,8 @@ impl Ends {
     }
 }
 
-/// Writes a short text if there is space for it: a supervisor never waits for a disk.
+/// Writes a short text if the pipe has space for it. The text is dropped otherwise, because a supervisor must
+/// never wait for the disk.
 fn put(mut pipe: &File, text: &str) {
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     // The write cannot block: `poll` reports a pipe as writable only if it has space for a page, and no other

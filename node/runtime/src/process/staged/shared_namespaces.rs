@@ -1,5 +1,5 @@
 //! The private namespaces and the host name that the programs of a staged task share. A dedicated process keeps
-//! them alive, and each program joins them.
+//! the namespaces alive, and each program joins them.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -19,7 +19,8 @@ use crate::process::network;
 use crate::process::report::{StartError, Step};
 use crate::process::spawn::set_hostname;
 
-/// The process that keeps the namespaces alive. When it ends, all processes in a private pid namespace end too.
+/// The process that keeps the namespaces alive. When this process exits, all processes in a private pid namespace
+/// are killed.
 #[derive(Debug)]
 pub(super) struct SharedNamespaces {
     keeper: Init,
@@ -27,9 +28,9 @@ pub(super) struct SharedNamespaces {
 }
 
 impl SharedNamespaces {
-    /// Creates the private namespaces of `launch`; `None` if it shares all of them with the machine. Later forks
-    /// of this process start in the private pid namespace, if there is one. `terminal` belongs to the program in a
-    /// container.
+    /// Creates the private namespaces of `launch`; `None` if the task shares all namespaces with the machine. If
+    /// the task has a private pid namespace, later forks of this process start in that namespace. `terminal` is
+    /// the terminal of a container's program.
     pub(super) fn make(
         launch: &LaunchRecord,
         terminal: Option<&Path>,
@@ -71,7 +72,7 @@ impl SharedNamespaces {
         self.door.try_clone()
     }
 
-    /// Later forks of this process start in the private pid namespace again.
+    /// Makes later forks of this process start in the private pid namespace again.
     pub(super) fn share_pids(&self) {
         // The same call has succeeded before. It fails only if the process that keeps the namespaces has exited,
         // and in that case the task ends anyway.

@@ -1,4 +1,5 @@
-//! The sidecars of a task: when each one is restarted, and the processes that it leaves behind.
+//! The sidecars of a task: decides when each sidecar is restarted, and kills the processes that a sidecar leaves
+//! behind.
 //!
 //! The supervisor is the parent of all sidecars: it starts them and waits for them.
 
@@ -21,7 +22,7 @@ pub(super) const MARK: &str = "SWARM_SIDECAR";
 #[derive(Debug)]
 pub(super) struct Sidecar {
     pub(super) record: SidecarRecord,
-    /// The groups of its processes.
+    /// The cgroups of the sidecar's processes.
     pub(super) part: Part,
     state: State,
     /// Number of consecutive runs that ended soon after their start.
@@ -47,7 +48,7 @@ impl Sidecar {
         Ok(Self { record, part, state: State::Waits { until: now }, streak: 0 })
     }
 
-    /// Its process while it is running.
+    /// The sidecar's process, while the sidecar is running.
     pub(super) fn pid(&self) -> Option<Pid> {
         match self.state {
             State::Runs { pid, .. } => Some(pid),
@@ -55,7 +56,7 @@ impl Sidecar {
         }
     }
 
-    /// When it must be started.
+    /// When the sidecar must be started.
     pub(super) fn due(&self) -> Option<Instant> {
         match self.state {
             State::Runs { .. } => None,
@@ -68,7 +69,7 @@ impl Sidecar {
         self.state = State::Runs { pid, since: now };
     }
 
-    /// Records that it has ended, or could not be started. Returns the delay before the next start.
+    /// Records that the sidecar has exited, or could not be started. Returns the delay before the next start.
     pub(super) fn ended(&mut self, now: Instant) -> Duration {
         let lived = match self.state {
             State::Runs { since, .. } => now.saturating_duration_since(since),
@@ -83,7 +84,7 @@ impl Sidecar {
         pause
     }
 
-    /// Sends it the stop signal.
+    /// Sends the stop signal to the sidecar.
     pub(super) fn stop(&self) {
         self.pid().map(|pid| kill_process(pid, Signal::TERM));
     }
@@ -105,8 +106,8 @@ fn pause(streak: u32) -> Duration {
     }
 }
 
-/// Finds a sidecar's processes if it has no cgroup: those in its session, and those with its mark in their
-/// environment.
+/// Finds the processes of a sidecar that has no cgroup. These are the processes in the sidecar's session, and the
+/// processes that have the sidecar's [`MARK`] in their environment.
 fn left_by(name: &str, leader: Pid) -> BTreeSet<i32> {
     let mark = format!("{MARK}={name}");
     let is_marked = |pid: i32| {

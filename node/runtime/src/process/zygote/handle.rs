@@ -26,7 +26,7 @@ const FORK_DEADLINE: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
 /// Time limit for a supervisor's report, if the zygote forked the supervisor and was then killed.
 const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
-/// The zygote of a runtime. It is started for the first task.
+/// The zygote of a runtime. The zygote is started when the first task starts.
 #[derive(Debug, Default)]
 pub(in crate::process) struct Zygote {
     process: Mutex<Option<Arc<Process>>>,
@@ -56,7 +56,7 @@ pub(in crate::process) struct Home<'a> {
 impl Zygote {
     /// Forks a supervisor for the run directory `dir`. Returns its process id and the pipe for its report.
     ///
-    /// `None` means that no supervisor was started. If the zygote has ended, the next call starts a new one.
+    /// `None` means that no supervisor was started. If the zygote has exited, the next call starts a new zygote.
     ///
     /// # Errors
     /// When it is unknown whether a supervisor was started. In that case, the task must not be started again.
@@ -114,7 +114,7 @@ impl Zygote {
     }
 }
 
-/// Waits up to `within` for the pipe to have data or to close. Returns whether it did.
+/// Waits up to `within` for the pipe to have data or to close. Returns `false` after a timeout.
 fn is_readable(pipe: &OwnedFd, within: &Timespec) -> bool {
     retry_on_intr(|| poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(within))) == Ok(1)
 }
@@ -123,8 +123,8 @@ impl Process {
     fn start(home: &Home<'_>) -> io::Result<Self> {
         let kind = SocketType::SEQPACKET;
         let (line, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        // Pad the zygote's arguments. A forked supervisor overwrites them in place with its own arguments, which
-        // are longer.
+        // Pad the zygote's arguments. A forked supervisor overwrites the zygote's arguments in place, and the
+        // supervisor's arguments are longer.
         let space = " ".repeat(supervisor::ARGUMENT.len() - ARGUMENT.len() + ID_LEN);
         let child = Command::new(home.binary)
             .arg0("swarm")

@@ -1,8 +1,8 @@
 //! The request to start a supervisor: the task's run directory and the supervisor's standard descriptors, as one
 //! message on a socket.
 //!
-//! Both ends are the same build, because the zygote is executed from the daemon's own binary and ends with the
-//! daemon.
+//! Sender and receiver are always the same build, because the zygote is executed from the daemon's own binary and
+//! exits with the daemon.
 
 use std::ffi::OsStr;
 use std::io::{IoSlice, IoSliceMut};
@@ -42,7 +42,7 @@ pub(super) fn send(line: impl AsFd, dir: &Path, stdio: [BorrowedFd<'_>; 3]) -> R
     retry_on_intr(|| sendmsg(&line, &dir, &mut rights, flags)).map(drop)
 }
 
-/// Waits for the next request; `None` once the daemon has ended.
+/// Waits for the next request; `None` once the daemon has exited.
 pub(super) fn receive(line: impl AsFd) -> Result<Option<Order>> {
     let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
     let mut rights = RecvAncillaryBuffer::new(&mut space);

@@ -50,7 +50,7 @@ fn supervise(order: Order, title: Option<Title>) -> ExitCode {
     if descriptors::keep_stdio(Some(lock), report, files).is_err() {
         return ExitCode::FAILURE;
     }
-    // Send the process id. From then on, the daemon knows that this process is responsible for the task.
+    // Send the process id. Once the daemon has the id, it knows that this process is responsible for the task.
     let own = getpid().as_raw_pid().to_ne_bytes();
     if rustix::io::write(stdout(), &own) != Ok(own.len()) {
         return ExitCode::FAILURE;

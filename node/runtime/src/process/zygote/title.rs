@@ -27,7 +27,8 @@ impl Title {
         (start > 0).then_some(Self { start, length })
     }
 
-    /// Replaces the arguments. They are truncated if they are longer than the original arguments of this process.
+    /// Replaces the arguments. The new arguments are truncated if they are longer than the original arguments of
+    /// this process.
     #[expect(unsafe_code, reason = "the kernel reads the arguments from this memory")]
     pub(super) fn set(self, arguments: &[&OsStr]) {
         let mut text = Vec::with_capacity(self.length);

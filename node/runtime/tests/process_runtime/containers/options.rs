@@ -108,7 +108,7 @@ async fn a_custom_profile_decides_about_system_calls() {
 
 #[tokio::test]
 async fn programs_with_threads_run_behind_the_default_filter() {
-    // The binaries come from this machine, so the test needs a machine that keeps all of them in /usr.
+    // The test uses this machine's binaries, so it needs a machine that keeps all its binaries in /usr.
     if !can_run() || !std::path::Path::new("/lib").is_symlink() {
         return;
     }

@@ -1,5 +1,5 @@
-//! Attacks by malicious images and programs that have worked against other container runtimes. The attacks touch
-//! only the test's own files.
+//! Attacks by malicious images and programs. These attacks have worked against other container runtimes. The
+//! attacks touch only the test's own files.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd as _;
