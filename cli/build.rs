@@ -1,5 +1,5 @@
-//! Asks the linker for a smaller program: packed relocations save a megabyte and make it start faster, and
-//! identical code folding removes duplicate functions.
+//! Passes linker options that make the binary smaller. Packed relocations save a megabyte and speed up the start.
+//! Identical code folding removes duplicate functions.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! Tests of whole clusters, simulated and real, under faults: the checks that must hold, and benchmarks.
+//! Tests of whole clusters under faults, both simulated and real. The crate also has the invariant checks and the
+//! benchmarks.
 //!
 //! Nothing here is part of the product.
 

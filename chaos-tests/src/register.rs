@@ -42,7 +42,7 @@ impl Register {
         Some(self.acknowledged.load(Ordering::SeqCst)).filter(|number| *number != NOTHING)
     }
 
-    /// Checks the result of a read. `floor` is the number that was acknowledged when the read began.
+    /// Checks the result of a read. `floor` is the highest number that had been acknowledged when the read began.
     ///
     /// # Errors
     /// When the result is wrong.
@@ -66,7 +66,7 @@ impl Register {
 /// The number in the config of a register.
 ///
 /// # Errors
-/// When the config contains something else.
+/// When the config does not contain a number.
 pub fn number(config: &Config) -> Result<u64> {
     let text = std::str::from_utf8(config.spec.data.as_slice())?;
     text.trim_end().parse().with_context(|| format!("\"{text}\" is not a number"))

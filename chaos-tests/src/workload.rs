@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::real::{Client, ClientError, Cluster, spec};
 use crate::register::{Register, Registers, number};
 
-/// Longer than a node takes to report that it has no quorum.
+/// The request timeout. It is longer than a node takes to report that there is no quorum.
 const PATIENCE: Duration = Duration::from_secs(12);
 /// Pause between two writes of a client.
 const PACE: Duration = Duration::from_millis(20);
@@ -163,7 +163,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Reads a register, usually another client's, and compares the result with the acknowledged writes.
+    /// Reads a register and compares the result with the acknowledged writes. The register usually belongs to
+    /// another client.
     async fn read_some(&mut self) -> Result<()> {
         let all = self.registers.all();
         let seed = self.counters.reads.load(Ordering::Relaxed);

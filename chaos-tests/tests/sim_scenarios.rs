@@ -1,5 +1,5 @@
 //! Runs every scenario of the simulation, as many at a time as there are CPUs. `SWARM_SIM_SEEDS=N` runs N seeds of
-//! each scenario instead of one. `.ci/run sim` runs more seeds, and each of them twice.
+//! each scenario instead of one. `.ci/run sim` runs more seeds, and runs each seed twice.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,6 +1,6 @@
-//! Random faults under random load: acknowledged writes are not lost, the cluster converges, and a seed can be
-//! replayed exactly. `SWARM_SIM_SEEDS=N` runs N seeds instead of a few. `.ci/run` runs hundreds with an optimised
-//! build, where a seed takes a tenth of the time.
+//! Runs random faults under random load. No acknowledged write may be lost, the cluster must converge, and a seed
+//! must replay exactly. `SWARM_SIM_SEEDS=N` runs N seeds instead of the default. `.ci/run` runs hundreds of seeds
+//! with an optimised build, which is ten times as fast.
 
 use std::process::Command;
 

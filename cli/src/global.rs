@@ -1,4 +1,4 @@
-//! The options of every command: which node it talks to.
+//! The global options, which select the node that a command talks to.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ pub(crate) struct Global {
     #[arg(value_parser = OsStringValueParser::new().map(PathBuf::from))]
     #[arg(help_heading = "Global options")]
     data_dir: Option<PathBuf>,
-    /// The node to talk to, unix:///PATH/swarm.sock [default: the one in the data directory]
+    /// The node to talk to, unix:///PATH/swarm.sock [default: the socket in the data directory]
     #[arg(long, env = "SWARM_HOST", hide_env_values = true, global = true, value_name = "HOST")]
     #[arg(help_heading = "Global options")]
     host: Option<String>,

@@ -10,8 +10,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// The log filter, like `info` or `swarm_raft=debug,info`.
 const VARIABLE: &str = "SWARM_LOG";
-/// The log filter of a daemon. It hides openraft's warning about each election, and QUIC's warnings about some
-/// reconnecting clients. Both events are normal.
+/// The log filter of a daemon. The filter hides openraft's warning about each election, and QUIC's warnings about
+/// some reconnecting clients. Elections and reconnects are normal events.
 const OF_DAEMONS: &str = "info,openraft=error,quinn_proto=error";
 
 /// Starts logging. Commands log nothing unless SWARM_LOG is set.

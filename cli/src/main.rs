@@ -23,8 +23,8 @@ use clap::Parser as _;
 use swarm_runtime::process;
 
 fn main() -> ExitCode {
-    // The supervisor of a task must use little memory, so it is entered before any threads are started or options
-    // are parsed.
+    // The supervisor of a task must use little memory, so its entry point runs before any threads are started or
+    // options are parsed.
     if let Some(code) = process::run_if_asked(std::env::args_os()) {
         return code;
     }

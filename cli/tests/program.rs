@@ -1,5 +1,5 @@
-//! Tests of the program from a shell, without a daemon. Their presence also makes `cargo test` build the binary,
-//! which the tests with real daemons need.
+//! Tests of the program from a shell, without a daemon. These tests also make `cargo test` build the binary, which
+//! the tests with real daemons need.
 
 use std::process::{Command, Output};
 

@@ -1,7 +1,7 @@
-//! The addresses at which other nodes are dialed. Each node has up to two: the address that it announces, and the
-//! source address of its packets.
+//! The addresses for dialing other nodes. Each node has up to two addresses: the address that the node announces,
+//! and the source address of its packets.
 //!
-//! The certificate proves which node answers, so a wrong address costs only a dial.
+//! A wrong address costs only a failed dial, because the peer's certificate proves which node has answered.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,8 +14,8 @@ use swarm_model::id::NodeId;
 pub(crate) struct NodeAddresses {
     /// The address to dial first.
     pub(crate) first: SocketAddr,
-    /// The source address of the node's packets, if it differs from `first`. It differs if the node has moved or
-    /// is behind a router.
+    /// The source address of the node's packets, if that address differs from `first`. The addresses differ if the
+    /// node has moved or is behind a router.
     pub(crate) other: Option<SocketAddr>,
 }
 

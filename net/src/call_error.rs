@@ -39,14 +39,14 @@ pub enum CallError {
         /// The node.
         node: NodeId,
     },
-    /// No answer in time. The request may have been executed.
+    /// The response did not arrive in time. The request may have been executed.
     #[error("no answer before the deadline")]
     DeadlineExceeded,
     /// The peer refused the call; the code says whether to retry. The call was not executed, unless the code is
     /// [`RefusalCode::TimedOut`] or `Internal`.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Over a size limit. Nothing was sent; a retry would fail too.
+    /// The message exceeds a size limit. Nothing was sent; a retry would fail too.
     #[error("{size} bytes are over the limit of {limit} bytes")]
     TooLarge {
         /// The size of the message.
@@ -54,10 +54,10 @@ pub enum CallError {
         /// The largest allowed size.
         limit: usize,
     },
-    /// The connection or stream ended before the answer. The request may have been executed.
+    /// The connection or stream was closed before the response arrived. The request may have been executed.
     #[error("the connection was closed")]
     Closed,
-    /// The peer's answer is invalid. The request may have been executed.
+    /// The peer's response is invalid. The request may have been executed.
     #[error("the peer violated the protocol")]
     Protocol(#[source] FrameError),
 }

@@ -27,7 +27,7 @@ use crate::transport::{
 pub(crate) const LONG: Duration = Duration::from_secs(20);
 const SHORT: Duration = Duration::from_millis(200);
 
-/// Two nodes: one calls, the other answers with an [`Echo`].
+/// Two nodes: a caller, and a callee that responds with an [`Echo`].
 pub(crate) struct Pair {
     pub(crate) caller: Arc<dyn Transport>,
     pub(crate) caller_id: NodeId,
@@ -101,8 +101,8 @@ impl Members for List {
     }
 }
 
-/// Answers `role` with the caller's role and `refuse` with a refusal, never answers `hang`, and echoes any other
-/// request.
+/// A handler that echoes requests, with three exceptions: `role` returns the caller's role, `refuse` returns a
+/// refusal, and `hang` never returns.
 pub(crate) struct Echo(pub(crate) mpsc::Sender<(Peer, Bytes)>);
 
 impl Handler for Echo {
@@ -291,7 +291,7 @@ pub(crate) async fn removal(pair: Pair) {
         other => panic!("{other:?}"),
     }
     let callee = pair.callee.call(pair.caller_id, Method::Propose, Bytes::new(), LONG).await;
-    // The error must not look as if the callee had been removed.
+    // In the opposite direction, the error must not suggest that `pair.callee` itself was removed.
     assert!(matches!(
         callee,
         Err(CallError::PeerRemoved { .. } | CallError::UnknownAddress { .. })
@@ -345,7 +345,8 @@ pub(crate) async fn left_out_caller(pair: Pair) {
     pair.caller_members.set_epoch(Epoch::FIRST);
     pair.members.set_epoch(newer);
     pair.members.set(pair.caller_id, Membership::Removed);
-    // A node that was excluded from another epoch must not conclude that it was removed from its own epoch.
+    // The refusal must name the newer epoch. Otherwise, a node that was excluded from that epoch would conclude
+    // that it was removed from its own epoch.
     match pair.call(Method::RaftVote, b"x").await {
         Err(CallError::Refused(refusal)) => assert_eq!(refusal.removed_in(), Some(newer)),
         other => assert!(matches!(other, Err(CallError::Unreachable { .. })), "{other:?}"),

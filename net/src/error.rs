@@ -94,7 +94,7 @@ pub enum Error {
         /// The address.
         addr: SocketAddr,
     },
-    /// A different member answered instead of the called one: the addresses have changed.
+    /// A member other than the called member answered, because the addresses have changed.
     #[error("another node answers at {addr}")]
     OtherNode {
         /// The address.

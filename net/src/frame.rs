@@ -1,4 +1,5 @@
-//! The codec for all messages between nodes: a version byte, then the model's encoding, under a size limit.
+//! The codec for all messages between nodes. A message is a version byte followed by the model's encoding, and has
+//! a size limit.
 //!
 //! A message is encoded in the oldest version that can express it, so older nodes can read every message that uses
 //! no new fields.
@@ -16,7 +17,7 @@ use swarm_model::encoding::{self, Format};
 pub const MAX_FRAME: usize = 4 << 20;
 /// The oldest version of messages.
 const FIRST: u8 = 1;
-/// The newest version of messages that this build knows. It also reads and writes all earlier ones.
+/// The newest message version that this build knows. The build also reads and writes all earlier versions.
 pub const FORMAT: u8 = Format::NEWEST.version(FIRST);
 
 /// Why bytes are not a valid message. Nothing was changed; resending the same bytes would fail too.

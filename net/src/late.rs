@@ -1,7 +1,7 @@
 //! Late binding: a reference to a part of the node that is created after the parts that use it.
 //!
-//! The parts of a node depend on each other. For example, the transport needs a handler, which needs the
-//! transport. Such a cycle is broken with a [`Late`], which is set during the assembly of the node.
+//! The parts of a node depend on each other. For example, the transport needs a handler, and the handler needs the
+//! transport. A [`Late`] breaks such a cycle. Its value is set while the node is being assembled.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};

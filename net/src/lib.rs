@@ -1,4 +1,4 @@
-//! The network between nodes: identities (`ca`), the QUIC mesh (`quic`), calls and streams on it (`rpc`,
+//! The network between nodes: identities (`ca`), the QUIC mesh (`quic`), calls and streams over the mesh (`rpc`,
 //! `transport`), and gossip.
 //!
 //! This crate knows only a method's name, its allowed callers and its shape (unary or stream). The node's handlers

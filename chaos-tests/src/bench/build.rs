@@ -16,7 +16,7 @@ use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox};
 const BASE: &str = "localhost/base:1";
 /// Time limit for a rebuild in which nothing has changed.
 const UNCHANGED: Duration = Duration::from_millis(200);
-/// The context has this number of directories, each with [`FILES`] files of 8 KiB.
+/// Number of directories in the build context. Each has [`FILES`] files of 8 KiB.
 const PARTS: usize = 9;
 const FILES: usize = 20;
 
@@ -57,7 +57,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Writes the context, and returns its path. Its files are parts of a real program.
+/// Writes the build context and returns its path. The files in the context are pieces of a real binary.
 fn context(home: &Path) -> Result<String> {
     let (context, program) = (home.join("context"), fs::read(BUSYBOX)?);
     let mut contents = program.chunks(8 << 10).cycle();

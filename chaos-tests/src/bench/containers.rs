@@ -30,8 +30,8 @@ const IMAGE: &str = "bench:1";
 const ONE: u32 = 5;
 /// A number of replicas that is large enough for each node to get some.
 const SPREAD: u32 = 9;
-/// Number of replicas for the memory measurement. Each node gets ten, so that the figure reflects the memory that
-/// containers on a node share.
+/// Number of replicas for the memory measurement. Each node gets ten, so that shared memory is divided among
+/// several containers.
 const DENSE: u32 = 30;
 /// Maximum time until 100 replicas run.
 const HUNDRED: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! The time from killing a task's program until its replacement runs.
+//! Measures the time from killing a task's program until the replacement task runs.
 
 use std::time::Duration;
 

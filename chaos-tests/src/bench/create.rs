@@ -1,4 +1,5 @@
-//! The time of `service create` until all replicas run, compared with fork and exec of as many processes.
+//! Measures the time from `service create` until all replicas run. The baseline is fork and exec of the same
+//! number of processes.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;

@@ -32,7 +32,7 @@ const CPU_TARGET: f64 = 10.0;
 const SERVICES: usize = 100;
 /// Maximum time to parse and plan a stack of [`SERVICES`] services.
 const PLAN: Duration = Duration::from_millis(100);
-/// The pause after each task of an update. The update lasts as long as the clients read.
+/// The pause after each task of an update. It keeps the update running for as long as the clients read.
 const UPDATE_DELAY: Duration = Duration::from_secs(1);
 
 /// What the service does while the clients wait.
@@ -92,7 +92,7 @@ async fn of_dockerd(cluster: &Cluster, archive: Vec<u8>, runs: usize) -> Result<
     creations(&mut client, &image, runs).await.map(Some)
 }
 
-/// The median time until all tasks of a new service run. A first service warms the engine up.
+/// The median time until all tasks of a new service run. One service is created beforehand to warm up the engine.
 async fn creations(client: &mut Client, image: &str, runs: usize) -> Result<Duration> {
     let mut times = Samples::new();
     for run in 0..=runs {
@@ -160,7 +160,7 @@ async fn waiting(daemon: i32, connect: &impl Fn() -> Client, load: Load) -> Resu
     }
     let targets = &[format!("/services/{id}"), tasks_of(&id), "/nodes".to_owned()];
     let reader = |number: usize| async move {
-        // Real clients are not in step with each other.
+        // Stagger the clients, because real clients do not poll at the same moment.
         sleep(READ_INTERVAL * u32::try_from(number)? / u32::try_from(CLIENTS)?).await;
         let (mut client, mut ticks) = (connect(), interval(READ_INTERVAL));
         for target in targets.iter().cycle().skip(number).take(READS) {

@@ -14,16 +14,16 @@ const PREPARE: &str =
 /// A running `dockerd`. Dropping this value kills the engine and all its containers.
 #[derive(Debug)]
 pub(super) struct Dockerd {
-    /// The socket of its API. It appears a moment after the start.
+    /// The socket of the engine's API. The socket appears shortly after the engine starts.
     pub(super) socket: PathBuf,
-    /// The parent of the first process in its pid namespace.
+    /// The `unshare` process, which is the parent of the first process in the engine's PID namespace.
     unshare: Child,
-    /// The parent cgroup of its containers.
+    /// The parent cgroup of the engine's containers.
     cgroup: String,
 }
 
 impl Dockerd {
-    /// Starts the `dockerd` in `PATH` with its files in `home`; `None` if there is none.
+    /// Starts `dockerd` with its files in `home`. Returns `None` if `dockerd` is not in `PATH`.
     pub(super) fn start(home: &Path) -> Result<Option<Self>> {
         if Command::new("dockerd").arg("--version").output().is_err() {
             return Ok(None);

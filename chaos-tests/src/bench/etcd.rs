@@ -70,7 +70,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// The number of the member that leads.
+    /// The index of the member that is the leader.
     pub(super) async fn leader(&self) -> Result<usize> {
         wait_until("an etcd leader", PATIENCE, async || {
             for number in 0..self.addresses.len() {
@@ -118,7 +118,7 @@ pub(super) struct EtcdWriter {
 }
 
 impl EtcdWriter {
-    /// Calls `method` with a protobuf message and returns the message of the answer.
+    /// Calls `method` with a protobuf message and returns the response message.
     async fn call(&mut self, method: &str, message: &[u8]) -> Result<Vec<u8>> {
         let request = http::Request::post(format!("http://{}/etcdserverpb.{method}", self.address))
             .header("content-type", "application/grpc")
@@ -146,7 +146,7 @@ impl EtcdWriter {
         Ok(bytes.split_off(5))
     }
 
-    /// Whether this member leads.
+    /// Whether this member is the leader.
     async fn leads(&mut self) -> Result<bool> {
         let status = self.call("Maintenance/Status", &[]).await?;
         let fields = decode(&status)?;

@@ -1,4 +1,5 @@
-//! The time from losing a machine with its daemon and tasks until all tasks run on other nodes.
+//! Measures the time from the loss of a machine, including its daemon and tasks, until all tasks run on other
+//! nodes.
 
 use std::time::Duration;
 

@@ -59,7 +59,7 @@ pub const NAMES: [&str; 19] = [
 /// # Errors
 /// When the benchmark cannot run, or the name is unknown.
 pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
-    // The futures are boxed, since together they would be large.
+    // The futures are boxed, because otherwise the future of this function would be very large.
     match name {
         "size" => size::run(report),
         "view" => view::run(report),

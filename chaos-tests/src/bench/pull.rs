@@ -1,6 +1,6 @@
-//! Measures a pull of 100 MB from a registry on a loopback address. The limit is a multiple of a baseline, which
-//! is the work that every pull has to do: one thread decompresses the same layer, computes its digest and writes
-//! it.
+//! Measures a pull of 100 MB from a registry on a loopback address. The time limit is a multiple of a baseline.
+//! The baseline is the minimum work of any pull: one thread decompresses the same layer, computes its digest and
+//! writes it to disk.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};

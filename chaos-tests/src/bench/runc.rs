@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::containers::used;
 
-/// The system calls by name, and which programs may use them.
+/// The table that lists each system call and the programs that may use it.
 const CALLS: &str = include_str!("../../../node/runtime/src/container/seccomp/syscalls.txt");
 
 /// The mean CPU time to start and end a container. For a fair comparison with swarm, the container has a system

@@ -28,7 +28,7 @@ impl Samples {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no durations.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -51,7 +51,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
 
     let all = || 0..cluster.len();
     try_join_all(all().map(|node| image(node, "rm"))).await?;
-    // The image has no program, so the tasks end after the pull.
+    // The image contains no program, so the tasks fail right after the pull.
     let create =
         ["service", "create", "-d", "--mode", "global", "--restart-condition", "none", &name];
     Swarm::at(&cluster.nodes()[0].dir, &create).run().await?.ok()?;

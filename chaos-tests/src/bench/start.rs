@@ -1,5 +1,5 @@
-//! The time of `swarm init` until the node serves, and of `swarm join` until the cluster considers the node
-//! ready.
+//! Measures two durations: from `swarm init` until the node serves requests, and from `swarm join` until the
+//! cluster considers the node ready.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

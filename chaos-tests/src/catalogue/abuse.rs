@@ -49,8 +49,9 @@ pub(super) const ALL: [Scenario; 3] = [
 /// Number of Initial packets in a burst. There are a hundred bursts per second.
 const BURST: usize = 100;
 
-/// A QUIC Initial packet of version 1 with random connection ids and the minimum size of a first datagram. Its
-/// protected part is random, so the receiver has to derive keys before it can drop the packet.
+/// A QUIC version 1 Initial packet with random connection ids, padded to the minimum size of a first datagram. The
+/// protected payload is garbage, but the receiver has to derive keys before it can detect that and drop the
+/// packet.
 fn initial(chance: &mut Chance) -> Vec<u8> {
     let mut packet = vec![0xc3, 0, 0, 0, 1, 8];
     packet.extend(chance.word().to_be_bytes());
@@ -160,7 +161,7 @@ async fn taken(cluster: &Cluster, service: &str) -> Result<Taken> {
         let all = node.task_processes()?;
         let children = all.iter().filter(|it| it.parent == program.pid).count();
         taken.most_children = taken.most_children.max(u64::try_from(children)?);
-        // If a program has ended in the meantime, its task is counted below.
+        // A program may have exited in the meantime. In that case, its task is counted below.
         if let Ok(usage) = processes::usage(program.pid) {
             taken.ticks += usage.ticks;
             taken.most_mib = taken.most_mib.max(usage.rss / (1024 * 1024));

@@ -66,7 +66,7 @@ async fn sync_fails(ask: Ask) -> Result<Sheet> {
         let words = tampered(&format!("error=EIO:when={k}"), &log);
         stage.cluster.node(number).wrap(words);
         stage.cluster.node(number).restart()?;
-        // The fault may occur before the daemon serves.
+        // The fault may occur before the daemon starts to serve requests.
         wait_until("the sync fails", PATIENCE, async || {
             let seen = fs::read_to_string(&log).unwrap_or_default();
             seen.contains("INJECTED").then_some(())

@@ -1,5 +1,5 @@
-//! The faults of the catalogue that are not injected into real clusters, each with the tests that cover it
-//! instead. A test below checks that the named tests exist.
+//! Lists the catalogue's faults that are not injected into real clusters. Each entry names the tests that cover
+//! the fault instead. A test below checks that the named tests exist.
 
 use std::fmt;
 

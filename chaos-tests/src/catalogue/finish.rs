@@ -18,7 +18,7 @@ use crate::load::{Churned, Done, Journal, updated};
 use crate::real::{Cluster, Stopwatch, processes, wait_until};
 use crate::register::number;
 
-/// Invariant C: maximum time after the faults are healed until there is one leader and all nodes have caught up.
+/// Invariant C: maximum time from healing the faults until there is one leader and all nodes have caught up.
 pub(super) const CAUGHT_UP: Duration = Duration::from_secs(30);
 /// Invariant Z: maximum time until removed services are gone.
 const GONE: Duration = Duration::from_secs(30);
@@ -143,8 +143,8 @@ async fn gone(cluster: &Cluster, churned: &Churned) -> Result<()> {
     gone.await.map_err(|error| error.context(format!("{last:?}")))
 }
 
-/// Invariant D for services. Checks that every node has the acknowledged services in their acknowledged state, and
-/// none of the removed ones. Also checks that their programs run with the latest settings.
+/// Invariant D for services. Checks that every node has each acknowledged service in its acknowledged state, and
+/// has no removed service. Also checks that the programs of the services run with the latest settings.
 async fn services(cluster: &Cluster, churned: &Churned) -> Result<()> {
     let mut there = BTreeMap::new();
     for node in 0..cluster.len() {

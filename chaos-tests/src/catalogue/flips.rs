@@ -42,7 +42,7 @@ const ASKED: [(&str, &[&str]); 7] = [
     ("services", &["ID", "Spec"]),
     ("nodes", &["ID", "Spec", "Description"]),
 ];
-/// Words that can begin the advice that a node gives when it refuses to start.
+/// Keywords of the advice that a node prints when it refuses to start.
 const WAYS_OUT: [&str; 5] = ["restore", "join", "`swarm", "remove", "backup"];
 
 /// The result of a start on a damaged file.
@@ -165,7 +165,7 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
     });
     let said = said.await.map_err(|error| error.context(last))?;
     ensure!(said == "one", "the container has another file: {said:?}");
-    // This reads the blobs of the image.
+    // Saving the image reads all of its blobs.
     let saved = cluster.scratch().join("saved.tar");
     let save = ["image", "save", "-o", &saved.to_string_lossy(), "app:one"];
     let saved = Swarm::at(&node.dir, &save).run().await?;

@@ -131,8 +131,8 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         let watch = Stopwatch::start();
         let number = stage.cluster.len() - 1;
         stage.sheet.injected("join killed", 1);
-        // Does what a user would do: joins again. If that fails because the directory already holds a node, starts
-        // that node.
+        // Do what a user would do and join again. If the join fails because the directory already holds a node,
+        // start that node.
         stage.cluster.node(number).spawn(&join)?;
         if stage.cluster.node(number).serving().await.is_err() {
             stage.cluster.node(number).kill()?;
@@ -147,7 +147,7 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         })
         .await?;
         stage.sheet.at_most("ready after the second try", watch.elapsed(), Duration::from_secs(30));
-        // The first attempt may have registered a node that never ran. It can be removed.
+        // The first attempt may have registered a node that never ran. Such a node can be removed.
         let all = nodes(&stage.cluster, 0).await?;
         let known = stage.cluster.ids().await;
         for ghost in all.iter().filter(|it| !known.contains(&it.node.id)) {
@@ -362,7 +362,8 @@ async fn ballast(stage: &Stage, how: &str) -> Result<()> {
     Ok(())
 }
 
-/// The number of snapshots that all nodes have begun to send, and the number that the given node has installed.
+/// Returns two counts: the snapshots that any node has begun to send, and the snapshots that the given node has
+/// installed.
 fn snapshots(stage: &Stage, number: usize) -> Result<(usize, usize)> {
     let count = |number: usize, what: &str| {
         let log = std::fs::read_to_string(stage.cluster.nodes()[number].log_file())?;

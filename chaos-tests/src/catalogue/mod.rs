@@ -102,7 +102,7 @@ pub async fn run(scenario: &Scenario, ask: Ask) -> (Verdict, Option<Sheet>) {
 /// The scenario with this name or number.
 ///
 /// # Errors
-/// When there is none. The message lists similar names.
+/// When there is no such scenario. The message lists similar names.
 pub fn find(name: &str) -> Result<Scenario> {
     let all = all();
     if let Some(found) = all.iter().find(|it| it.name == name || it.number.to_string() == name) {

@@ -52,8 +52,8 @@ pub(super) fn check_all(needs: &[Need], ask: &Ask) -> Result<()> {
     Ok(())
 }
 
-/// Checks the requirements that all runs share, and that the disk has space for the histories of a soak run that
-/// lasts for `time`.
+/// Checks the requirements that all runs share. Also checks that the disk has space for the histories of a soak
+/// run that lasts for `time`.
 ///
 /// # Errors
 /// The missing requirement, as a reason to skip.

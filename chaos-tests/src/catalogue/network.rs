@@ -216,7 +216,7 @@ async fn bridge(ask: Ask) -> Result<Sheet> {
     let within = writes_during(&stage, time).await;
     stage.during("two followers that cannot reach each other", cut, Duration::ZERO).await?;
     stage.heals().await?;
-    // The write rate is measured both before and after, since other load on the machine varies.
+    // The write rate is measured both before and after the fault, because other load on the machine varies.
     let after = writes_during(&stage, time).await;
     let without = usize::midpoint(before, after);
     stage.sheet.share(

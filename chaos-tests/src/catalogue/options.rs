@@ -21,7 +21,8 @@ pub struct Ask {
 }
 
 impl Ask {
-    /// The number of rounds that the user gave. The default is `full`, or `short` in a short run.
+    /// The number of rounds: the user's choice if there is one, otherwise `short` in a short run and `full` in a
+    /// full run.
     pub fn rounds(&self, full: usize, short: usize) -> usize {
         self.rounds.unwrap_or(if self.short { short } else { full })
     }

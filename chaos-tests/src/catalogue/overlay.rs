@@ -128,7 +128,8 @@ async fn no_daemons(ask: Ask) -> Result<Sheet> {
     let mut connections = connections(&shop, MACHINES)?;
     let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;
     let clients = Clients::start(&ways.concat(), PAUSE, PATIENCE);
-    // The first node has no tasks of `web`, and gossip tells it that the other nodes are down.
+    // The first node has no tasks of `web`. Once the other daemons are killed, gossip tells the first node that
+    // they are down.
     for (what, machines) in [("no leader", &[1, 2][..]), ("no daemon", &[0])] {
         for machine in machines {
             shop.cluster.node(*machine).kill()?;
@@ -154,7 +155,7 @@ async fn upgrade(ask: Ask) -> Result<Sheet> {
     for round in 0..ask.rounds(9, 3) {
         let node = shop.cluster.node(round % MACHINES);
         node.stop().await?;
-        // End the data plane in the same way as a daemon of another version would.
+        // Stop the data plane in the same way as a daemon of another version would.
         Client::new(&node.dir.join(DATA_PLANE)).ask(&Request::End, PATIENCE)?;
         node.restart()?;
         sheet.injected("daemon and data plane replaced", 1);

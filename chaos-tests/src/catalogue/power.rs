@@ -46,7 +46,7 @@ pub(super) const ALL: [Scenario; 3] = [
 ];
 
 async fn cluster(managers: usize) -> Result<Cluster> {
-    // Snapshots are frequent, so that some cuts happen during one.
+    // Snapshots are frequent, so that some power cuts interrupt a snapshot.
     let init = ["--snapshot-interval", "500"];
     Cluster::start_on(managers, 0, &init, |at| Disk::ext4(at, DISK_MIB).map(Some)).await
 }

@@ -38,7 +38,7 @@ enum Fault {
     Loss,
 }
 
-/// Faults that are possible on any machine. The others need root privileges and tools.
+/// Faults that can be injected on any machine. All other faults need root privileges and tools.
 const PLAIN: [Fault; 5] = [
     Fault::LeaderKilled,
     Fault::MinorityKilled,
@@ -101,7 +101,7 @@ pub async fn soak(ask: Ask, time: Duration) -> Result<Sheet> {
     Ok(sheet)
 }
 
-/// Injects the fault, measures for how long writes are unavailable from that moment on, and ends the fault.
+/// Injects the fault, measures how long writes are unavailable from then on, and heals the fault.
 async fn hurt(stage: &mut Stage, fault: Fault, chance: &mut Chance) -> Result<Duration> {
     let leader = stage.cluster.leader().await?;
     let mut numbers: Vec<_> = (0..MANAGERS).collect();

@@ -1,4 +1,4 @@
-//! The environment of a scenario: a cluster under load that is observed, and methods to inject faults.
+//! The environment of a scenario: a cluster under load, an observer of that cluster, and methods to inject faults.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Stage {
         self.cluster.nodes().iter().map(|node| node.addr).collect()
     }
 
-    /// The addresses of the nodes in `side`, and those of all others.
+    /// The addresses of the nodes in `side`, and the addresses of all other nodes.
     pub fn sides(&self, side: &[usize]) -> (Vec<SocketAddr>, Vec<SocketAddr>) {
         let mut sides = (Vec::new(), Vec::new());
         for (number, node) in self.cluster.nodes().iter().enumerate() {
@@ -156,17 +156,17 @@ impl Stage {
     /// Kills the daemon of a node.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the process cannot be killed.
     pub fn kill(&mut self, number: usize) -> Result<()> {
         self.cluster.node(number).kill()?;
         self.sheet.injected("daemon killed", 1);
         Ok(())
     }
 
-    /// Restarts the daemon of a node and waits until it serves.
+    /// Restarts the daemon of a node and waits until the daemon serves requests.
     ///
     /// # Errors
-    /// When the daemon does not serve.
+    /// When the daemon does not start to serve requests.
     pub async fn restart(&mut self, number: usize) -> Result<()> {
         self.cluster.node(number).restart()?;
         self.cluster.node(number).serving().await

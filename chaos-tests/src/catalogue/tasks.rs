@@ -1,4 +1,4 @@
-//! Tasks and changes while daemons are killed.
+//! Scenarios that check what happens to tasks and changes when daemons are killed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -304,7 +304,7 @@ async fn job_leaders(ask: Ask) -> Result<Sheet> {
     stage.finish().await
 }
 
-/// Maximum time for a daemon to stop. After a node has been silent for two seconds, the others replace its tasks.
+/// Maximum time for a daemon to stop. If a node is silent for two seconds, the cluster replaces the node's tasks.
 const STOPS_WITHIN: Duration = Duration::from_secs(1);
 
 async fn rolling_restarts(ask: Ask) -> Result<Sheet> {

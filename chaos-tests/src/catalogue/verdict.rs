@@ -19,7 +19,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The exit status: 0 for passed, 1 for violated, 3 for invalid, 4 for skipped. 2 stands for wrong usage.
+    /// The exit status: 0 for passed, 1 for violated, 3 for invalid, 4 for skipped. Status 2 is reserved for usage
+    /// errors.
     pub fn code(&self) -> u8 {
         match self {
             Self::Passed => 0,

@@ -60,7 +60,7 @@ struct Seen {
 /// The observations.
 #[derive(Debug)]
 pub struct Watched {
-    /// Number of polls with an answer.
+    /// Number of polls that got a response.
     pub looks: u64,
     /// Number of terms with a leader.
     pub leaders: usize,

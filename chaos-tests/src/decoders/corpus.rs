@@ -1,7 +1,7 @@
 //! Inputs that once broke a decoder, one per line in hexadecimal, in `chaos-tests/corpus/found/`.
 //!
-//! A test replays the inputs in `<target>.hex`, and every run also mutates them. The line before each input
-//! describes the failure.
+//! A test replays the inputs in `<target>.hex`, and every fuzzing run also mutates these inputs. The line before
+//! each input describes the failure.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -25,7 +25,7 @@ pub fn found(target: &str) -> Vec<Vec<u8>> {
     read(folder().join(format!("{target}.hex")))
 }
 
-/// The names of the targets with such inputs.
+/// The names of the targets that have saved inputs.
 ///
 /// # Errors
 /// When the directory cannot be read.

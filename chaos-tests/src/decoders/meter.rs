@@ -48,7 +48,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 }
 
-/// Runs `work`. Returns its result and the peak number of bytes that it had allocated (0 without a [`Meter`]).
+/// Runs `work`. Returns its result and its peak memory use in bytes. The peak is 0 if no [`Meter`] is installed.
 pub fn measure<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = LIVE.get();
     PEAK.set(before);

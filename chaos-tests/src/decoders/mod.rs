@@ -1,6 +1,6 @@
-//! Feeds hostile bytes to every decoder. Valid input from peers, disks and clients is slightly mutated,
-//! reproducibly by seed. A decoder must accept or refuse the mutated input without a panic, and without using much
-//! more memory than the size of the input.
+//! Feeds malformed input to every decoder. The input is made by slightly mutating valid data from peers, disks and
+//! clients, and a seed makes the mutations reproducible. A decoder must accept or reject the input without a
+//! panic, and without using much more memory than the size of the input.
 //!
 //! Mutations start from valid values, and inputs that a decoder accepts are mutated further. Code coverage is not
 //! used. The decoders are listed by the `fuzz` modules of their crates.

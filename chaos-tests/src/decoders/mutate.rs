@@ -105,7 +105,7 @@ fn change(random: &mut Random, bytes: &mut Vec<u8>, pool: &[Vec<u8>]) {
             overwrite(bytes, at, part);
         }
         7 => {
-            // Repeats a part many times, since a few bytes repeated in this way can cause high memory use.
+            // Repeat a short range many times, because such repetitions can make a decoder use a lot of memory.
             let range = random.range(length.min(64));
             let times = 1 << random.below(12);
             let part = bytes[range].repeat(times);
@@ -117,7 +117,7 @@ fn change(random: &mut Random, bytes: &mut Vec<u8>, pool: &[Vec<u8>]) {
             insert(bytes, at, &other[range]);
         }
         9 if length > 0 => {
-            // Replaces a one-byte number by a wide one.
+            // Replace a one-byte integer with a multi-byte integer.
             let wide = TOKENS[random.below(5)];
             bytes.splice(at..=at, wide.iter().copied());
         }

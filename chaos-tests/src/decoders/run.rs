@@ -60,10 +60,10 @@ pub struct Report {
     pub kept: Vec<Vec<u8>>,
 }
 
-/// Feeds one input. Returns whether it was accepted, and the memory that it took.
+/// Feeds one input to the target. Returns whether the input was accepted, and how much memory the decoder used.
 ///
 /// # Errors
-/// How the input broke the target.
+/// A description of how the input broke the target.
 pub fn feed(target: &Target, input: &[u8]) -> Result<(bool, usize), String> {
     let begun = Instant::now();
     let (taken, held) = measure(|| catch_unwind(AssertUnwindSafe(|| (target.feed)(input))));

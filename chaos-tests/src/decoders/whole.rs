@@ -1,6 +1,6 @@
-//! Applies decoded commands. Any command that can be decoded must be applied or refused in any state. Scheduling
-//! and taking a snapshot must still work on the resulting state. A command that caused a panic would make a
-//! replica panic again after each restart.
+//! Applies decoded commands to the state machine. In every state, the machine must either apply or refuse any
+//! command that can be decoded. Scheduling and snapshots must still work on the resulting state. A panic would be
+//! fatal, because a replica replays the command after each restart and would panic again.
 
 use swarm_control::{Scope, explain, reconcile};
 use swarm_model::command::{Command, Op};
@@ -12,7 +12,7 @@ use swarm_state::machine::Machine;
 
 const TERM: Term = Term(1);
 
-/// A sequence of commands, each as its length (u16) and its bytes.
+/// The input is a sequence of commands, each encoded as its length (u16) followed by its bytes.
 pub(super) const TARGETS: &[Target] = &[Target::new("state.apply", apply, || {
     let framed = |op| {
         let command = Command { request: None, ..sample::command(op) };

@@ -1,8 +1,8 @@
-//! Histories: the requests of clients with their times and answers. Checks whether the answers are consistent
-//! with a single copy of the state.
+//! A history lists the requests of clients with their times and responses. This module checks whether the
+//! responses are consistent with a single copy of the state.
 //!
-//! There are two independent checks. [`revisions`] trusts the revisions in the answers and takes O(n log n) time.
-//! [`wing_gong`] only uses times and values. How clients get their answers does not matter here.
+//! There are two independent checks. [`revisions`] trusts the revisions in the responses and takes O(n log n)
+//! time. [`wing_gong`] uses only times and values. Neither check depends on how the clients get their responses.
 
 mod history_file;
 mod operation;

@@ -45,7 +45,7 @@ pub struct History {
 }
 
 impl Operation {
-    /// The time of the answer. An operation without one never ends.
+    /// The time of the response. An operation without a response never ends.
     pub fn ended(&self) -> u64 {
         match self.outcome {
             Outcome::Ok { at, .. } => at,

@@ -46,12 +46,12 @@ pub struct Record {
     /// The value that was written or read; `None` if the register does not exist.
     #[serde(rename = "val")]
     pub value: Option<u64>,
-    /// The revision of the write, or of the state that was read. Only answers have one.
+    /// The revision of the write, or of the state that was read. Only responses have a revision.
     #[serde(rename = "rev")]
     pub revision: Option<u64>,
     /// The number of the node that received the request.
     pub node: Option<u32>,
-    /// The term of the answer, if it has one.
+    /// The Raft term in the response, if any.
     pub term: Option<u64>,
 }
 

@@ -13,8 +13,9 @@ impl Recorder {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a record. A client adds [`super::Kind::Invoke`] before it sends the request, and all other kinds after
-    /// the answer has arrived. No two records get the same time, so the times give their order.
+    /// Adds a record. A client adds [`super::Kind::Invoke`] before it sends the request, and any other kind after
+    /// the response has arrived. No two records get the same timestamp, so the timestamps define the order of the
+    /// records.
     pub fn note(&self, mut record: Record) {
         let mut records = self.lock();
         if let Some(last) = records.last() {

@@ -2,8 +2,8 @@
 //! the state would have answered. That order must also agree with real time. The check takes O(n log n) time for
 //! all registers together.
 //!
-//! The outcome of an unanswered write is taken from the log. Without a log, it is inferred from what reads
-//! returned.
+//! The outcome of an unanswered write is taken from the log. Without a log, the outcome is inferred from the
+//! values that reads returned.
 
 mod real_time;
 mod register;
@@ -46,7 +46,7 @@ pub struct Checked {
     pub placed: usize,
     /// Number of answered operations without a revision, which are not checked.
     pub unplaced: usize,
-    /// Number of writes without an answer that took effect according to the log.
+    /// Number of unanswered writes that took effect according to the log.
     pub resolved: usize,
     /// Number of unanswered writes that are missing from a complete log.
     pub refuted: usize,

@@ -19,9 +19,10 @@ const STEPS_MAX: u64 = 5_000_000;
 pub struct Checked {
     /// Number of linearizable registers.
     pub registers: usize,
-    /// Number of their operations.
+    /// Total number of operations on the linearizable registers.
     pub operations: usize,
-    /// Number of registers without a verdict, because they had too many operations in total or at the same time.
+    /// Number of registers without a verdict, because they had too many operations or too many concurrent
+    /// operations.
     pub given_up: usize,
 }
 
@@ -35,7 +36,7 @@ pub enum Verdict {
         /// The operation that could not be added to the longest valid prefix of an order.
         stuck_at: String,
     },
-    /// There were too many operations in total or at the same time.
+    /// The register had too many operations or too many concurrent operations.
     GaveUp,
 }
 

@@ -1,4 +1,4 @@
-//! Invariant D: no acknowledged write is lost, and no number appears that was never written.
+//! Invariant D: no acknowledged write is lost, and no register holds a value that was never written.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ pub struct StatesGoForward {
 }
 
 impl StatesGoForward {
-    /// Compares the view of a node with earlier ones.
+    /// Compares the tasks that a node reports with earlier observations.
     ///
     /// # Errors
     /// Names a task that went back or moved.

@@ -10,7 +10,7 @@ use crate::real::{Cluster, processes};
 /// The program of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Program {
-    /// The number of its node.
+    /// The index of the node that runs the program.
     pub node: usize,
     /// The process id.
     pub pid: i32,
@@ -59,8 +59,8 @@ fn find(cluster: &Cluster, sidecars: bool) -> Result<Vec<(String, Program)>> {
             if variable("SWARM_SIDECAR").is_some() != sidecars {
                 continue;
             }
-            // Between fork and exec, a process does not have these variables yet, and is not yet running the
-            // program.
+            // A process that is between fork and exec does not have these variables yet. It is skipped, because it
+            // does not run the program yet.
             if let (Some(name), Some(task), Some(slot)) = (
                 variable("SWARM_SERVICE_NAME"),
                 variable("SWARM_TASK_ID"),

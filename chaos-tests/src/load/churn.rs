@@ -1,5 +1,5 @@
-//! A client that continuously creates, scales, updates and removes services. It keeps a few of them, to check at
-//! the end that acknowledged services still exist.
+//! A client that continuously creates, scales, updates and removes services. The client keeps a few services, so
+//! that the final check can verify that acknowledged services still exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -169,10 +169,11 @@ impl Churned {
         Ok(())
     }
 
-    /// Compares the services on a node with the acknowledged ones.
+    /// Compares the services on a node with the changes that were acknowledged.
     ///
     /// # Errors
-    /// Names a removed service that exists, or a kept one that is missing or has another spec.
+    /// When a removed service still exists, or a kept service is missing or has the wrong spec. The message names
+    /// the service.
     pub fn check(&self, there: &BTreeMap<String, Arc<ServiceSpec>>) -> Result<(), String> {
         if let Some(back) = self.removed.iter().find(|name| there.contains_key(*name)) {
             return Err(format!("{back} is there, though its removal was acknowledged"));
@@ -190,7 +191,7 @@ impl Churned {
     }
 }
 
-/// The environment variable that the load changes when it updates a service, and its value in this spec.
+/// The name of the environment variable that each update changes, and the variable's value in this spec.
 pub fn updated(spec: &ServiceSpec) -> (&'static str, Option<&String>) {
     let process = spec.task_template.runtime.program();
     (UPDATED, process.env.get(UPDATED))

@@ -18,12 +18,12 @@ use crate::history::{Kind, Record};
 use crate::real::{Client, ClientError, spec};
 use crate::register::number;
 
-/// Longer than a node takes to report that it has no quorum.
+/// The request timeout. It is longer than a node takes to report that there is no quorum.
 const PATIENCE: Duration = Duration::from_secs(12);
 /// One in this many operations is a write.
 const WRITES_EVERY: u64 = 2;
-/// A client switches to another node if its own node is unavailable. It returns to its own node after this many
-/// operations.
+/// Number of operations between a client's attempts to return to its own node. A client switches to another node
+/// when its own node is unavailable.
 const COMES_HOME_EVERY: u64 = 16;
 
 /// A client, and how to reach all nodes.

@@ -74,7 +74,8 @@ impl Journal {
     /// Sets the time of a record and adds it.
     pub fn note(&self, mut record: Record) {
         let mut inner = self.lock();
-        // This happens under the lock, so the records are sorted by time, and no two have the same time.
+        // The timestamp is set under the lock, so the records are sorted by time and no two have the same
+        // timestamp.
         let last = inner.records.last().map_or(0, |last| last.t_us);
         record.t_us = self.now_us().max(last + 1);
         let written = serde_json::to_writer(&mut inner.file, &record)

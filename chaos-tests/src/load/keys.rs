@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Number of registers in use at a time.
 const WIDTH: u64 = 8;
-/// Number of operations on a register. It is small enough for the search in the check without revisions.
+/// Number of operations per register. It is small enough for the Wing-Gong linearizability search.
 const OPERATIONS: u64 = 500;
 
 /// Assigns registers and values.

@@ -35,7 +35,7 @@ pub struct Pressure {
 }
 
 impl Default for Pressure {
-    /// Two clients for each of seven nodes. Without faults, they reach up to 300 operations per second.
+    /// Two clients for each of seven nodes. Without faults, the clients reach up to 300 operations per second.
     fn default() -> Self {
         Self { clients: 14, pause: Duration::from_millis(45) }
     }

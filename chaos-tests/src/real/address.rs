@@ -29,7 +29,7 @@ pub struct Block {
 }
 
 impl Block {
-    /// Takes a free block. Waits for one if all are in use.
+    /// Takes a free block. If all blocks are in use, waits until one is released.
     pub fn take() -> Self {
         let blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
         let mut blocks = RETURNED

@@ -1,4 +1,5 @@
-//! Finds the `swarm` binary that belongs to this test or benchmark. Builds it if cargo runs the test.
+//! Finds the `swarm` binary that belongs to this test or benchmark. If the test runs under cargo, the binary is
+//! built when needed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,7 +24,7 @@ const SOURCES: [&str; 8] = [
 /// The path of the binary: `SWARM_BIN`, or the binary in the target directory of this program.
 ///
 /// # Errors
-/// When there is none and cargo cannot build it.
+/// When the binary does not exist and cargo cannot build it.
 pub fn swarm() -> Result<PathBuf> {
     static FOUND: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let found = FOUND.get_or_init(|| find().map_err(|error| format!("{error:#}")));
@@ -85,7 +86,7 @@ fn is_newer(path: &Path, than: SystemTime) -> Result<bool> {
     }
     for entry in fs::read_dir(path)? {
         let entry = entry?;
-        // These are not part of the binary.
+        // Tests and examples are not part of the binary.
         let skipped = ["tests", "examples"].iter().any(|name| entry.file_name() == *name);
         if !skipped && is_newer(&entry.path(), than)? {
             return Ok(true);

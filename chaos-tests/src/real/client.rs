@@ -1,6 +1,6 @@
 //! A small HTTP client for the Unix socket of a node, with a single persistent connection.
 //!
-//! It does not retry, since the caller has to decide what a missing answer means.
+//! The client does not retry, because the caller has to decide what a missing response means.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use swarm_node::api::types::ErrorBody;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-/// Default time for an answer.
+/// Default timeout for a response.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Why a request was not successful.
@@ -26,11 +26,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub enum ClientError {
     /// Nothing listens on the socket, so nothing was done.
     Connect(io::Error),
-    /// The connection was lost or the answer took too long. The request may have been carried out.
+    /// The connection was lost or the response timed out. The request may have been carried out.
     Unknown(String),
     /// The node refused the request.
     Refused(StatusCode, ErrorBody),
-    /// The answer cannot be parsed.
+    /// The response cannot be parsed.
     Malformed(String),
 }
 
@@ -106,7 +106,7 @@ impl Client {
         Self { socket: socket.to_owned(), patience: PATIENCE, key: None, tasks, connection: None }
     }
 
-    /// Changes the time for an answer.
+    /// Sets the timeout for a response.
     #[must_use]
     pub fn with_patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
@@ -120,10 +120,10 @@ impl Client {
         self
     }
 
-    /// Sends a request and waits for the complete answer.
+    /// Sends a request and waits for the complete response.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn send(
         &mut self,
         method: Method,
@@ -188,7 +188,7 @@ impl Client {
     /// Reads an object.
     ///
     /// # Errors
-    /// When there is no answer, or the node refuses.
+    /// When there is no response, or the node refuses the request.
     pub async fn get<T: DeserializeOwned>(&mut self, target: &str) -> Result<T, ClientError> {
         self.send(Method::GET, target, Vec::new()).await?.json()
     }
@@ -196,7 +196,7 @@ impl Client {
     /// Sends an object.
     ///
     /// # Errors
-    /// When there is no answer, or the node refuses.
+    /// When there is no response, or the node refuses the request.
     pub async fn post<T: DeserializeOwned>(
         &mut self,
         target: &str,
@@ -210,7 +210,7 @@ impl Client {
     /// Deletes an object.
     ///
     /// # Errors
-    /// When there is no answer, or the node refuses.
+    /// When there is no response, or the node refuses the request.
     pub async fn delete(&mut self, target: &str) -> Result<(), ClientError> {
         let reply = self.send(Method::DELETE, target, Vec::new()).await?;
         if reply.status.is_success() { Ok(()) } else { reply.json::<()>() }

@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The environment variables for a clock that is off by the offset `by`, like `+3600` or `-2d`. If `by` is a path,
-/// the offset is read from that file. `None` without libfaketime.
+/// The environment variables that shift a clock by the offset `by`, such as `+3600` or `-2d`. If `by` is a path,
+/// the offset is read from that file. Returns `None` if libfaketime is not installed.
 pub fn wrong_clock(by: &str) -> Option<Vec<(String, String)>> {
     let library = fake_time()?.to_string_lossy().into_owned();
     let key = if by.starts_with('/') { "FAKETIME_TIMESTAMP_FILE" } else { "FAKETIME" };

@@ -172,7 +172,7 @@ impl Cluster {
     /// Creates the first node with `swarm init --foreground`.
     ///
     /// # Errors
-    /// When the node does not serve.
+    /// When the node does not start to serve requests.
     pub async fn init(&mut self, options: &[&str]) -> Result<()> {
         let node = self.add_place()?;
         let addr = node.addr.to_string();
@@ -190,7 +190,7 @@ impl Cluster {
     /// Adds a node with `swarm join --foreground` and returns its number.
     ///
     /// # Errors
-    /// When the node does not serve.
+    /// When the node does not start to serve requests.
     pub async fn join(&mut self, role: Role) -> Result<usize> {
         let token = self.token(role).await?;
         let manager = self.nodes.first().context("no node yet")?.addr.to_string();
@@ -291,7 +291,7 @@ impl Cluster {
     /// Waits until every node is ready and has caught up, and there are as many voters as possible.
     ///
     /// # Errors
-    /// When this does not happen in time. The message gives the reason.
+    /// When the cluster does not settle in time. The message gives the reason.
     pub async fn settled(&self) -> Result<()> {
         let mut last = String::new();
         let settled = wait_until("a settled cluster", SETTLES_WITHIN, async || {
@@ -350,7 +350,7 @@ impl Cluster {
     /// Waits until all wanted tasks of a service run.
     ///
     /// # Errors
-    /// When this does not happen in time.
+    /// When the tasks do not run in time.
     pub async fn converged(&self, number: usize, service: &str, within: Duration) -> Result<()> {
         let mut client = self.client(number);
         let target = format!("/v1/services/{service}?stale=true");

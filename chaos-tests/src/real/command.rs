@@ -58,7 +58,7 @@ impl Swarm {
         Self { arguments: all }
     }
 
-    /// Runs the command to its end.
+    /// Runs the command and waits for it to exit.
     ///
     /// # Errors
     /// When the command cannot be started or takes too long.
@@ -74,7 +74,7 @@ impl Swarm {
         let what = || format!("swarm {:?}", self.arguments);
         let mut child = self.start()?;
         let mut stdin = child.stdin.take().with_context(what)?;
-        // Fails if the command does not read stdin, which does not matter.
+        // The write fails if the command does not read stdin. That error is harmless.
         let feed = async move { drop(stdin.write_all(input).await) };
         let both = async { tokio::join!(child.wait_with_output(), feed).0 };
         let output = timeout(PATIENCE, both)

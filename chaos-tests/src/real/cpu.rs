@@ -1,4 +1,4 @@
-//! Limits the CPU use of some processes through a separate cgroup (v1 or v2). Dropping the limit removes it.
+//! Limits the CPU use of some processes through a separate cgroup (v1 or v2). The cgroup is removed on drop.
 
 use std::fs;
 use std::path::{Path, PathBuf};

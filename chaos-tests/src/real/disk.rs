@@ -1,8 +1,8 @@
-//! File systems for nodes: ext4 on a loop device whose power can be cut, or a small in-memory file system that can
-//! be filled. Dropping a disk unmounts it.
+//! File systems for nodes. One kind is ext4 on a loop device, which supports simulated power cuts. The other kind
+//! is a small in-memory file system that can be filled. Dropping a disk unmounts it.
 //!
-//! A power cut is simulated by ext4's own shutdown without a flush of its journal, as in file system test suites.
-//! From then on, no unsynced data reaches the device. The next mount replays the journal.
+//! To simulate a power cut, ext4 is shut down without flushing its journal, as file system test suites do. From
+//! then on, no unsynced data reaches the device. The next mount replays the journal.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-/// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH` for all given directories. A single process issues all
-/// calls, so that the file systems stop within a millisecond.
+/// A Perl script that calls `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH` on all given directories. A
+/// single process makes all calls, so that the file systems stop within a millisecond of each other.
 const SHUTDOWN: &str = r#"for my $at (@ARGV) { open(my $fh, "<", $at) or die "$at: $!";
     my $flags = pack("L", 2); ioctl($fh, 0x8004587D, $flags) or die "$at: $!"; }"#;
 /// The directory for disk images if the machine has enough memory. The images need no real disk, since only the
@@ -74,11 +74,12 @@ impl Disk {
     /// Mounts the image.
     ///
     /// # Errors
-    /// When it cannot be mounted.
+    /// When the file system cannot be mounted.
     pub fn mount(&mut self) -> Result<()> {
         let image = self.image.as_ref().context("this disk is in memory and has no image")?;
-        // Set up a new loop device, because `mount -o loop` would reuse the previous device. That device may still
-        // hold the stopped file system, if a mount namespace that was created in the meantime keeps it in use.
+        // Set up a new loop device, because `mount -o loop` would reuse the previous device. The previous device
+        // may still hold the stopped file system: a mount namespace that was created in the meantime can keep that
+        // file system mounted.
         let device = output(Command::new("losetup").args(["--find", "--show"]).arg(image))?;
         let mounted = run(Command::new("mount").arg(device.trim_end()).arg(&self.at));
         self.mounted = mounted.is_ok();
@@ -89,7 +90,7 @@ impl Disk {
     /// Cuts the power of the file systems at these mount points.
     ///
     /// # Errors
-    /// When one of them cannot be stopped.
+    /// When a file system cannot be stopped.
     pub fn stop_all(places: &[PathBuf]) -> Result<()> {
         run(Command::new("perl").args(["-e", SHUTDOWN]).args(places))
     }
@@ -97,7 +98,7 @@ impl Disk {
     /// Unmounts the file system when it is no longer in use.
     ///
     /// # Errors
-    /// When it remains in use.
+    /// When the file system remains in use.
     pub fn unmount(&mut self) -> Result<()> {
         for _ in 0..BUSY_LOOKS {
             if run(Command::new("umount").arg(&self.at)).is_ok() {

@@ -9,7 +9,8 @@ use swarm_node::disk::memory_dir;
 /// Number of attempts: killed processes need a moment to leave their group.
 const TRIES: u32 = 10_000;
 
-/// Removes the groups of all tasks of the node with data directory `dir`, whose processes were killed.
+/// Removes the cgroups of all tasks of the node with the data directory `dir`. The processes of the tasks must
+/// already have been killed.
 pub(super) fn remove_all(dir: &Path) {
     let homes = [dir.join("tasks"), memory_dir(dir).join("tasks")];
     let tasks = homes.iter().flat_map(fs::read_dir).flatten().flatten();

@@ -40,10 +40,10 @@ impl NodeProcess {
         Self { dir, addr, daemon: None, tasks, wrapper, environment }
     }
 
-    /// Starts `swarm ARGUMENTS --data-dir DIR` as the daemon of this node. It logs to `DIR.log`.
+    /// Starts `swarm ARGUMENTS --data-dir DIR` as the daemon of this node. The daemon logs to `DIR.log`.
     ///
     /// # Errors
-    /// When the daemon runs already or cannot be started.
+    /// When the daemon is already running or cannot be started.
     pub fn spawn(&mut self, arguments: &[&str]) -> Result<()> {
         if self.daemon.is_some() {
             bail!("the daemon of {} was started already", self.dir.display());
@@ -66,8 +66,8 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// From the next start on, runs the daemon through the program in `words`, or directly if `words` is empty.
-    /// The program has to exec the daemon in its own process, like `strace -D`.
+    /// Sets a wrapper command for all later starts of the daemon. If `words` is empty, the daemon runs directly.
+    /// The wrapper must exec the daemon without changing the process id, as `strace -D` does.
     pub fn wrap(&mut self, words: Vec<String>) {
         self.wrapper = words;
     }
@@ -80,7 +80,7 @@ impl NodeProcess {
     /// Starts the daemon of an existing node. Does not wait for it.
     ///
     /// # Errors
-    /// When the daemon runs already or cannot be started.
+    /// When the daemon is already running or cannot be started.
     pub fn restart(&mut self) -> Result<()> {
         self.spawn(&["daemon"])
     }
@@ -141,7 +141,7 @@ impl NodeProcess {
         self.daemon.as_ref().and_then(|child| i32::try_from(child.id()).ok())
     }
 
-    /// Whether the daemon runs.
+    /// Whether the daemon is running.
     pub fn is_running(&mut self) -> bool {
         self.daemon.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
@@ -149,7 +149,7 @@ impl NodeProcess {
     /// Kills the daemon. Its tasks keep running.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the process cannot be killed.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.daemon.take() {
             child.kill().context("kill the daemon")?;
@@ -161,7 +161,7 @@ impl NodeProcess {
     /// Kills the daemon, its tasks and their supervisors, as if the machine was lost.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When a process cannot be killed.
     pub fn lose_machine(&mut self) -> Result<()> {
         self.kill()?;
         processes::kill_all(&self.dir)
@@ -194,7 +194,7 @@ impl NodeProcess {
     /// Stops the daemon with SIGSTOP.
     ///
     /// # Errors
-    /// When the daemon does not run.
+    /// When the daemon is not running.
     pub fn freeze(&self) -> Result<()> {
         processes::signal(self.pid().context("no daemon runs")?, Signal::STOP)
     }
@@ -202,7 +202,7 @@ impl NodeProcess {
     /// Continues the daemon with SIGCONT.
     ///
     /// # Errors
-    /// When the daemon does not run.
+    /// When the daemon is not running.
     pub fn thaw(&self) -> Result<()> {
         processes::signal(self.pid().context("no daemon runs")?, Signal::CONT)
     }

@@ -69,8 +69,8 @@ impl Partition {
     fn with(links: impl IntoIterator<Item = (SocketAddr, SocketAddr)>, rule: &str) -> Result<Self> {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let table = format!("swarm_chaos_{}_{number}", std::process::id());
-        // The rules apply at the receiver, since a drop at the sender would be reported to the sending program as
-        // an error.
+        // The rules apply at the receiver, because a drop at the sender would make the sending program's system
+        // call fail.
         let mut rules = format!(
             "table ip {table} {{ chain cut {{ type filter hook input priority 0; policy accept;\n"
         );
@@ -83,7 +83,7 @@ impl Partition {
         Ok(Self { table })
     }
 
-    /// Number of packets that were dropped or changed so far. If it is 0, there was no fault.
+    /// Number of packets that were dropped or changed so far. Zero means that the fault had no effect.
     ///
     /// # Errors
     /// When nft fails.

@@ -26,7 +26,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Whether it is the process that forks supervisors.
+    /// Whether this process is the zygote, which forks the supervisors.
     pub fn is_zygote(&self) -> bool {
         self.command.starts_with("swarm task-zygote ")
     }
@@ -69,7 +69,7 @@ pub fn of_node(dir: &Path) -> Result<Vec<Process>> {
     for entry in fs::read_dir("/proc").context("read /proc")? {
         let name = entry?.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.parse::<i32>().ok()) else { continue };
-        // The process has ended meanwhile.
+        // The process has exited in the meantime.
         let Some((state, parent)) = stat(pid) else { continue };
         if state == 'Z' || state == 'X' {
             continue;
@@ -113,7 +113,7 @@ pub fn variable(pid: i32, name: &str) -> Option<String> {
 /// Sends a signal. It is not an error if the process has exited.
 ///
 /// # Errors
-/// When the system refuses.
+/// When the signal cannot be sent.
 pub fn signal(pid: i32, signal: Signal) -> Result<()> {
     let target = Pid::from_raw(pid).filter(|_| pid > 1).context("not a process id")?;
     match kill_process(target, signal) {
@@ -125,7 +125,7 @@ pub fn signal(pid: i32, signal: Signal) -> Result<()> {
 /// Kills the daemon, supervisors and programs of a node, as if its machine had lost power.
 ///
 /// # Errors
-/// When `/proc` cannot be read or the system refuses.
+/// When `/proc` cannot be read or a process cannot be killed.
 pub fn kill_all(dir: &Path) -> Result<()> {
     // The loop repeats, since a process may fork before it is killed.
     loop {

@@ -27,7 +27,7 @@ pub enum Outage {
     Closed,
     /// Requests get no response until the outage is over.
     Silent,
-    /// Blobs are cut after this number of bytes.
+    /// Blobs are truncated after this number of bytes.
     Cut(usize),
 }
 
@@ -60,8 +60,8 @@ const LOGIN: &str = "authorization: basic bwu6c3dvcmrmaxno";
 /// The only program in the images of these tests.
 pub const BUSYBOX: &str = "/bin/busybox";
 
-/// Creates an archive with busybox, the script `/bin/app` with the content `script`, and the file `/version` with
-/// the content `name`.
+/// Creates an archive with three files: busybox, `/bin/app` with the content `script`, and `/version` with the
+/// content `name`.
 ///
 /// # Errors
 /// When the archive cannot be created.
@@ -82,7 +82,7 @@ pub fn busybox(scratch: &Path, name: &str, script: &str) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// The digest of `bytes` in the notation of images.
+/// The digest of `bytes` in OCI notation.
 fn digest_of(bytes: &[u8]) -> String {
     let mut text = "sha256:".to_owned();
     for byte in digest(&SHA256, bytes).as_ref() {
@@ -91,7 +91,7 @@ fn digest_of(bytes: &[u8]) -> String {
     text
 }
 
-/// The architecture of this machine in the notation of images.
+/// The OCI name of this machine's architecture.
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -153,8 +153,8 @@ impl Registry {
         json!({"digest": digest, "size": size})
     }
 
-    /// Adds an image for `architecture`, and returns its name. Each layer consists of its descriptor and the
-    /// digest of its uncompressed content.
+    /// Adds an image for `architecture`, and returns the image's name. Each layer is given as a descriptor and the
+    /// digest of the uncompressed content.
     fn image_of(&self, architecture: &str, layers: &[(Value, String)]) -> String {
         self.configured_image(architecture, layers, &json!({"Cmd": ["/bin/app"]}))
     }
@@ -191,7 +191,7 @@ impl Registry {
         self.image_of(architecture(), &[(self.add(packed), digest_of(archive))])
     }
 
-    /// Adds an image whose layers are never sent, and returns its name.
+    /// Adds an image and returns its name. The registry never sends the layers of this image.
     pub fn hollow_image(&self, architecture: &str, layers: usize) -> String {
         let layer = |at: usize| {
             let digest = format!("sha256:{at:064x}");
@@ -200,7 +200,8 @@ impl Registry {
         self.image_of(architecture, &(0..layers).map(layer).collect::<Vec<_>>())
     }
 
-    /// Adds an image with a `VOLUME` at `path`, whose layer is never sent, and returns its name.
+    /// Adds an image with a `VOLUME` at `path`, and returns its name. The registry never sends the layer of this
+    /// image.
     pub fn hollow_image_with_volume(&self, path: &str) -> String {
         let digest = digest_of(path.as_bytes());
         let layer = (json!({"digest": digest, "size": 1000}), digest);

@@ -15,7 +15,7 @@ pub struct Site {
     machines: usize,
 }
 
-/// Whether this machine has what a site needs.
+/// Whether this host meets the requirements for creating a site.
 pub fn can_build() -> bool {
     rustix::process::geteuid().is_root() && ip("netns list").is_ok()
 }
@@ -74,7 +74,7 @@ impl Site {
     /// Starts the next node on the next machine.
     ///
     /// # Errors
-    /// When the node does not serve.
+    /// When the node does not start to serve requests.
     pub async fn start(&self, cluster: &mut Cluster, role: Option<Role>) -> Result<()> {
         let token = match role {
             Some(role) => cluster.token(role).await?,

@@ -11,7 +11,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(10);
 /// Calls `look` repeatedly until it returns a value.
 ///
 /// # Errors
-/// When this takes longer than `deadline`. The message contains `what`.
+/// When `look` returns no value within `deadline`. The message contains `what`.
 pub async fn wait_until<T>(
     what: &str,
     deadline: Duration,

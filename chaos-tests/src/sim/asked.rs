@@ -1,5 +1,5 @@
-//! Invariants L and D: checks the whole history of a run at its end, with and without revisions. The answers must
-//! match what a single copy of the state would have answered.
+//! Invariants L and D: checks the whole history at the end of a run, both with and without revisions. The answers
+//! must match what a single copy of the state would have answered.
 
 use anyhow::anyhow;
 use swarm_node::api::backend::Backend;
@@ -9,8 +9,8 @@ use super::final_log::FinalLog;
 use super::ledger::{Ledger, shown};
 use crate::history::{History, Record, revisions, wing_gong};
 
-/// Reads every register once more at the first running node. Then checks all answers, and the outcome of writes
-/// without an answer. The cluster must have converged.
+/// Reads every register once more from the first running node. Then checks all answers and the outcomes of
+/// unanswered writes. The cluster must have converged.
 ///
 /// # Errors
 /// The first answer that a single copy of the state would not have given.

@@ -1,5 +1,5 @@
-//! Random choices from a seed. Each consumer has its own generator, so that an additional choice in one place does
-//! not affect others.
+//! Random choices from a seed. Each consumer has its own generator, so that an additional draw by one consumer
+//! does not change the numbers that other consumers get.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
-//! The machines of a simulation. They are created, joined, killed and restarted like real ones.
+//! The machines of a simulation. Like real machines, they are created, join the cluster, and are killed and
+//! restarted.
 //!
-//! The nodes are the product's own code, including the code that assembles them. Only the interfaces to the
-//! outside are simulated. Identities and settings are in a real temporary directory, and tables are on the
-//! simulated disk.
+//! The nodes run the product's own code, including the code that assembles a node. Only the interfaces to the
+//! outside world are simulated. Identities and settings are stored in a real temporary directory, and tables are
+//! stored on the simulated disk.
 
 mod absence;
 mod copies;
@@ -220,7 +221,7 @@ impl Cluster {
     /// Adds a machine, which joins through any node that answers, like `swarm join`.
     ///
     /// # Errors
-    /// When no node accepts it.
+    /// When no node accepts the new machine.
     pub async fn join(&mut self, role: Role) -> anyhow::Result<u32> {
         let number = self.next_number();
         let dir = self.home.path().join(number.to_string());
@@ -307,8 +308,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the daemon of a machine that belongs to another cluster now. The machine uses the same network, but
-    /// the invariants and the clients ignore it.
+    /// Starts the daemon of a machine that now belongs to another cluster. The machine uses the same network, but
+    /// the invariant checks and the clients ignore the machine.
     ///
     /// # Errors
     /// When the daemon does not start.
@@ -371,8 +372,8 @@ impl Cluster {
         })
     }
 
-    /// Restarts every daemon that has requested it. A real `swarm daemon` performs such a restart within its own
-    /// process.
+    /// Restarts every daemon that has requested a restart. A real `swarm daemon` performs such a restart within
+    /// its own process.
     ///
     /// # Errors
     /// When a daemon does not start.

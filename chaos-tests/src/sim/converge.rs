@@ -1,4 +1,4 @@
-//! The requirements after all faults have ended, with their time limits.
+//! The requirements that a cluster must meet after all faults have ended, and the time limit of each requirement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +28,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Waits until `look` reports no problem.
 ///
 /// # Errors
-/// The remaining problem after `limit`, or a violation in the meantime.
+/// The problem that remains after `limit`, or an invariant violation that occurs during the wait.
 pub async fn wait_until(
     cluster: &Cluster,
     what: &str,
@@ -149,8 +149,8 @@ fn nothing_left_over(cluster: &Cluster) -> Result<(), String> {
     really_running(cluster, &view).map(drop)
 }
 
-/// Checks invariant R: the running tasks are the requested ones, and the cluster's state reflects that. If no node
-/// accepts tasks, existing tasks keep running and are not replaced.
+/// Checks invariant R: exactly the requested tasks are running, and the cluster's state shows them as running. If
+/// no node accepts tasks, existing tasks keep running and are not replaced.
 pub fn exact(cluster: &Cluster) -> Result<(), String> {
     let view = leading_view(cluster)?;
     let running = really_running(cluster, &view)?;

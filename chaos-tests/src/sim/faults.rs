@@ -17,7 +17,7 @@ use super::workload;
 
 /// Maximum time in milliseconds for which a machine is down.
 const DOWN_MAX_MS: u32 = 12_000;
-/// Time for all replicas to participate again after the faults.
+/// Time limit for all replicas to take part in consensus again after the faults.
 const TRUSTED_WITHIN: Duration = Duration::from_secs(60);
 /// Time for a daemon to exit after its disk has failed.
 const LAST_FAILURE: Duration = Duration::from_millis(100);
@@ -52,7 +52,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Repairs the faults whose time is up.
+    /// Repairs the faults that have reached the end of their duration.
     async fn mend(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let now = Instant::now();
         if self.heals_at.is_some_and(|at| at <= now) {
@@ -251,7 +251,7 @@ impl Faults {
             disk.forgive();
             disk.set_free(None);
         }
-        // Operations in progress may still report a disk failure after a moment.
+        // Wait briefly, because disk operations that are still in progress may yet report a failure.
         sleep(LAST_FAILURE).await;
         self.restart_stopped(cluster).await?;
         self.back.clear();
@@ -264,7 +264,7 @@ impl Faults {
     }
 }
 
-/// Waits until all replicas participate. Restarts daemons that request it in the meantime.
+/// Waits until all replicas take part in consensus. While waiting, restarts any daemon that requests a restart.
 async fn until_trusted(cluster: &mut Cluster) -> anyhow::Result<()> {
     let end = Instant::now() + TRUSTED_WITHIN;
     loop {
@@ -309,7 +309,8 @@ fn request(cluster: &Cluster, op: Op, seed: u64) {
     }
 }
 
-/// The machine that considers itself the leader. If there are several, the one with the highest term.
+/// The machine that considers itself the leader. If several machines do, the machine with the highest term is
+/// returned.
 pub fn leader(cluster: &Cluster) -> Option<u32> {
     let up = cluster.world.up();
     let leading = up.iter().filter_map(|(number, up)| {

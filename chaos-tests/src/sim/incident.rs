@@ -1,4 +1,4 @@
-//! Rare incidents that affect whole disks or whole clusters. A random run begins with at most one of them. The
+//! Rare incidents that affect whole disks or whole clusters. A random run begins with at most one incident. The
 //! usual faults follow at once, even if the cluster has not recovered yet.
 
 use anyhow::Context as _;
@@ -27,7 +27,8 @@ pub(super) enum Incident {
     DiskOfAClone,
     /// A machine gets an old copy of its disk.
     OldCopy,
-    /// A majority lacks committed records: one voter has an old copy of its disk, and the others were off.
+    /// A majority lacks committed records: one voter in that majority has an old copy of its disk, and the rest of
+    /// the majority was off.
     MajorityGoesBack,
     /// Machines get other addresses.
     Moved,
@@ -61,8 +62,8 @@ impl Incident {
         Self::Nothing
     }
 
-    /// Starts the clients, and causes the incident under their load. If the incident would lose the clients'
-    /// writes, it happens before the clients start.
+    /// Starts the clients, and causes the incident while they are running. An incident that would lose the
+    /// clients' writes is caused before the clients start.
     ///
     /// # Errors
     /// The violated check.
@@ -83,7 +84,7 @@ impl Incident {
     }
 }
 
-/// Some machines, at least one and at most `most`.
+/// Picks between one and `most` machines at random.
 fn some(run: &mut Run, most: usize) -> Vec<u32> {
     let mut numbers = run.cluster.numbers();
     run.chance.shuffle(&mut numbers);
@@ -104,8 +105,8 @@ async fn old_copy(run: &mut Run) -> anyhow::Result<()> {
     run.cluster.boot(victim).await
 }
 
-/// At least one machine keeps its address. If all of them moved, the nodes would need broadcasts to find each
-/// other, and this network has no broadcasts.
+/// At least one machine keeps its address. If all machines changed their addresses, the nodes would need
+/// broadcasts to find each other, and the simulated network has no broadcasts.
 async fn moved(run: &mut Run) -> anyhow::Result<()> {
     let most = run.cluster.numbers().len() - 1;
     let moving = some(run, most);

@@ -1,8 +1,8 @@
-//! Invariant D: the ledger of all acknowledged writes. Each write must be present in every state at its revision
-//! or later.
+//! Invariant D: the ledger of all acknowledged writes. A write that was acknowledged at a revision must be present
+//! in the state at that revision and at all later revisions.
 //!
 //! Each object has a single writer, which waits for an answer before its next write. An object therefore has only
-//! one correct value at a time. It is not checked while a write to it is unanswered.
+//! one correct value at a time. An object is not checked while it has an unanswered write.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -65,7 +65,7 @@ impl Value {
 }
 
 impl Page {
-    /// The names of all objects, including those with only attempted writes.
+    /// The names of all objects, including objects whose writes were never acknowledged.
     pub fn names(&self) -> Vec<String> {
         self.entries.keys().cloned().collect()
     }

@@ -2,8 +2,8 @@
 //! runtime. A run first injects faults and then requires the cluster to converge.
 //!
 //! Each run uses a single thread and paused time, so simulated hours take seconds. A failed run prints its seed,
-//! with which it can be replayed (see docs/design/simulation.md). Errors that only occur with a real kernel are
-//! found by the tests with real clusters in `real`.
+//! so that the run can be replayed (see docs/design/simulation.md). Errors that occur only with a real kernel are
+//! left to the tests with real clusters in `real`.
 
 mod asked;
 pub mod chance;

@@ -71,8 +71,9 @@ impl Observer {
                 }
                 leader = leader.max(Some((status.term, number, status.voters.clone())));
             }
-            // Two cases are skipped. The status is empty until consensus has run for the first time. After a disk
-            // failure, the status may have a term that the node could not store and that no other node knows.
+            // Two cases are skipped. First, the status is empty until consensus has run for the first time.
+            // Second, after a disk failure, the status may show a term that was never stored and is unknown to all
+            // other nodes.
             if !status.voters.is_empty() && status.fault.is_none() {
                 self.progress.see(number, seen(&up, &status))?;
             }

@@ -1,5 +1,5 @@
-//! Scenarios with one fault each, injected at the worst moment. They belong to the catalogue of faults that a
-//! cluster must survive. The seed varies the exact moment.
+//! Scenarios with one fault each, injected at the worst moment. The faults come from the catalogue of faults that
+//! a cluster must survive. The seed varies the exact moment.
 
 mod addresses;
 mod authorities;
@@ -261,7 +261,7 @@ fn leader_of(run: &Run) -> anyhow::Result<u32> {
     leader(&run.cluster).context("there is no leader")
 }
 
-/// Waits until one of the machines in `numbers` is the leader. The machine `not` does not count.
+/// Waits until one of the machines in `numbers` is the leader, other than the machine `not`.
 async fn new_leader(run: &Run, numbers: &[u32], not: u32, seconds: u64) -> anyhow::Result<()> {
     let limit = Duration::from_secs(seconds);
     wait_until(&run.cluster, "a new leader", limit, || match leader(&run.cluster) {
@@ -275,7 +275,7 @@ fn others(run: &Run, than: &[u32]) -> Vec<u32> {
     run.cluster.numbers().into_iter().filter(|number| !than.contains(number)).collect()
 }
 
-/// Lets the clients continue for a while. They must have at least `least` acknowledged writes for the run to be
+/// Lets the clients continue for a while. At least `least` writes must be acknowledged for the run to be
 /// meaningful.
 async fn goes_on(run: &Run, seconds: u64, least: u64, meanwhile: &str) -> anyhow::Result<()> {
     let before = run.ledger.acknowledged();
@@ -410,7 +410,8 @@ fn power_cuts_after_answers(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
     .boxed()
 }
 
-/// Scenario 26 of the catalogue: running tasks are adopted, neither duplicated nor restarted.
+/// Scenario 26 of the catalogue: a restarted daemon adopts its running tasks, and neither duplicates nor restarts
+/// them.
 fn daemon_restart_adopts(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 6).await?;
@@ -596,7 +597,8 @@ fn join_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             let voters = leading.core().consensus.status_now().voters.len();
             if voters == 5 { Ok(()) } else { Err(format!("only {voters} of five managers vote")) }
         };
-        // Nodes only become voters after they have caught up, and the last node has only just come back.
+        // Wait for the five voters. A node becomes a voter only after it has caught up, and the last node has only
+        // just come back.
         wait_until(&run.cluster, "five voters", Duration::from_secs(30), all_vote).await?;
         run.settle().await
     }

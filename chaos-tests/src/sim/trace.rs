@@ -1,5 +1,5 @@
-//! The trace of a run: a line for each event, and a hash of all of them. Two runs with the same seed must have
-//! the same hash.
+//! The trace of a run: a line for each event, and a hash of all lines. Two runs with the same seed must have the
+//! same hash.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,6 @@
 //! Clients of the simulation. Each client writes its own configs and services through any node that answers, and
-//! retries with the same request id until the outcome is known. It also reads the objects of other clients.
+//! retries with the same request id until the outcome is known. Each client also reads the objects of other
+//! clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -130,7 +131,7 @@ impl Client {
         Self { name, process, world, ledger, chance, objects: Vec::new(), made: 0, writes: 0 }
     }
 
-    /// Works until `stop`. A write in progress is completed.
+    /// Runs until `stop` is cancelled. A write in progress is completed first.
     pub async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             let pause = self.chance.millis(20, 250);
@@ -231,8 +232,8 @@ impl Client {
         self.writes
     }
 
-    /// Writes until the outcome is known. Returns `None` if the outcome stays unknown or the write was refused. A
-    /// refusal must not happen, since each object has only one writer.
+    /// Retries a write until its outcome is known. Returns `None` if the outcome stays unknown or the write was
+    /// refused. A refusal is never expected, because each object has only one writer.
     async fn write(&mut self, name: &str, value: Option<u64>, op: Op) -> Option<(Revision, Done)> {
         self.ledger.begin(name);
         let begun = Record::write(self.world.clock.micros(), self.process, name, value);

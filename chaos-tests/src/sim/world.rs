@@ -28,13 +28,13 @@ pub struct World {
 #[derive(Debug, Default)]
 struct Inner {
     machines: BTreeMap<u32, MachineState>,
-    /// The runtimes of removed machines. They are kept because their health reports remain valid.
+    /// The runtimes of removed machines. The runtimes are kept because their health reports remain valid.
     buried: Vec<MockRuntime>,
     cuts: BTreeSet<(u32, u32)>,
     replaced: BTreeSet<u32>,
     /// Set after a majority has lost committed records, until the observer has been told.
     went_back: bool,
-    /// The incarnations, by machine, that still have committed records after a majority has lost them.
+    /// For each machine, the incarnation that still has committed records that a majority has lost.
     overtaken: BTreeMap<u32, u32>,
     violation: Option<String>,
     trace: Trace,
@@ -44,11 +44,11 @@ struct Inner {
 /// The state of a machine, as other parts of the simulation see it.
 #[derive(Debug, Clone)]
 pub struct MachineState {
-    /// The id of its node.
+    /// The id of the machine's node.
     pub id: NodeId,
-    /// Its task runtime, which keeps running when the daemon is down.
+    /// The machine's task runtime, which keeps running when the daemon is down.
     pub runtime: MockRuntime,
-    /// Its daemon while it runs.
+    /// The machine's daemon; `None` while the daemon is down.
     pub up: Option<Up>,
 }
 
@@ -105,7 +105,7 @@ impl World {
         self.lock().violation.get_or_insert_with(|| what.to_owned());
     }
 
-    /// Fails after a violation.
+    /// Returns an error if a violation has been reported.
     ///
     /// # Errors
     /// The first violation.

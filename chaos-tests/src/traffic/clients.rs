@@ -20,7 +20,7 @@ const STALL: Duration = Duration::from_secs(60);
 pub(crate) struct Answer {
     pub(crate) slot: u32,
     pub(crate) client: Ipv4Addr,
-    /// The time since its process has started.
+    /// The time since the task's process started.
     pub(crate) age: Duration,
 }
 
@@ -89,7 +89,8 @@ impl Connection {
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) answered: u64,
-    /// For each failed request, the time at which it ended (since the clients started) and the reason. Sorted.
+    /// The failed requests, sorted by time. Each entry has the time of the failure, measured from the start of the
+    /// clients, and the reason.
     pub(crate) failed: Vec<(Duration, String)>,
 }
 

@@ -15,8 +15,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long clients continue after a machine has died.
 const AFTERWARDS: Duration = Duration::from_secs(6);
 
-/// Starts tasks one by one. For each task, measures the time from the start of its process until tasks on all
-/// machines have resolved its name and have reached it through the virtual address.
+/// Starts tasks one by one, and measures how long each new task takes to become reachable. The time begins when
+/// the task's process starts. It ends when clients on all machines have resolved the task's name and reached the
+/// task through the virtual address.
 pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>> {
     shop.create("fresh").await?;
     let mut times = Vec::new();
@@ -59,8 +60,9 @@ pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> 
     Ok((clients.stop()?, count))
 }
 
-/// Disconnects and kills the machine that runs half of the tasks. Returns the time until the last failed request
-/// through the first machine has ended. Afterwards, the machine is back and has its share of the tasks.
+/// Disconnects and kills the machine that runs half of the tasks, while clients send requests through the first
+/// machine. Returns the time from the kill to the last failed request. Before the function returns, the killed
+/// machine is restarted and gets its share of the tasks back.
 pub(crate) async fn machine_dies(shop: &mut Shop, machine: usize) -> Result<Duration> {
     let ways = shop.ways(0)?;
     let clients = Clients::start(&[&ways[..]; 4].concat(), Duration::from_millis(10), TIMEOUT);

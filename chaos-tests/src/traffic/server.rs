@@ -10,9 +10,9 @@ use swarm_network::control::Client;
 
 use crate::real::Stopwatch;
 
-/// The first argument of such a task.
+/// The first argument when this program is started as a task.
 pub(crate) const ARGUMENT: &str = "network-task";
-/// The port of its server.
+/// The port that the server listens on.
 pub(super) const PORT: u16 = 8080;
 /// The requests. The server closes the connection after `LAST`, and keeps it open after `MORE`.
 pub(super) const LAST: u8 = b'.';
@@ -27,8 +27,8 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = String>) -> Option<Resul
     let is_asked = arguments.nth(1).is_some_and(|first| first == ARGUMENT);
     is_asked.then(|| match &arguments.collect::<Vec<_>>()[..] {
         [] => serve(),
-        // The mode for use without a cluster: attaches to the data plane, prints an empty line, and waits until
-        // its input ends.
+        // This mode is used without a cluster. The program attaches to the data plane, prints an empty line, and
+        // waits until stdin is closed.
         [dir, task, network, address] => {
             let addresses = BTreeMap::from([(network.parse()?, address.parse()?)]);
             Client::new(Path::new(dir)).attach(task.parse()?, addresses)?;

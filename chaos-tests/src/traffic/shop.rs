@@ -1,5 +1,5 @@
-//! Three managers on machines of their own, with the network `shop`, a service in it, and clients inside and
-//! outside.
+//! A test cluster of three managers, each on its own machine. The cluster has the network `shop` with one service
+//! in it, and there are clients both inside and outside that network.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::real::{Cluster, Swarm, wait_until};
 pub(crate) const MACHINES: usize = 3;
 /// Default time limit for operations that have no limit of their own.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// The tasks of `web`: two on the second machine, and two on the third one.
+/// The number of tasks of `web`: two on the second machine, and two on the third machine.
 const REPLICAS: u32 = 4;
 
 /// Whether this machine can run a [`Shop`].
@@ -30,7 +30,7 @@ pub(crate) fn can_run() -> bool {
 pub(crate) struct Shop {
     pub(crate) cluster: Cluster,
     pub(crate) site: Site,
-    /// For each machine, the network namespace of a task on it.
+    /// For each machine, the network namespace of a task on that machine.
     pub(crate) inside: Vec<Namespace>,
     /// The namespace of the switch, for clients outside of the cluster.
     pub(crate) outside: Namespace,
@@ -103,8 +103,8 @@ impl Shop {
         Ok((self.inside[machine].run(move || look_up(&name))?, PORT).into())
     }
 
-    /// The two ways to reach `web` through a machine: the virtual address and the published port. Each comes with
-    /// the network namespace of its client.
+    /// The two addresses that reach `web` through a machine: the virtual address and the published port. Each
+    /// address is paired with the network namespace that a client must connect from.
     pub(crate) fn ways(&self, machine: usize) -> Result<[(Namespace, SocketAddr); 2]> {
         let inside = (self.inside[machine].clone(), self.find(machine, "web")?);
         Ok([inside, (self.outside.clone(), Self::published(machine))])
@@ -134,7 +134,7 @@ impl Shop {
         ip(&format!("-n {} link set p{machine} {state}", self.site.network("switch")))
     }
 
-    /// Starts the daemon of a node again, and waits until it serves.
+    /// Restarts the daemon of a node, and waits until the daemon serves requests.
     pub(crate) async fn restart(&mut self, machine: usize) -> Result<()> {
         self.cluster.node(machine).restart()?;
         self.cluster.node(machine).serving().await

@@ -1,4 +1,4 @@
-//! Feeds hostile bytes to every decoder in a short run, and replays all inputs that ever broke a decoder.
+//! Feeds malformed input to every decoder in a short run, and replays all inputs that ever broke a decoder.
 
 use swarm_chaos::decoders::meter::{Meter, measure};
 use swarm_chaos::decoders::{corpus, feed, run, targets};

@@ -1,4 +1,4 @@
-//! Nodes that were off until their certificates expired, and wrong clocks.
+//! Tests nodes that were off until their certificates expired, and nodes with wrong clocks.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{ClockLeftovers, Cluster, Swarm, spec, wait_until, wrong_clock};
@@ -23,7 +23,7 @@ fn start(
     Ok(())
 }
 
-/// Waits until `ready` nodes are ready according to a node, and then commits a change.
+/// Waits until the node `number` reports `ready` nodes as ready, and then commits a change.
 async fn works(cluster: &Cluster, number: usize, ready: usize, change: &str) -> Result<()> {
     let mut client = cluster.client(number);
     wait_until(&format!("{ready} nodes are ready"), LONG, async || {
@@ -85,7 +85,7 @@ async fn nodes_with_clocks_behind_the_newest_certificate_keep_running() -> Resul
     }
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(2, 1).await?;
-    // As on boards without a battery-backed clock, all clocks are behind, and then one of them is corrected.
+    // All clocks start out behind, as on boards without a battery-backed clock. Then one clock is corrected.
     for number in 0..3 {
         cluster.node(number).kill()?;
     }

@@ -48,8 +48,8 @@ async fn nodes_that_all_move_find_each_other_even_after_a_recovery() -> Result<(
     found(&cluster, 4, "10.67.0.").await?;
     ensure!(programs(&cluster, "web")? == before, "tasks were changed");
 
-    // Two of three managers are lost permanently. The worker is off while the surviving manager recovers the
-    // cluster and gets another address.
+    // Two of three managers are lost permanently. While the worker is off, the surviving manager recovers the
+    // cluster and gets a new address.
     for number in 1..4 {
         cluster.node(number).lose_machine()?;
     }

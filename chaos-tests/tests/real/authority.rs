@@ -1,4 +1,5 @@
-//! `swarm ca --rotate` under a running service, while nodes are off, and with the disk of a removed manager.
+//! Tests `swarm ca --rotate` while a service runs, while nodes are off, and against an attacker with the disk of a
+//! removed manager.
 
 use std::sync::Arc;
 use std::time::Duration;

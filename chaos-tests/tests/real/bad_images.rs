@@ -45,7 +45,7 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
         ("app:1 nowhere".to_owned(), "program nowhere is not in the image"),
         ("--user nobody-here app:1 sleep 9".to_owned(), "its image has no user nobody-here"),
         ("--mount type=bind,source=/no/such,target=/x app:1 sleep 9".to_owned(), "/no/such does"),
-        // This case takes the longest to answer, so it comes last.
+        // This case takes the longest to fail, so it comes last.
         (format!("{}/app@{NOTHING}", silent.address()), "cannot be reached: no answer within"),
     ];
     for (at, (what, _word)) in cases.iter().enumerate() {

@@ -16,7 +16,7 @@ use crate::support::{LONG, fails, skip};
 
 pub(crate) const NEEDS: &str = "builds need root, and their image /bin/busybox";
 
-/// The first node of a cluster with the image `base:1`, and a context.
+/// The first node of a cluster that has the image `base:1`, and a build context.
 pub(crate) struct Site {
     pub(crate) dir: PathBuf,
     pub(crate) context: PathBuf,
@@ -45,7 +45,7 @@ impl Site {
         self.command(text, options)?.run().await
     }
 
-    /// The progress of a build that has to succeed.
+    /// Runs a build that must succeed, and returns its progress output.
     pub(crate) async fn progress(&self, text: &str, options: &[&str]) -> Result<String> {
         let built = self.build(text, options).await?;
         ensure!(built.code == 0, "{}", built.stderr);
@@ -53,7 +53,7 @@ impl Site {
     }
 }
 
-/// Each stage waits for the other one, so they have to run in parallel.
+/// Each of the two stages waits for the other stage, so the build only completes if they run in parallel.
 const PARALLEL: &str = "
 FROM base:1 AS one
 COPY one /

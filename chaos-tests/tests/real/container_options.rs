@@ -1,4 +1,4 @@
-//! The options of `service create` for containers, from the command line to what the container sees.
+//! Tests that the container options of `service create` take effect inside the container.
 
 use std::fs;
 
@@ -11,8 +11,8 @@ use crate::support::{SOON, skip};
 /// Creates a service without waiting longer than its tasks need to start or stop.
 const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
-/// Each case has the options, a command to run in the container, and the words that the command prints only if the
-/// options took effect.
+/// Each case has three parts: the options, a command to run in the container, and the expected words. The command
+/// prints these words only if the options took effect.
 const OPTIONS: [(&str, &str, &str); 13] = [
     ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
     ("--init", "cat /proc/1/comm", "task-init"),
@@ -106,7 +106,7 @@ async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() ->
 }
 
 /// On a machine with hybrid cgroups, removing the `unified` mount leaves only cgroup v1. On other machines, the
-/// test runs with whichever version they have.
+/// test uses whichever cgroup version is available.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_is_limited_and_stopped_without_the_unified_mount() -> Result<()> {
     const UNIFIED: &str = "/sys/fs/cgroup/unified";

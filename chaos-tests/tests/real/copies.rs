@@ -1,4 +1,4 @@
-//! Copies of files to and from tasks on all nodes, and copies that are refused.
+//! Tests copying files to and from tasks on all nodes, including copies that must be refused.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,5 +1,5 @@
-//! A service that depends on another one. It starts once its dependency is healthy, and keeps running if the
-//! dependency goes away.
+//! A service that depends on another service. The dependent service starts once its dependency is healthy, and
+//! keeps running if the dependency goes away.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Docker's client and other programs that speak its API, on a node's own socket.
+//! Tests a node's Docker API socket with Docker's client and with other programs that use that API.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -228,7 +228,8 @@ async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
         ensure!(status == expected && message.contains(word), "{target}: {status} {body}");
     }
 
-    // A host program has settings that Docker does not know. They are preserved.
+    // A service that runs a host program has settings that Docker's API lacks. An update through that API
+    // preserves them.
     let (_, mut web, _) = send(Method::GET, "/v1.41/services/web", &Value::Null).await?;
     web["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(2);
     let update =

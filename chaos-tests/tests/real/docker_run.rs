@@ -156,7 +156,7 @@ async fn restart_policies_survive_a_reboot() -> Result<()> {
     docker
         .run(&format!("{run} --name fails --restart on-failure:2 app:1 sh -c echo try; exit 5"))
         .await?;
-    // The first program succeeds, and is restarted nevertheless.
+    // The program's first run exits successfully, but the container is restarted anyway.
     let twice = "test -e /again && exec /bin/app; echo >/again";
     docker.run(&format!("{run} --name always --restart always app:1 sh -c {twice}")).await?;
     docker.run(&format!("{run} --name once app:1 /bin/app")).await?;

@@ -371,7 +371,8 @@ async fn run_page(name: &str) -> Result<String> {
     output_of(&mut shell, scratch.path()).await
 }
 
-/// Runs a script that has to succeed, and returns its output. Ends the processes that it leaves in `scratch`.
+/// Runs a script that must succeed, and returns its output. Kills any processes that the script leaves running in
+/// `scratch`.
 async fn output_of(script: &mut Command, scratch: &Path) -> Result<String> {
     let run = script.stdin(Stdio::null()).kill_on_drop(true).output();
     let ended = timeout(PATIENCE, run).await;

@@ -1,4 +1,4 @@
-//! Additional programs in a task: where they run, how they end, and that they leave nothing behind.
+//! Programs that `exec` starts in a task: where they run, how they exit, and that they leave nothing behind.
 
 use std::fs::File;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -20,11 +20,13 @@ use tokio::process::Child;
 
 use crate::support::{LONG, SOON, fails};
 
-/// Time until all processes of an ended program are gone, including a margin for a busy machine.
+/// Time limit for all processes of a program to disappear after the program exits. It includes a margin for a busy
+/// machine.
 const GONE: Duration = Duration::from_secs(5);
 /// Number of attempts to read the terminal size, since the new size may still be in transit.
 const ROUNDS: u32 = 1000;
-/// Two processes that must end together with the program that started them. One of them is in its own session.
+/// `FAMILY` starts two processes with the command line `MARK`, one of them in its own session. Both processes must
+/// be killed together with the program that started them.
 const MARK: &str = "sleep 43211";
 const FAMILY: &str = "setsid sleep 43211 & echo begun; sleep 43211";
 
@@ -72,7 +74,7 @@ async fn a_program_runs_in_a_task_on_any_node() -> Result<()> {
         let group = shell(&asked, &name, "cat /proc/self/cgroup").await?.ok()?;
         let own = task(&cluster, &name).await?.status.pid.context("the task has no process")?;
         let groups = std::fs::read_to_string(format!("/proc/{own}/cgroup"))?;
-        // The program runs in the task's cgroup, or in a child cgroup of it.
+        // The program runs in the task's cgroup or in one of that cgroup's children.
         let same = groups.lines().zip(group.lines()).all(|(own, of_it)| of_it.starts_with(own));
         ensure!(same && group.lines().count() == groups.lines().count(), "{group}\n{groups}");
         // More data than all buffers can hold, in both directions, followed by the end of the input.
@@ -179,7 +181,8 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
     ensure!(code == Some(5), "the client ended with {code:?}");
     cluster.node(asking).restart()?;
     cluster.node(asking).serving().await?;
-    // The daemon of the task's node is killed. The task continues, but the additional program ends.
+    // The daemon of the task's node is killed. The task keeps running, but the program that `exec` started is
+    // terminated.
     let home = number(&dirs[0], &cluster)?;
     let client = family(&dirs[0], "web.1").await?;
     let before = task(&cluster, "web.2").await?;

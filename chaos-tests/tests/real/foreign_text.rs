@@ -1,4 +1,4 @@
-//! Untrusted text: control characters in what other users declare, and system text in old encodings.
+//! Untrusted text: control characters in objects that other users declare, and system text in legacy encodings.
 
 use std::fs;
 use std::os::unix::ffi::OsStringExt as _;

@@ -1,4 +1,5 @@
-//! Connections to ports of tasks on all nodes: how they end, and the errors if they cannot be made.
+//! Forwarded connections to the ports of tasks on all nodes: how the connections close, and which errors are
+//! reported if a connection fails.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +24,7 @@ const ECHO: &str = r#"use IO::Socket::INET; $SIG{CHLD} = "IGNORE"; my $slot = $E
     while (my $c = $l->accept) { if (!fork) { syswrite $c, $slot; my $part;
         while (sysread $c, $part, 65536) { syswrite $c, $part } syswrite $c, "."; exit } close $c }"#;
 
-/// The service with this server. `net` is part of its addresses, so that tests do not conflict.
+/// A service that runs [`ECHO`]. `net` is part of the service's addresses, so that tests do not conflict.
 fn echo(replicas: u32, net: &str) -> Result<ServiceSpec> {
     spec::service("echo", replicas, &["/usr/bin/perl", "-e", ECHO, net])
 }
@@ -36,7 +37,7 @@ async fn running(spec: ServiceSpec) -> Result<(Cluster, PathBuf)> {
     Ok((cluster, asked))
 }
 
-/// Starts the command and returns the address on which it listens.
+/// Starts `swarm forward` and returns its listening address.
 async fn forward(asked: &Path, to: &str) -> Result<(Child, String)> {
     let mut child = Swarm::at(asked, &["forward", to, "0:7070"]).start()?;
     let mut line = String::new();
@@ -74,7 +75,7 @@ async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<
         let (sent, read) = tokio::join!(send, reading.read_to_end(&mut back));
         sent?;
         read?;
-        // Output that the task sends after its input has ended must also arrive.
+        // Output that the task sends after it has read EOF must also arrive.
         ensure!(back.len() == much.len() + 1 && back.ends_with(b"x."), "{} came", back.len());
     }
     ensure!(slots.contains(&'1') && slots.contains(&'2'), "only {slots:?} were reached");

@@ -41,7 +41,7 @@ fn says(entry: &TaskEntry, word: &str) -> bool {
     entry.task.status.health.as_ref().is_some_and(|health| health.message.contains(word))
 }
 
-/// An HTTP server that reports success if its file exists.
+/// An HTTP server that reports success while a given file exists.
 const SERVER: &str = r#"use IO::Socket::INET; $SIG{PIPE} = "IGNORE"; my ($at, $well) = @ARGV;
     my $l = IO::Socket::INET->new(LocalAddr => $at, Listen => 9, ReuseAddr => 1) or die $!;
     while (my $c = $l->accept) { sysread $c, my $asked, 4096; my $how = -e $well ? "204 No Content" :
@@ -55,8 +55,8 @@ fn own_port(test: u32) -> Result<u16> {
     Ok(u16::try_from(10_000 + std::process::id() % 5000 * SERVERS + test)?)
 }
 
-/// A service that runs [`SERVER`] on `port` with the probe `check`, and the path of the file that the server
-/// checks for.
+/// Returns a service that runs [`SERVER`] on `port` with the probe `check`. Also returns the path of the file that
+/// the server checks for.
 fn server(cluster: &Cluster, port: u16, check: Check) -> Result<(ServiceSpec, PathBuf)> {
     let (at, well) = (format!("127.0.0.1:{port}"), cluster.scratch().join("well"));
     let command = ["/usr/bin/perl", "-e", SERVER, &at, &well.display().to_string()];
@@ -273,8 +273,8 @@ async fn a_version_that_never_becomes_healthy_is_rolled_back_while_the_old_one_r
     spec.rollback = UpdatePolicy { failure_action: None, ..spec.update };
     create(&cluster, &spec).await?;
     let first: TaskId = sees(&cluster, "the task runs", runs).await?.task.id;
-    // The first probe marks the task as unhealthy before the start timeout. The second probe has a long start
-    // period, so only the timeout ends the wait.
+    // There are two cases. In the first case, the probe marks the task as unhealthy before the start timeout. In
+    // the second case, the probe has a long start period, so the task only fails when the start timeout expires.
     let forgiving = Probe { start_period_ms: 3_600_000, ..often(shell("exit 7")) };
     for (probe, word) in
         [(often(shell("exit 7")), "unhealthy: exit code 7"), (forgiving, "not running in time")]

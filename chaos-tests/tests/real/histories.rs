@@ -1,5 +1,5 @@
-//! Replicas of one cluster with different histories, because a disk is a copy. The replicas converge, and the node
-//! that loses records reports which records it lost.
+//! Replicas of one cluster whose histories have diverged because a disk was copied. The replicas must converge,
+//! and a node that loses records must report which records it lost.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,7 @@ use crate::support::{LONG, copy_dir};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Creates a config through a node. Waits for a leader if there is none.
+/// Creates a config through a node. If there is no leader, waits until one is elected.
 async fn write(cluster: &Cluster, through: usize, name: &str) -> Result<()> {
     let mut client = cluster.client(through);
     let config = spec::config(name, b"1")?;
@@ -47,7 +47,8 @@ async fn equal(cluster: &Cluster, newest: &str) -> Result<BTreeSet<String>> {
     equal.await.map_err(|error| error.context(format!("{last:?}")))
 }
 
-/// Waits until a node reports its lost records, and requires the same message in `swarm status` and in its log.
+/// Waits until a node reports its lost records. The same message must appear in `swarm status` and in the node's
+/// log.
 async fn names_its_loss(cluster: &Cluster, number: usize) -> Result<()> {
     let node = &cluster.nodes()[number];
     let lost = wait_until("the node names its lost records", LONG, async || {
@@ -62,7 +63,7 @@ async fn names_its_loss(cluster: &Cluster, number: usize) -> Result<()> {
     Ok(())
 }
 
-/// Exchanges the data directory of a stopped node with another one.
+/// Swaps the data directory of a stopped node with the directory `with`.
 fn exchange(dir: &Path, with: &Path) -> Result<()> {
     let aside = with.with_extension("aside");
     fs::rename(dir, &aside)?;
@@ -121,7 +122,7 @@ async fn acknowledged_records_that_a_majority_lacks_are_named() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     write(&cluster, 0, "before").await?;
     equal(&cluster, "before").await?;
-    // One manager is off, and another one later gets an old copy of its disk.
+    // One manager is off, and another manager later gets an old copy of its own disk.
     cluster.node(2).stop().await?;
     cluster.node(1).stop().await?;
     let dir = cluster.nodes()[1].dir.clone();

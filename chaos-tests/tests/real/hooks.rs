@@ -1,5 +1,5 @@
 //! Hooks and sidecars with real daemons. A failed hook causes a rollback, and sidecars live as long as their task.
-//! Both hold even when daemons are killed.
+//! Both rules hold even when daemons are killed.
 
 use std::fs;
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ async fn a_version_whose_hook_fails_is_rolled_back_while_the_old_one_runs() -> R
     Ok(())
 }
 
-/// A hook that records its start and ends when another file exists.
+/// A hook that creates a file when it starts, and exits once a second file exists.
 fn gate(cluster: &Cluster) -> (Option<Hook>, PathBuf, PathBuf) {
     let [begun, go] = ["begun", "go"].map(|name| cluster.scratch().join(name));
     let script = format!(
@@ -77,8 +77,8 @@ async fn a_start_is_completed_although_the_daemon_is_killed_during_a_hook() -> R
     let (pre, begun, go) = gate(&cluster);
     create(&cluster, &hooked(pre, None)?).await?;
     let first = sees(&cluster, "the pre hook runs", waits).await?.task.id;
-    // Wait for the hook itself, because the status is written before the hook starts. A daemon that is killed in
-    // between starts the hook later.
+    // Wait for the hook itself, not for the task's status. The status is written before the hook starts, so a
+    // daemon that is killed between the two steps would start the hook only after its restart.
     wait_until("the pre hook has begun", SOON, async || begun.exists().then_some(())).await?;
     for _ in 0..2 {
         cluster.node(0).kill()?;
@@ -87,7 +87,7 @@ async fn a_start_is_completed_although_the_daemon_is_killed_during_a_hook() -> R
     }
     let same = |it: &TaskEntry| waits(it) && it.task.id == first;
     sees(&cluster, "the pre hook still runs", same).await?;
-    // The end of the hook and the start of the program happen while the daemon is down.
+    // The hook exits and the program starts while the daemon is down.
     cluster.node(0).kill()?;
     fs::write(&go, "")?;
     let started =
@@ -103,7 +103,7 @@ async fn a_start_is_completed_although_the_daemon_is_killed_during_a_hook() -> R
     removed_services_are_gone(&cluster, "web").await
 }
 
-/// Whether the running program is that of the service, and not a hook.
+/// Whether the running program is the service's main program rather than a hook.
 fn is_own(all: &[swarm_chaos::invariants::Program]) -> bool {
     let command = |pid: i32| fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     all.iter().all(|program| command(program.pid).starts_with(b"/bin/sleep\086400"))
@@ -125,7 +125,7 @@ async fn removing_a_service_stops_its_pre_hook_and_runs_its_post_hook() -> Resul
     create(&cluster, &spec).await?;
     sees(&cluster, "the task runs", runs).await?;
     cluster.client(0).delete("/v1/services/web").await?;
-    // The post hook runs after the program has ended and all its processes are gone.
+    // The post hook runs after the program has exited and all its processes are gone.
     let told = async || fs::read_to_string(&over).ok().filter(|text| text == "15\n").map(drop);
     wait_until("the post hook knows how the program ended", SOON, told).await?;
     removed_services_are_gone(&cluster, "web").await
@@ -192,7 +192,7 @@ async fn sidecars_run_without_the_daemon_and_end_with_the_task() -> Result<()> {
     ensure!((own.len(), before.len()) == (1, 2), "{own:?} {before:?}");
     let top = swarm(&cluster, &["top", "web"]).await?.ok()?;
     ensure!(top.contains("sleep 90000") && top.contains("sleep 86400"), "{top}");
-    // A sidecar ends while the daemon is down, and is restarted nevertheless.
+    // A sidecar exits while the daemon is down, and is restarted anyway.
     cluster.node(0).kill()?;
     processes::signal(before[0].pid, rustix::process::Signal::KILL)?;
     let again = async || {

@@ -1,6 +1,6 @@
-//! Invalid data from a member and from non-members. It is refused, and the node keeps running.
+//! Invalid data from a member and from non-members. The node rejects the data and keeps running.
 //!
-//! Frames that the product's own transport refuses to send are covered by the tests of swarm-net.
+//! The product's own transport refuses to send some invalid frames. The tests of swarm-net cover those frames.
 
 use std::net::UdpSocket;
 use std::sync::Arc;

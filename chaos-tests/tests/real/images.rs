@@ -65,7 +65,8 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
         assert_eq!(run(0, &["exec", slot, "cat", "/version"]).await?.ok()?, "one");
     }
 
-    // `prune` keeps `app:old`, although no task has used it and only an older version of `idle` refers to it.
+    // `prune` keeps `app:old` because an older version of the service `idle` refers to that image, even though no
+    // task has used it.
     for name in ["old", "unused"] {
         let files = busybox(cluster.scratch(), name, "")?;
         run(0, &["image", "import", &files.to_string_lossy(), &format!("app:{name}")])

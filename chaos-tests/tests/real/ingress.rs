@@ -18,7 +18,7 @@ use crate::images::can_run;
 use crate::networks::run;
 use crate::support::{SOON, fails, skip};
 
-/// Answers with the number of its task and the address of the client.
+/// A server that responds with its task's slot number and the client's address.
 const SERVER: &str = "mkdir -p /www/cgi-bin; cd /www/cgi-bin
     printf '#!/bin/sh\necho; echo \"%s $REMOTE_ADDR\"' \"$SWARM_TASK_SLOT\" >who; chmod +x who
     exec busybox httpd -f -p 0.0.0.0:8080 -h /www";
@@ -78,7 +78,7 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
     updates_lose_no_request(&site, &dir).await
 }
 
-/// A busybox command on a machine. Dropping its child handle kills it.
+/// A busybox command on a machine. The command is killed when its child handle is dropped.
 fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/run/netns/{}", site.network(&machine.to_string())));
@@ -133,7 +133,8 @@ async fn updates_lose_no_request(site: &Site, dir: &Path) -> Result<()> {
     }
 }
 
-/// The answer that a client gets from port 80 of the machine at the other end of its `door` link.
+/// The response that a client gets from port 80. The client connects to the machine at the other end of its `door`
+/// link.
 async fn ask(client: &str) -> Result<String> {
     let network = File::open(format!("/run/netns/{client}"))?;
     let ask = move || {
@@ -145,13 +146,13 @@ async fn ask(client: &str) -> Result<String> {
         stream.read_to_string(&mut answer)?;
         Ok(answer.lines().last().unwrap_or_default().to_owned())
     };
-    // Use a new thread, because it stays in the client's network namespace and so cannot be reused.
+    // Use a new thread. The thread stays in the client's network namespace, so it cannot be reused.
     let (tell, told) = oneshot::channel();
     std::thread::spawn(move || tell.send(ask()));
     told.await?
 }
 
-/// A machine that is only connected to one machine of the site.
+/// A machine outside the site, with a link to only one of the site's machines.
 struct Outside(String);
 
 impl Outside {

@@ -1,5 +1,6 @@
-//! Pulls, layers, starts and removals of containers that are interrupted by a kill at any moment, by a full disk,
-//! or by a damaged file. The next attempt succeeds, and no incomplete data is left behind.
+//! Interrupts pulls, the unpacking of layers, and the start and removal of containers. The cause is a kill at any
+//! moment, a full disk, or a damaged file. The next attempt must succeed, and no incomplete data may be left
+//! behind.
 
 use std::fs;
 use std::io::Write as _;

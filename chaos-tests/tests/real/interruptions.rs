@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::support::{SOON, fails};
 
-/// Runs a command on node 0 and interrupts it once it has printed why it is waiting.
+/// Runs a command on node 0, and sends Ctrl-C once the command has printed its reason for waiting.
 async fn interrupted(cluster: &Cluster, line: &str, why: &str) -> Result<Output> {
     let words: Vec<_> = line.split(' ').collect();
     let mut child = Swarm::at(&cluster.nodes()[0].dir, &words).start()?;
@@ -44,7 +44,7 @@ async fn an_interrupted_wait_fails_and_the_cluster_completes_the_work() -> Resul
         let service: ServiceEntry = client.get("/v1/services/web").await?;
         ensure!(service.service_status.desired_tasks == replicas, "{line}: {service:?}");
     }
-    // The services that come after the interrupted one on the command line are not changed.
+    // Services that follow the interrupted service on the command line are not changed.
     let output = interrupted(&cluster, "service scale web=4 api=2", "web.1: pending").await?;
     fails(&output, 1, "not changed: api")?;
 

@@ -10,7 +10,8 @@ use swarm_node::api::types::{NodeEntry, Written};
 
 use crate::support::{LONG, SOON, fails};
 
-/// Far below the command's own deadline of several minutes, since these tasks move quickly.
+/// Time limit for `swarm leave`. The tasks in these tests move quickly, so the limit is far below the command's
+/// own deadline of several minutes.
 const LEAVES_WITHIN: Duration = Duration::from_secs(15);
 
 /// Runs `swarm leave` on a node and checks the result on the node itself.
@@ -31,7 +32,7 @@ async fn leave(cluster: &mut Cluster, number: usize, options: &[&str]) -> Result
     Ok(())
 }
 
-/// A node leaves, another node notices it at once, and the machine joins again as a new node.
+/// A node leaves, and another node sees the departure at once. The machine then joins again as a new node.
 async fn leave_and_come_back(
     cluster: &mut Cluster,
     number: usize,
@@ -109,8 +110,8 @@ async fn all_leave_one_after_another_and_the_last_one_by_force() -> Result<()> {
     Ok(())
 }
 
-/// The managers hand over the leadership to each other. The last manager cannot leave, and must accept tasks
-/// again.
+/// The leaving managers transfer the leadership to each other. The last manager cannot leave, and must accept
+/// tasks again.
 #[tokio::test(flavor = "multi_thread")]
 async fn if_all_managers_leave_at_once_one_of_them_stays() -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;

@@ -1,5 +1,5 @@
-//! A node with a damaged, lost or outdated replica recovers automatically. If it is the cluster's only node, it
-//! refuses to start instead.
+//! A node with a damaged, lost or outdated replica recovers automatically. The only node of a cluster cannot
+//! recover, so it refuses to start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,8 +48,8 @@ async fn a_node_recovers_from_a_flipped_byte_without_restarting_tasks() -> Resul
     load.goes_on(5).await?;
     let before = programs(&cluster, "web")?;
 
-    // The daemon is killed, since a graceful stop would wait for its open connections, and the tasks would be
-    // moved meanwhile.
+    // Kill the daemon. A graceful stop would wait for open connections, and the cluster would move the node's
+    // tasks during that wait.
     cluster.node(2).kill()?;
     let dir = cluster.nodes()[2].dir.clone();
     let file = flip(&dir, b'x')?;

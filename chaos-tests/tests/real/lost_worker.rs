@@ -1,4 +1,4 @@
-//! A worker is lost, and its tasks start on other nodes. When it returns, it stops its old tasks.
+//! A worker is lost, and its tasks start on other nodes. When the worker returns, it stops its old tasks.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::{at_most_one_task_a_slot, no_orphans, programs};

@@ -1,6 +1,7 @@
 //! Tests of real daemons under faults and with invalid input, from a user's point of view.
 //!
-//! All tests are in one program, since linking one for each would take longer than running them.
+//! All tests are in one binary, because linking a separate binary for each file would take longer than running the
+//! tests.
 
 mod absences;
 mod addresses;

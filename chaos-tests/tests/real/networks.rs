@@ -8,7 +8,7 @@ use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
 use crate::images::can_run;
 use crate::support::{SOON, fails, skip};
 
-/// Answers with the number of its task.
+/// A server that responds with its task's slot number.
 const SERVER: &str = "mkdir /www; echo \"web $SWARM_TASK_SLOT\" >/www/index.html; exec busybox httpd -f -p 80 -h /www";
 
 /// Runs a command line on a node.
@@ -81,7 +81,7 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
         .await?;
     run(&dir, "service create --name client --network shop app:1 sleep 86400").await?;
     run(&dir, "service create --name stranger --network other app:1 sleep 86400").await?;
-    // One of the tasks runs on the node of the client, the others on other nodes.
+    // One task runs on the client's node, and the other tasks run on other nodes.
     for slot in 1..=3 {
         prints(
             &dir,

@@ -36,7 +36,7 @@ async fn without_quorum_tasks_keep_running_reads_are_stale_and_writes_fail() -> 
         "the answer does not say how old its data may be"
     );
     ensure!(watch.elapsed() < Duration::from_secs(4), "read took {:?}", watch.elapsed());
-    // The answer is marked as stale, since the object may exist by now.
+    // Even "not found" is marked as stale, because the object may exist by now.
     let missing = client.send(Method::GET, "/v1/configs/nowhere", Vec::new()).await?;
     ensure!(missing.status == 404 && missing.is_stale(), "{missing:?}");
 

@@ -77,7 +77,7 @@ async fn a_machine_that_boots_alone_starts_its_tasks_and_keeps_them() -> Result<
     Ok(())
 }
 
-/// Runs the daemon as if systemd was running. The file `state` contains the answer of `systemctl`.
+/// Runs the daemon as if systemd were running. The fake `systemctl` prints the content of the file `state`.
 fn under_systemd(tools: &str) -> Vec<String> {
     let place = "mount -t tmpfs tmpfs /run && mkdir -p /run/systemd/system";
     let script = format!("{place} && PATH={tools}:$PATH && export PATH && exec \"$@\"");
@@ -100,7 +100,8 @@ async fn tasks_survive_a_restart_of_the_daemon_and_stop_gracefully_at_a_reboot()
     cluster.node(0).wrap(under_systemd(&tools));
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
-    // Like a database that waits for its clients after SIGTERM, but not after SIGINT.
+    // The script behaves like a database: after SIGTERM it waits for its clients, and after SIGINT it exits at
+    // once.
     let script = format!(
         "trap : TERM; trap 'sleep 0.2; echo saved >>{}; exit 0' INT; while :; do sleep 0.02; done",
         saved.display()

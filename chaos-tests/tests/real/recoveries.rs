@@ -1,5 +1,4 @@
-//! Recoveries that other nodes follow, recoveries that conflict with each other, and refused recoveries and
-//! backups.
+//! Tests three cases: other nodes follow a recovery, two recoveries conflict, and a recovery or backup is refused.
 
 use std::collections::BTreeSet;
 use std::fs;

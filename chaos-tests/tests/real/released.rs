@@ -33,7 +33,7 @@ fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
     }
 }
 
-/// A node's answer to one of the commands in `expect.json`, as a list of lines.
+/// Runs one of the commands in `expect.json` on a node, and returns the output as a list of lines.
 async fn answer(dir: &Path, command: &str, want: &Value) -> Result<Value> {
     let mut words: Vec<&str> = command.split(' ').collect();
     if words[0] == "join-token" {

@@ -1,5 +1,5 @@
-//! Managers that were removed or demoted while they were away: they leave when they come back. If such a manager
-//! starts a cluster of its own, the original cluster is not affected.
+//! Managers that were removed or demoted while they were offline. Such a manager leaves when it comes back. If it
+//! starts a cluster of its own instead, the original cluster is not affected.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
@@ -38,7 +38,7 @@ async fn removed_manager_does_not_take_over_managers_that_missed_its_removal() -
     cluster.client(0).post::<Written>("/v1/services/create", &web).await?;
     cluster.node(1).stop().await?;
     found_its_own(&mut cluster, 2, &["rm", "--force"]).await?;
-    // The replica of this node still contains the removed manager.
+    // This node missed the removal, so its replica still lists the removed manager.
     cluster.node(1).restart()?;
     tells(&cluster, 1, 1, "removed or demoted here").await?;
     tells(&cluster, 2, 2, "this node was removed").await?;
@@ -66,7 +66,7 @@ async fn a_manager_that_was_demoted_while_off_takes_over_no_node() -> Result<()>
     Ok(())
 }
 
-/// The vote on the removed node's disk names that node as the leader, and all other nodes refuse its calls.
+/// The stored vote of the removed node still names that node as the leader, but all other nodes refuse its calls.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_that_was_removed_while_it_was_down_leaves_when_it_returns() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;

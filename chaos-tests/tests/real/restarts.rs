@@ -37,8 +37,8 @@ async fn all_daemons_killed_and_restarted_lose_no_write_and_no_task() -> Result<
     Ok(())
 }
 
-/// Stopping takes up to 0.2 s on an idle machine. A daemon that wrongly waited for requests that nobody answers
-/// any more would take 5 s, and so exceed this limit.
+/// Time limit for a daemon to stop. Stopping takes up to 0.2 s on an idle machine. A daemon that wrongly waited
+/// for responses from stopped nodes would take 5 s and exceed this limit.
 const STOPS_WITHIN: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,8 +75,8 @@ async fn a_daemon_that_restarts_slowly_keeps_its_tasks() -> Result<()> {
     cluster.converged(0, "web", SOON).await?;
     let before = task_ids(&cluster).await?;
     let leader = cluster.leader().await?;
-    // The leader is among the stopped nodes, to check that the next leader knows that its predecessor was stopped
-    // rather than lost.
+    // The leader is among the stopped nodes. The next leader must know that the previous leader was stopped rather
+    // than lost.
     for number in [leader, (leader + 1) % 3] {
         cluster.node(number).stop().await?;
         let off = Instant::now();

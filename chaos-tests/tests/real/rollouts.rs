@@ -1,4 +1,4 @@
-//! `swarm upgrade --all`: all nodes get another program, one after the other, and the first failure ends the
+//! `swarm upgrade --all`: the nodes get a new binary one after the other, and the first failure aborts the
 //! upgrade.
 
 use std::fs;

@@ -20,13 +20,14 @@ use crate::support::{SOON, skip};
 
 /// The user of the daemons if the test runs as root.
 const NOBODY: u32 = 65534;
-/// Listens on the address and port in its arguments. Reads a request to its end, then answers with its slot, the
-/// client's address and the request's length.
+/// A server that listens on the address and port in its arguments. It reads a request until EOF, then responds
+/// with its slot, the client's address and the request's length.
 const SERVER: &str = r#"use IO::Socket::INET; $SIG{CHLD} = "IGNORE";
     my $l = IO::Socket::INET->new(LocalAddr => "$ARGV[0]:$ARGV[1]", Listen => 99) or die $!;
     while (1) { my $c = $l->accept or next; if (!fork) { my $from = $c->peerhost; local $/;
         my $length = length <$c>; print $c "$ENV{SWARM_TASK_SLOT} $from $length"; exit } }"#;
-/// Sends two bytes to the address in its argument, or in the variable with this name. Prints the answer.
+/// A client that sends two bytes and prints the response. Its argument is either the server's address or the name
+/// of a variable that contains the address.
 const CLIENT: &str = r#"use IO::Socket::INET;
     my $c = IO::Socket::INET->new(PeerAddr => $ENV{$ARGV[0]} // $ARGV[0], Timeout => 2) or die $!;
     print $c "hi"; $c->shutdown(1); print <$c>"#;
@@ -41,8 +42,8 @@ async fn start(cluster: &mut Cluster, network: Option<String>, words: &[&str]) -
         words.extend(["--listen-addr", &addr, "--advertise-addr", &addr]);
     }
     if geteuid().is_root() {
-        // The unprivileged user may have no access to cargo's target directory, so the daemons run a link to the
-        // program or a copy.
+        // The unprivileged user may have no access to cargo's target directory, so the daemons run a hard link or
+        // a copy of the binary.
         if !program.exists() && fs::hard_link(swarm()?, &program).is_err() {
             fs::copy(swarm()?, &program)?;
         }
@@ -89,7 +90,7 @@ async fn both_answer(at: SocketAddr) -> Result<()> {
     .await
 }
 
-/// Waits until the client in `task` gets an answer from `to`, and returns it.
+/// Waits until the client in `task` gets a response from `to`, and returns the response.
 async fn answer(dir: &Path, task: &str, to: &str) -> Result<String> {
     let command = Swarm::at(dir, &["exec", task, "perl", "-e", CLIENT, to]);
     wait_until(&format!("{task} reaches {to}"), SOON, async || {
@@ -116,8 +117,8 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     let front = format!("--name front {on_workers} --label swarm.ports=7070,{other}");
     create(&dir, &front, "{{.Task.Address}}", "7070").await?;
 
-    // A task has environment variables for the services that existed when it started, and a file that lists all
-    // services.
+    // A task has environment variables for the services that existed when the task started. The task also has a
+    // file that lists all services.
     answer(&dir, "front.1", "SWARM_ENDPOINT_API_7070").await?;
     let file = run(&dir, "exec api.1 printenv SWARM_ENDPOINTS_FILE").await?;
     let lines = wait_until("the file lists both services", SOON, async || {

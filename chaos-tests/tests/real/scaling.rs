@@ -12,7 +12,7 @@ use swarm_node::api::types::{ServiceEntry, Written};
 
 use crate::support::{LONG, SOON, fails};
 
-/// A service with up to three tasks. Each starts many short processes while the file exists.
+/// A service with up to three tasks. While `file` exists, each task uses CPU by starting many short processes.
 fn worker(file: &Path) -> Result<ServiceSpec> {
     let work = "j=0; while [ $j -lt 50000 ]; do j=$((j+1)); done";
     let script = format!("while sleep 0.1; do test -e {} && sh -c '{work}'; done", file.display());

@@ -1,5 +1,5 @@
-//! Secrets: only the task sees them, each version of a service has its own secrets, and a node that boots alone
-//! still has them.
+//! Tests three properties of secrets: only the task can see them, each version of a service has its own secrets,
+//! and a node that boots without other nodes still has its secrets.
 
 use std::fs;
 use std::path::Path;
@@ -58,7 +58,7 @@ fn shows(dir: &Path) -> Result<bool> {
         let found = if entry?.is_dir() {
             shows(&path)?
         } else {
-            // Files come and go, and some are sockets.
+            // Read errors are ignored, because files may disappear at any time and some files are sockets.
             let bytes = fs::read(path).unwrap_or_default();
             let text = String::from_utf8_lossy(&bytes);
             forms.iter().any(|form| text.contains(form))

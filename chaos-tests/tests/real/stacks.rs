@@ -10,7 +10,7 @@ use crate::images::can_run;
 use crate::networks::{prints, run};
 use crate::support::{fails, skip};
 
-/// Serves the directory with the config, and keeps the secret in the volume.
+/// A server that copies the secret to the volume, and serves the directory that contains the config.
 const SERVER: &str = "busybox cp /run/secrets/key /data/key; exec busybox httpd -f -p 80 -h /www";
 
 const SHOP: &str = "

@@ -88,8 +88,8 @@ pub(crate) fn runs(entry: &TaskEntry) -> bool {
     entry.task.is_active() && entry.task.status.state == ObservedState::Running
 }
 
-/// Updates the service `web` to `bad`, and waits until it is rolled back to `spec` for a reason that contains
-/// `word`.
+/// Updates the service `web` to `bad`, and waits until the service is rolled back to `spec`. The reason for the
+/// rollback must contain `word`.
 pub(crate) async fn turns_back(
     cluster: &Cluster,
     spec: &ServiceSpec,
@@ -138,7 +138,7 @@ pub(crate) async fn alive<T: DeserializeOwned>(client: &mut Client, target: &str
     Ok(client.get(target).await?)
 }
 
-/// Copies all files below `from` except sockets and process ids.
+/// Copies all files below `from` except sockets and PID files.
 pub(crate) fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -153,8 +153,8 @@ pub(crate) fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Ends a test that cannot run on this machine. Prints the reason and appends it to the file that `SWARM_SKIPPED`
-/// names.
+/// Skips a test that cannot run on this machine. Prints the reason, and appends the reason to the file named by
+/// `SWARM_SKIPPED`.
 #[expect(clippy::print_stderr, reason = "a skipped test says so where it is run")]
 pub(crate) fn skip(why: &str) -> Result<()> {
     eprintln!("skipped: {why}");

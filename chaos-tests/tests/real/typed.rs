@@ -1,4 +1,5 @@
-//! Input in unusual forms: programs receive what the user meant. The files that a node writes are private.
+//! Tests that input in unusual forms reaches programs as the user meant it. Also tests that the files written by a
+//! node are private.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -27,11 +28,11 @@ async fn a_program_gets_exactly_the_typed_and_saved_text() -> Result<()> {
         [&line[..], &words, &["--", "/bin/sleep", "600"]].concat()
     };
 
-    // The content of two files from Windows, one after the other. Each begins with a byte order mark.
+    // The content is two concatenated Windows files. Each of them begins with a byte order mark.
     fs::write(&file, b"\xef\xbb\xbfA=1\r\n\xef\xbb\xbfC=3\r\n")?;
     run(&["node", "update", "--label-add", "ssd", "self"]).await?.ok()?;
     run(&create("web", "node.labels.ssd==''")).await?.ok()?;
-    // The service has a single task, so its name is enough.
+    // The service has a single task, so the service name is enough to select the task.
     let told = run(&["exec", "web", "sh", "-c", r#"echo "$A,$C,$F""#]).await?.ok()?;
     ensure!(told == "1,3,{{.Names}}\n", "the program was told {told:?}");
 

@@ -1,4 +1,4 @@
-//! `swarm upgrade`: a node gets a new program, and goes back to the old one if the new one does not work.
+//! `swarm upgrade`: a node gets a new program, and reverts to the old program if the new program does not work.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -19,11 +19,11 @@ use crate::support::{LONG, SOON, fails};
 /// A program that prints a version, but cannot run as a daemon.
 pub(crate) const BROKEN: &str =
     "#!/bin/sh\n[ \"$1\" = --version ] && echo swarm 9.9.9 && exit\nexit 1\n";
-/// A program that prints a version, and whose daemon never answers.
+/// A program that prints a version, but never responds when it runs as a daemon.
 const HANGING: &str =
     "#!/bin/sh\n[ \"$1\" = --version ] && echo swarm 9.9.9 && exit\nwhile :; do sleep 0.1; done\n";
 
-/// A machine with its own copy of the program, whose node runs in the background.
+/// A machine with its own copy of the program. The machine's node runs in the background.
 pub(crate) struct Machine {
     home: tempfile::TempDir,
     pub(crate) program: PathBuf,
@@ -39,7 +39,7 @@ impl Drop for Machine {
 }
 
 impl Machine {
-    /// A machine without a node, which has the address with this number.
+    /// A machine that has no node yet. `number` selects its address in the block.
     pub(crate) fn new(addresses: Arc<Block>, number: usize) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         let (program, data_dir) = (home.path().join("swarm"), home.path().join("node"));
@@ -157,8 +157,8 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
     let refused = machine.run(&swarm()?, &["upgrade", "/bin/true"]).await?;
     fails(&refused, 2, "is not a swarm program for this machine")?;
 
-    // The new program cannot start. The upgrade command is run from a different binary than the node's, as it
-    // would be if the node's version lacked this command.
+    // The new program cannot start. The test runs `swarm upgrade` from a binary other than the node's own. Users
+    // do the same if the node's version has no `upgrade` command.
     let download = machine.download(Some(BROKEN))?;
     let old = machine.home.path().join("swarm.old");
     fs::write(&old, "earlier")?;

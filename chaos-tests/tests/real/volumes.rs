@@ -1,4 +1,5 @@
-//! Volumes of real containers: their data survive updates, crashes and reboots, until a user removes them.
+//! Volumes of real containers. The data in a volume survives updates, crashes and reboots, until a user removes
+//! the volume.
 
 use std::path::Path;
 

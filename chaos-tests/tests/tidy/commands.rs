@@ -1,4 +1,5 @@
-//! Checks that a test runs each code block of the manual that contains `swarm`, `docker` or `kubectl` commands.
+//! Checks that the commands in the manual are tested. Every code block with `swarm`, `docker` or `kubectl`
+//! commands must be run by a test.
 //!
 //! `real/documents.rs` runs the blocks that are marked `console`. Any other block counts as tested if a test or a
 //! script in `.ci` names the block's page and heading. The rule does not check that the test runs every line of
@@ -20,9 +21,9 @@ const TESTS: &str = "chaos-tests/tests/real/";
 
 /// A code block of a page.
 struct Block<'a> {
-    /// The number of the line that opens it.
+    /// The number of the line that opens the block.
     line: usize,
-    /// The nearest heading above it.
+    /// The nearest heading above the block.
     heading: &'a str,
     /// The text after the opening backticks.
     language: &'a str,
@@ -46,8 +47,8 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
     found
 }
 
-/// Whether a line calls one of the programs, including under the name of a downloaded file like
-/// `./swarm-0.5.0-arm64`.
+/// Whether a line calls `swarm`, `docker` or `kubectl`. The name of a downloaded binary, such as
+/// `./swarm-0.5.0-arm64`, also counts.
 fn has_command(line: &str) -> bool {
     let code = line.split(" # ").next().unwrap_or(line);
     let words: Vec<&str> = code.split([' ', '(', ';', '|', '&']).collect();
@@ -56,7 +57,7 @@ fn has_command(line: &str) -> bool {
     words.windows(2).any(|pair| is_program(pair[0]) && !pair[1].is_empty())
 }
 
-/// Whether `runner`, a test or a script, runs this block of `page`.
+/// Whether `runner` runs this block of `page`. `runner` is a test or a script.
 fn runs(runner: &Text, page: &str, block: &Block<'_>) -> bool {
     let has = |text: String| runner.content.contains(&text);
     let heading = block.heading;

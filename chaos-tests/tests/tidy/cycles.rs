@@ -1,5 +1,5 @@
-//! Checks that no dependency cycle within a crate has more than two files. A file depends on the files that define
-//! the items it uses. Modules and re-exports only provide a path to an item.
+//! Checks that no dependency cycle within a crate has more than two files. A file that uses an item depends on the
+//! file that defines the item. Modules and re-exports on the item's path do not count as dependencies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use super::tree::{Text, files};
 
 /// The segments of a path: either a module's path from its crate root, or a path as written in the code.
 type Path = Vec<String>;
-/// The files of one crate by their modules.
+/// The files of one crate, keyed by module path.
 type Crate = BTreeMap<Path, Source>;
 
 /// A file with its imported names, and with every path in its code.
@@ -31,7 +31,7 @@ fn tokens(file: &Text) -> Vec<String> {
     tokens.filter(|token| !token.is_empty()).collect()
 }
 
-/// Parses an import that starts at `at`, and adds its names with their paths to `found`.
+/// Parses the import that starts at `at`, and adds each imported name and its path to `found`.
 fn import(tokens: &[String], at: &mut usize, mut path: Path, found: &mut BTreeMap<String, Path>) {
     let is = |at: usize, symbol: &str| tokens.get(at).is_some_and(|token| token == symbol);
     while *at < tokens.len() {

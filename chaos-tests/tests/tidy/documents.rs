@@ -4,10 +4,11 @@
 use super::expect_none;
 use super::tree::{Text, files, root};
 
-/// Prefixes of paths that only exist on one machine. They are split so that this file does not contain them.
+/// Prefixes of paths that exist only on one machine. The literals are split so that this file does not violate the
+/// rule itself.
 const MACHINE: [&str; 3] = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/ho", "me/")];
-/// The directories with code. If a text in a document begins with one of these directories, it is treated as a
-/// path in the repository.
+/// The directories with code. Text in a document is treated as a repository path if it begins with one of these
+/// directories.
 const FOLDERS: [&str; 9] =
     ["state/", "raft/", "net/", "node/", "cli/", "chaos-tests/", "docs/", "examples/", ".ci/"];
 

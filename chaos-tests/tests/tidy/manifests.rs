@@ -9,7 +9,8 @@ use super::tree::{Text, files, root};
 /// Package keys that are inherited from the workspace.
 const SHARED: [&str; 5] = ["version", "edition", "rust-version", "license", "publish"];
 
-/// A local crate that replaces a crate from the registry. It has the version of the replaced crate.
+/// A local crate that replaces a crate from the registry. The local crate has the same version as the replaced
+/// crate.
 const STAND_IN: &str = "raft/histogram/Cargo.toml";
 
 /// The page that explains all dependencies.

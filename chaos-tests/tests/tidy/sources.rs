@@ -8,7 +8,8 @@ const LINES_MAX: usize = 500;
 /// Maximum width of comments and strings. rustfmt limits the code.
 const COLUMNS_MAX: usize = 115;
 
-/// Technologies with a single owner: words that indicate their use, and the directories where they are allowed.
+/// Technologies with a single owner. Each entry has the words that indicate use of the technology, and the
+/// directories that may use it.
 const OWNED: [(&[&str], &[&str]); 11] = [
     (&["openraft::", "openraft_rt_tokio::"], &["raft/"]),
     (
@@ -16,7 +17,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
         &["net/src/", "node/images/src/registry/", "node/api/kubectl/src/listener/"],
     ),
     (&["foca::"], &["net/src/gossip/"]),
-    // sled does not detect damage, so it must not store anything that exists only once. The benchmark uses it for
+    // sled does not detect corruption, so it must not hold the only copy of any data. A benchmark uses sled for
     // comparison.
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),
     (&["axum::"], &["node/src/api/", "node/tests/"]),

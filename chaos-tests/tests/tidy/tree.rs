@@ -1,4 +1,4 @@
-//! The files of this repository, without build output and hidden directories. Each test reads them once.
+//! The files of this repository, without build output and hidden directories. Each test reads the files once.
 
 use std::fs;
 use std::path::{Path, PathBuf};

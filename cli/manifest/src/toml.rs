@@ -21,7 +21,7 @@ pub fn parse(text: &str) -> Result<Node, Fault> {
     Ok(Node { line: 1, value: lines.fields(table.into_inner(), 0)? })
 }
 
-/// Where the lines of a text end.
+/// The offsets at which the lines of a text end.
 struct Lines(Vec<usize>);
 
 impl Lines {

@@ -17,8 +17,8 @@ pub struct Node {
 pub enum Value {
     /// `null`, or a field without a value.
     Nothing,
-    /// A scalar without quotes. The type of the field decides whether it is a number, a bool or a string. In a
-    /// string field, a version like 1.10 therefore keeps its trailing zero.
+    /// A scalar without quotes. The type of the target field decides whether the scalar is a number, a bool or a
+    /// string. In a string field, a version like 1.10 therefore keeps its trailing zero.
     Word(String),
     /// A quoted string.
     Text(String),
@@ -55,7 +55,7 @@ pub struct Field {
 pub struct Fault {
     /// The line of the mistake, starting at 1.
     pub line: usize,
-    /// What is wrong, and how to write it.
+    /// What is wrong, and how to correct it.
     pub reason: String,
 }
 
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// The line of the field at a path like `TaskTemplate.Ports`. If the file lacks that field, returns the line
-    /// of its closest ancestor.
+    /// of the field's closest ancestor.
     pub fn line_of(&self, path: &str) -> usize {
         let (mut node, mut line) = (self, self.line);
         for name in path.split('.') {

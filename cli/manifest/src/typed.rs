@@ -1,8 +1,8 @@
 //! Converts the values of a file to the types of the API.
 //!
-//! The conversion is more lenient than JSON. It accepts field names and enum variants in upper or lower case,
-//! unquoted strings, and octal numbers like 0444. It refuses unknown fields and suggests the name that was
-//! probably meant.
+//! The conversion is more lenient than JSON. It accepts unquoted strings and octal numbers like 0444, and ignores
+//! the case of field names and enum variants. It refuses unknown fields and suggests the name that was probably
+//! meant.
 
 use std::fmt::{self, Display};
 

@@ -9,7 +9,7 @@ use crate::tree::{DEPTH_MAX, Fault, Field, Mark, Node, Value, add};
 
 /// Maximum number of values in a file. Without this limit, a few lines of nested aliases could exhaust memory.
 const NODES_MAX: usize = 200_000;
-/// The field whose content is merged into the object that contains it.
+/// The merge key. The fields of its value are merged into the enclosing object.
 const MERGE: &str = "<<";
 /// The prefix of the parser's error for an under-indented line within brackets.
 const INDENTATION: &str = "invalid indentation";
@@ -34,7 +34,7 @@ pub fn parse(text: &str) -> Result<Node, Fault> {
     }
 }
 
-/// Parses a file with any number of documents, in which values may have the tags of Compose files.
+/// Parses a file with any number of documents. Values may have the tags of Compose files.
 ///
 /// # Errors
 /// The first line that is not YAML.
@@ -42,9 +42,9 @@ pub fn documents(text: &str) -> Result<Vec<Node>, Fault> {
     read(text, true)
 }
 
-/// Parses a file. Many files put the closing `]` of a list at the indentation of the list's key. The specification
-/// and the parser forbid that, but other programs accept it. This function therefore indents such lines, which is
-/// safe because indentation has no meaning within brackets.
+/// Parses a file. Many files put the closing `]` of a list at the same indentation as the list's key. The YAML
+/// specification and the parser forbid that, but other programs accept it. This function therefore indents such
+/// lines. That is safe because indentation has no meaning within brackets.
 fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     let (mut text, mut last) = (Cow::Borrowed(text), 0);
     for _ in 0..INDENTED_MAX {
@@ -59,8 +59,8 @@ fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     read_strictly(&text, allows_marks)
 }
 
-/// Attributes an error to a no-break space if there is one on the error's line or on the previous line. Such a
-/// space is invisible in an editor, and the parser may not notice it until the next line.
+/// Blames an error on a no-break space if the error's line or the previous line contains such a space. A no-break
+/// space is invisible in an editor, and the parser may not fail until the next line.
 fn explained(text: &str, fault: Fault) -> Fault {
     let lines = text.lines().enumerate().take(fault.line).skip(fault.line.saturating_sub(2));
     match lines.into_iter().find(|(_, line)| line.contains('\u{a0}')) {
@@ -240,7 +240,7 @@ fn scalar(line: usize, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Res
     })
 }
 
-/// Number of values in a value, including itself.
+/// Number of nodes in the tree `node`, including the root.
 fn size(node: &Node) -> usize {
     1 + match &node.value {
         Value::Nothing | Value::Word(_) | Value::Text(_) => 0,

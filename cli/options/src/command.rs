@@ -1,6 +1,6 @@
-//! Parses a command line into program and arguments. A shell is used only if the command needs one. Avoiding the
-//! shell has three advantages: a missing program is noticed before anything starts, signals reach the program, and
-//! there is no extra process.
+//! Parses a command line into program and arguments. A shell is used only if the command needs shell features.
+//! Avoiding the shell has three advantages: a missing program is detected before anything starts, signals reach
+//! the program, and there is no extra process.
 
 use swarm_manifest::words;
 

@@ -1,7 +1,7 @@
 //! Parses `--mount type=bind,source=/srv,target=/data,readonly` in Docker's syntax.
 //!
-//! Unsupported Docker features are refused with an explanation. Only options without any effect on Linux are
-//! accepted and ignored.
+//! Unsupported Docker features are refused with an explanation. An option is accepted and ignored only if it has
+//! no effect on Linux.
 
 use std::collections::BTreeMap;
 
@@ -173,8 +173,8 @@ impl Parts {
 const IMAGE: &str = "type=image: images cannot be mounted; a new volume gets the files that the service's \
                      own image has at the target";
 
-/// Accepts only the values that match what swarm always does: it also mounts the submounts of the source, with the
-/// same permissions.
+/// Accepts only the values that match swarm's fixed behaviour. swarm always includes the submounts of the source,
+/// with the same permissions as the mount itself.
 fn recursive(key: &str, value: &str) -> Result<(), String> {
     let is_usual = match key {
         "bind-nonrecursive" => !flag(key, value)?,

@@ -87,12 +87,13 @@ impl Template {
     /// The text for one object.
     ///
     /// # Errors
-    /// When the object does not have a field. The message lists the existing ones.
+    /// When the template uses a field that the object lacks. The message lists the existing fields.
     pub fn render(&self, object: &Value) -> Result<String, TemplateError> {
         self.parts.iter().map(|part| part.text(object)).collect()
     }
 
-    /// The text for one object, split into table columns at the tabs of the template itself.
+    /// The text for one object, split into table columns. Only tabs in the template separate columns; tabs in
+    /// values do not.
     ///
     /// # Errors
     /// The same as for [`Template::render`].
@@ -253,7 +254,7 @@ impl Function {
     }
 }
 
-/// A value as text: strings without quotes, null as nothing, the rest as JSON.
+/// A value as text. A string has no quotes, null is empty, and any other value is JSON.
 pub fn plain(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

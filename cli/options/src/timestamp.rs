@@ -17,8 +17,8 @@ pub fn parse(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, S
         let millis = u64::try_from(moment.as_millisecond()).unwrap_or_default();
         return Ok(Timestamp::from_millis(millis));
     }
-    // As in Docker, 0 is the start of 1970. Other short numbers are refused, since the user might mean that many
-    // seconds ago rather than Unix seconds.
+    // As in Docker, 0 is the start of 1970. Other short numbers are refused as ambiguous: they could mean either
+    // seconds ago or Unix seconds.
     if (text.len() >= 9 || text == "0")
         && let Some(millis) = duration::scaled(text, 1000)
     {

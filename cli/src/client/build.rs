@@ -43,7 +43,8 @@ impl Client {
         let ((chunks, mut body), (fail, mut failed)) = (mpsc::channel(CHUNKS), oneshot::channel());
         let write = move || {
             let mut out = BufWriter::with_capacity(CHUNK, Chunks(chunks.clone()));
-            // If the node has closed the connection, its response gives the reason.
+            // A failure is not reported if the node has closed the connection, because the node's response then
+            // gives the reason.
             if let Err(failure) = produce(&mut out).and_then(|()| Ok(out.flush()?))
                 && !chunks.is_closed()
             {

@@ -27,7 +27,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// A request. With `key`, the server applies it only once, even if it is sent several times.
+    /// Creates a request. With `key`, the server applies the request only once, even if it is sent several times.
     pub(super) fn new(
         method: Method,
         target: String,

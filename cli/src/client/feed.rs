@@ -1,4 +1,4 @@
-//! Sends all data of a source through a session.
+//! Sends all data from a source through a session.
 
 use bytes::Bytes;
 use swarm_runtime::chunk::{Chunk, ChunkWriter, DATA_MAX, Ended};
@@ -34,8 +34,8 @@ impl Session {
     }
 }
 
-/// Sends all of `input`. Connection errors are ignored here, because the node's result says why it closed the
-/// connection.
+/// Sends all of `input`. Connection errors are ignored here, because the node's result explains why the connection
+/// was closed.
 async fn send<W: AsyncWrite + Unpin>(
     writer: &mut ChunkWriter<W>,
     mut input: Option<Source>,

@@ -1,6 +1,6 @@
 //! Client for the API on the node's Unix socket; each HTTP/1.1 request has its own connection.
 //!
-//! Writes carry an idempotency key. After a lost connection a write is sent again and still applied only once.
+//! Writes carry an idempotency key. After a lost connection, a write is sent again but is still applied only once.
 
 mod build;
 mod connection;
@@ -55,7 +55,7 @@ pub(crate) type Query<'a> = &'a [(&'a str, &'a str)];
 pub(crate) struct Client {
     endpoint: Endpoint,
     tasks: TaskGroup,
-    /// Whether a warning about a stale answer was printed. A command with several requests warns only once.
+    /// Whether a warning about a stale response was printed. A command with several requests warns only once.
     has_warned: Arc<AtomicBool>,
 }
 
@@ -70,10 +70,10 @@ impl Client {
         &self.endpoint
     }
 
-    /// Reads an object. Prints a warning if the answer may be stale.
+    /// Reads an object. Prints a warning if the response may be stale.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
+    /// When the API refuses the request, with the matching exit code. `Exit::Unreachable` if no node responds.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -88,7 +88,7 @@ impl Client {
     /// Sends a change.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
+    /// When the API refuses the request, with the matching exit code. `Exit::Unreachable` if no node responds.
     pub(crate) async fn post<B: Serialize + Sync, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -117,7 +117,7 @@ impl Client {
         decode(&self.send(&request, deadline).await?.body)
     }
 
-    /// Sends a query that has a body and changes nothing. Prints a warning if the answer may be stale.
+    /// Sends a query that has a body and changes nothing. Prints a warning if the response may be stale.
     ///
     /// # Errors
     /// The same as for [`Client::post`].
@@ -138,12 +138,12 @@ impl Client {
     /// Removes an object of the cluster.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
+    /// When the API refuses the request, with the matching exit code. `Exit::Unreachable` if no node responds.
     pub(crate) async fn delete(&self, path: &str, query: Query<'_>) -> Result<Written, Failure> {
         self.remove(path, query).await
     }
 
-    /// Sends a DELETE request and parses the answer as `T`.
+    /// Sends a DELETE request and parses the response as `T`.
     ///
     /// # Errors
     /// The same as for [`Client::delete`].
@@ -161,7 +161,7 @@ impl Client {
     /// Opens a stream of JSON lines.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
+    /// When the API refuses the request, with the matching exit code. `Exit::Unreachable` if no node responds.
     pub(crate) async fn stream(&self, path: &str, query: Query<'_>) -> Result<Lines, Failure> {
         let request = connection::Request::new(Method::GET, target(path, query), None, None);
         let answer = self.open(&request).await?;
@@ -203,9 +203,9 @@ impl Client {
         Err(refusal::failure(reply.status, &reply.body))
     }
 
-    /// Sends a request, and retries after a lost connection. Fails at once if the first connection cannot be made
-    /// or if nothing listens on the socket any more. The exception is a daemon that has announced that it is
-    /// stopping: the client waits for it to restart.
+    /// Sends a request, and retries after a lost connection. Fails at once if the first connection cannot be made,
+    /// or if nothing listens on the socket any more. However, if the daemon has announced that it is stopping, the
+    /// client waits for the daemon to restart.
     async fn send(
         &self,
         request: &connection::Request,
@@ -250,7 +250,7 @@ impl Client {
         }
     }
 
-    /// Warns once about stale answers, unless `--stale` was given.
+    /// Warns once about stale responses, unless `--stale` was given.
     fn warn_if_stale(&self, headers: &HeaderMap, query: Query<'_>) {
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let is_wanted = query.iter().any(|(key, _)| *key == "stale");

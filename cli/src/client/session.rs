@@ -24,7 +24,7 @@ impl Client {
     /// Starts a session. Dropping the session ends the program or connection at the remote end.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
+    /// When the API refuses the request, with the matching exit code. `Exit::Unreachable` if no node responds.
     pub(crate) async fn open_session<B: Serialize + Sync>(
         &self,
         path: &str,
@@ -57,7 +57,7 @@ impl Client {
     }
 }
 
-/// The error of a connection that ended too early.
+/// The error for a connection that was closed too early.
 pub(crate) fn lost(why: &str) -> Failure {
     Failure::new(Exit::Unreachable, format!("the connection to the node was lost: {why}"))
 }

@@ -10,16 +10,16 @@ use crate::exit::Failure;
 use crate::hosting::{backend, systemd, upgrade};
 use crate::output;
 
-/// Run the node of a data directory; `init` and `join` start this
+/// Run the node of a data directory; `init` and `join` start this command
 ///
 /// Runs until SIGTERM or SIGINT. Tasks continue without the daemon, and the next daemon takes them
 /// over. When the machine shuts down, the daemon stops its tasks (stop signal, grace period,
 /// --post), and the next daemon starts them again. SWARM_LOG sets the log level on stderr (default:
 /// info).
 ///
-/// A start that fails for a temporary reason is retried, and the log names the reason: a missing address, a port
-/// in use (for 10 s), a data directory that is not mounted (for 30 s), a full or read-only disk. Other failures
-/// end the daemon with exit code 1.
+/// If the start fails for a temporary reason, the daemon logs the reason and retries. Temporary reasons are a
+/// missing address, a port in use (retried for 10 s), a data directory that is not mounted (retried for 30 s), and
+/// a full or read-only disk. On any other failure, the daemon exits with code 1.
 ///
 /// --advertise-addr, --generic-resource, --device and --engine-label change the node's stored
 /// settings.

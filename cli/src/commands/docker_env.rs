@@ -26,7 +26,7 @@ impl DockerEnv {
         let socket = global.endpoint()?.socket().with_file_name(SOCKET_NAME);
         let path = socket.display().to_string().replace('\'', r"'\''");
         line(&format!("export DOCKER_HOST='unix://{path}'"))?;
-        // The node serves the API of Docker's classic builder, not BuildKit.
+        // Disable BuildKit, because the node serves only the API of Docker's classic builder.
         line("export DOCKER_BUILDKIT=0")?;
         // These variables would take precedence over `DOCKER_HOST`, or make the client use TLS on the socket.
         line("unset DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH")

@@ -20,10 +20,9 @@ use crate::output::{inspect, line, table};
 
 /// Check whether this machine is ready for a node, and show how to fix problems
 ///
-/// Checks the kernel, cgroups, the disk of the data directory (a few KiB are written and synced
-/// there), the node's port, the packet size of the network, and the clock. Works with and without a
-/// daemon, also before `init` or `join`; run it as the daemon's user. Exit code 1 if a finding is
-/// BAD.
+/// Checks the kernel, cgroups, the disk of the data directory (by writing and syncing a few KiB), the node's port,
+/// the packet size of the network, and the clock. The command works with or without a daemon, even before `init`
+/// or `join`. Run it as the daemon's user. The exit code is 1 if a finding is BAD.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm doctor\n  \
@@ -80,12 +79,12 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
     Ok(Inputs { data_dir, listen, is_running, now: now(), peers, impersonated, rival })
 }
 
-/// The clocks of the other nodes; none if the daemon is an older version.
+/// The clocks of the other nodes. The list is empty if the daemon is an older version.
 async fn clocks(client: &Client) -> Vec<PeerClock> {
     client.get("/v1/clocks", &[]).await.unwrap_or_default()
 }
 
-/// A table of the findings, and below it how to fix them.
+/// A table of the findings, followed by advice on how to fix them.
 fn screen(findings: &[Finding]) -> String {
     let rows: Vec<Vec<String>> = findings
         .iter()

@@ -23,9 +23,9 @@ const RESUME_PAUSE: Duration = Duration::from_millis(200);
 
 /// Show events of the cluster as they happen
 ///
-/// Shows new events until Ctrl-C; with --since also earlier ones. Prints JSON lines if stdout is not a terminal.
-/// To continue after an event, pass its Cursor to --since; to continue after all events of a revision, pass the
-/// revision.
+/// Shows new events until Ctrl-C. With --since, also shows earlier events. Prints JSON lines if stdout is not a
+/// terminal. To continue after an event, pass its Cursor to --since; to continue after all events of a revision,
+/// pass the revision.
 ///
 /// The attribute `by` is the user who made the change. The attribute `labels` lists the changed labels of a node
 /// (+zone=b -rack). `--filter service=NAME` also finds removed services. Each node keeps the newest 4096 events;
@@ -110,7 +110,7 @@ impl Events {
     }
 }
 
-/// Whether `text` is a revision or a cursor. A number that is too long for a revision is a time.
+/// Whether `text` is a revision or a cursor. A number that is too long for a revision is treated as a timestamp.
 fn is_place(text: &str) -> bool {
     let (revision, number) = text.split_once('.').unwrap_or((text, "0"));
     revision.len() < 9 && revision.parse::<u64>().is_ok() && number.parse::<u64>().is_ok()

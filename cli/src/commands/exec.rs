@@ -22,8 +22,8 @@ use crate::output::terminal::{self, RawTerminal};
 /// Run a command in a running task
 ///
 /// The command runs on the task's node, with the task's limits, user, directory, environment and host name. The
-/// command ends when the task or `swarm exec` ends. The exit code is that of the command; 126 if it
-/// cannot be executed, 127 if it does not exist, 128 + N if signal N ended it.
+/// command is stopped when the task or `swarm exec` exits. `swarm exec` returns the command's exit code, or 126 if
+/// the command cannot be executed, 127 if it does not exist, and 128 + N if signal N killed it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm exec web.1 ps aux\n  \
@@ -61,8 +61,8 @@ impl Exec {
     /// Runs the command until it exits.
     ///
     /// # Errors
-    /// The exit code of the program if it is not 0; the refusal of the API; `Exit::Unreachable` if no node
-    /// answers.
+    /// When the program's exit code is not 0, when the API refuses the request, or when no node responds
+    /// (`Exit::Unreachable`).
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.tty && self.interactive && !terminal::is_input() {
             let hint = "leave out -t, or run the command on a terminal";
@@ -116,7 +116,7 @@ async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Fai
     let result = async {
         loop {
             match reader.next().await {
-                // If stdout blocks, it only occupies a thread, so signals are still handled.
+                // Output is written on a separate thread, so signals are still handled if stdout blocks.
                 Ok(Some(Chunk::Output(data))) => {
                     Blocking::Threads.run(move || output::raw(&data)).await?;
                 }

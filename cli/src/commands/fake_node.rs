@@ -25,8 +25,9 @@ pub(super) struct FakeNode {
 }
 
 impl FakeNode {
-    /// `answer` is called with the method and the target, like `GET /v1/info`. An answer with a `Code` and no
-    /// `State` is sent as an error. For a service's progress, the answer may be an array of lines.
+    /// Starts a fake node that calls `answer` with the method and target of each request, like `GET /v1/info`. A
+    /// returned value that has a `Code` but no `State` is sent as an error. For a service's progress, the value
+    /// may be an array of lines.
     pub(super) fn new(answer: impl Fn(&str) -> Value + Send + 'static) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let endpoint = Endpoint::of_data_dir(dir.path());
@@ -141,7 +142,7 @@ pub(super) fn task(slot: u32, state: &str) -> Value {
     })
 }
 
-/// The answer to a change that was committed at `revision`.
+/// The response to a change that was committed at `revision`.
 pub(super) fn written(revision: u64) -> Value {
     json!({"ID": "0".repeat(25), "Version": 7, "Revision": revision, "Warnings": []})
 }

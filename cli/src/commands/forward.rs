@@ -20,7 +20,7 @@ use crate::client::{Client, Session, encode};
 use crate::exit::{Exit, Failure};
 use crate::output;
 
-/// Maximum number of open connections. Further ones wait to be accepted.
+/// Maximum number of open connections. Further connections wait to be accepted.
 const CONNECTIONS_MAX: usize = 256;
 /// Pause after a failed `accept`, for example when no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -84,7 +84,7 @@ impl Forward {
         match accept(&listener, client, &path, self.ports.remote).await {}
     }
 
-    /// The API path for the service or task with this name, provided that it is running.
+    /// The API path of the service or task with this name. The service or task must be running.
     async fn find(&self, client: &Client) -> Result<String, Failure> {
         let name = encode(&self.reference);
         let filters = serde_json::json!({ "service": [self.reference] }).to_string();
@@ -122,7 +122,8 @@ async fn accept(
 ) -> Infallible {
     let (tasks, slots) = (TaskGroup::new(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     loop {
-        // The semaphore is never closed. If it were, the only effect would be an extra connection.
+        // The error is ignored, because the semaphore is never closed. Even if it were closed, the only effect
+        // would be a connection beyond the limit.
         let slot = slots.clone().acquire_owned().await.ok();
         match listener.accept().await {
             Ok((connection, _peer)) => {
@@ -163,7 +164,8 @@ async fn carry(
                 Err(_reset) => return,
             };
             if writer.send(&chunk).await.is_err() || chunk == Chunk::InputEnd {
-                // Wait here, because the receiving direction reports how the connection ends.
+                // Never return from here. The receiving direction decides when the connection has ended and
+                // reports the result.
                 std::future::pending::<()>().await;
             }
         }

@@ -31,8 +31,9 @@ use crate::output::{line, note};
 pub(crate) struct Init {
     #[command(flatten)]
     node: NodeOptions,
-    /// Make the stopped node in the data directory the cluster's only manager. Other managers are
-    /// excluded. Unlike `swarm recover`, this neither checks whether they are running nor asks for confirmation
+    /// Make the stopped node in the data directory the cluster's only manager. Other managers are excluded. Unlike
+    /// `swarm recover`, this option does not check whether other managers are running, and does not ask for
+    /// confirmation
     #[arg(long, conflicts_with_all = [
         "advertise_addr", "listen_addr", "availability", "cert_expiry", "task_history_limit",
         "snapshot_interval", "name", "generic_resources", "devices", "engine_labels", "labels", "max_voters",
@@ -106,7 +107,8 @@ impl Init {
         line(recover::text(&backend::examine(data_dir)?).trim_end())?;
         let report = backend::force(data_dir)?;
         if self.node.foreground {
-            // The data directory is kept if the start fails, unlike that of a new node.
+            // If the start fails, the data directory is kept. Only a new node's directory is removed after a
+            // failed start.
             return backend::run_daemon(data_dir, &Default::default()).await;
         }
         let client = recover::start(data_dir).await?;

@@ -18,8 +18,8 @@ use crate::output::{line, note};
 
 /// Join this machine to a cluster
 ///
-/// The token decides whether the node becomes a worker or a manager. It also identifies the
-/// cluster's certificate authority, so this machine sends secrets only to members of this cluster.
+/// The token decides whether the node becomes a worker or a manager. The token also identifies the cluster's
+/// certificate authority, so this machine sends secrets only to members of that cluster.
 ///
 /// Root on a worker can read everything that the cluster stores. If `swarm update --worker-changes` allows it,
 /// root on a worker can also change services and configs, and so run any program as any user on every node.
@@ -106,7 +106,8 @@ fn read_token(path: &Path) -> Result<JoinToken, Failure> {
     backend::token(&text_file::read(path)?).map_err(failed)
 }
 
-/// Adds a hint to `failure`: the cluster already lists the node as a member, and only a manager can remove it.
+/// Adds a hint to `failure`: the cluster already lists the node as a member, and only a manager can remove the
+/// node.
 fn member_left(failure: Failure, prepared: &Prepared) -> Failure {
     let hint = format!(
         "{failure}; the cluster lists it as a member: remove it there with `swarm node rm --force \

@@ -21,21 +21,21 @@ const LEAVE_DEADLINE: Duration = Duration::from_secs(5 * 60);
 /// Time for the daemon to exit after the node has left. Tasks that could not move still get their grace periods to
 /// stop.
 const END_DEADLINE: Duration = Duration::from_secs(5 * 60);
-/// The message that is printed after Ctrl-C. It says what continues without this command.
+/// The message that is printed after Ctrl-C. It tells the user which work continues in the background.
 const REST: &str = "the node continues to leave; if it cannot, it stays a member: see `swarm info`";
 /// Pause between checks of whether the daemon has exited.
 const END_PAUSE: Duration = Duration::from_millis(20);
 
 /// Remove this node from the cluster
 ///
-/// Moves the node's tasks to other nodes, removes the node from the cluster, ends its daemon and
-/// empties its data directory.
+/// Moves the node's tasks to other nodes, removes the node from the cluster, stops its daemon and empties its data
+/// directory.
 ///
 /// Tasks that have not moved within 30 s are stopped (stop signal, grace period, --post). The departure is
 /// completed or undone even if this command is interrupted.
 ///
-/// With --force, also removes a node whose daemon does not run. Its tasks are stopped. The cluster
-/// still lists the node: remove it there with `swarm node rm`.
+/// With --force, the command also works if the node's daemon is not running. The node's tasks are stopped, but the
+/// cluster still lists the node. Run `swarm node rm` on a manager to remove that entry.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm leave\n  \
@@ -76,8 +76,8 @@ impl Leave {
             Err(failure) => Some(failure),
         };
         progress.show("left the cluster: waiting for the daemon to exit");
-        // The daemon may serve again instead of exiting. It restarts within the same process if it learns that the
-        // cluster has excluded its node.
+        // The daemon may start serving again instead of exiting, because it restarts within the same process when
+        // it learns that the cluster has excluded the node.
         let is_unsure = unsure.is_some();
         let serves_again = || is_unsure && socket.exists();
         let ended = interrupt::watch(has_ended(info.daemon_pid, serves_again), REST).await?;
@@ -135,15 +135,15 @@ fn is_empty(data_dir: &Path) -> bool {
     )
 }
 
-/// Whether the process is running. The daemon exits only after emptying its directory. A zombie process counts as
-/// running while any of its other threads are alive, since they keep the port open.
+/// Whether the process is running. The daemon exits only after emptying its directory. A process whose main thread
+/// is a zombie counts as running while any other thread is alive, because such a thread keeps the port open.
 fn is_alive(pid: u32) -> bool {
     let stat = std::fs::read(format!("/proc/{pid}/stat"));
     stat.is_ok_and(|stat| !is_zombie(&String::from_utf8_lossy(&stat)))
 }
 
-/// Parses `/proc/PID/stat`, in which the state and the number of threads come after the process name. The name is
-/// in parentheses and may contain any character.
+/// Whether `stat`, the content of `/proc/PID/stat`, describes a zombie. The state and the number of threads come
+/// after the process name. The name is in parentheses and may contain any character.
 fn is_zombie(stat: &str) -> bool {
     let mut rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
     let state = rest.next().unwrap_or_default();

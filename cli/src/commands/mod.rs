@@ -56,7 +56,7 @@ use crate::log;
 
 /// Number of threads of a daemon. Disk I/O runs on separate threads.
 const DAEMON_THREADS: usize = 2;
-/// Stack size of these threads.
+/// Stack size of the daemon's threads.
 const DAEMON_STACK: usize = 1 << 20;
 
 /// Runs the command.

@@ -12,17 +12,17 @@ use crate::interrupt;
 use crate::output::format::Format;
 use crate::output::{inspect, line, note, table};
 
-/// Time limit for the answer. It allows for any scheduling in progress, which has to finish first.
+/// Time limit for the response. The limit is generous, because any scheduling in progress has to finish first.
 const DEADLINE: Duration = Duration::from_secs(40);
-/// The message that is printed after Ctrl-C. It says what continues without this command.
+/// The message that is printed after Ctrl-C. It tells the user which work continues in the background.
 const REST: &str = "tasks may still move without this command: see `swarm events`";
 /// Printed after Ctrl-C with `--dry-run`.
 const NO_REST: &str = "nothing was changed";
 
 /// Move tasks to more suitable nodes
 ///
-/// Use it after nodes have joined or come back: the cluster never moves running tasks by itself. One move can
-/// make room for another, so repeat the command until nothing moves.
+/// Use this command after nodes have joined or come back, because the cluster never moves running tasks by itself.
+/// One move can make room for another move, so repeat the command until nothing moves.
 ///
 /// Moves the tasks that benefit most, one task per service at a time. The new task starts before the old one
 /// stops. Nodes are compared by placement preferences, then by the number of tasks of the service, then by the

@@ -33,13 +33,14 @@ const WORD: &str = "recover";
 
 /// Recover the cluster after the permanent loss of most managers
 ///
-/// Makes this manager the only voter and excludes the managers that do not answer. First shows what state this
-/// node has and what would be lost, and asks for confirmation. Running tasks are not restarted. Workers and
-/// reachable managers follow this manager automatically. Excluded managers are fenced when they come back: they
-/// cannot form a second cluster.
+/// Makes this manager the only voter and excludes the managers that do not answer. The command first shows this
+/// node's state and the changes that would be lost, and asks for confirmation. Running tasks are not restarted.
+/// Workers and reachable managers follow this manager automatically. Excluded managers are fenced when they come
+/// back, so they cannot form a second cluster.
 ///
-/// Run it on the remaining manager with the highest revision. The command fails if a majority of the managers
-/// answers. If the daemon is stopped, the command starts it and gives it ten seconds to find other managers.
+/// Run the command on the surviving manager with the highest revision. The command fails if a majority of the
+/// managers answers. If the daemon is stopped, the command starts the daemon and waits ten seconds for it to find
+/// other managers.
 ///
 /// --format prints the report as JSON or with a template, and recovers only with --yes.
 #[derive(Debug, Args)]
@@ -125,8 +126,8 @@ async fn answers(client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// Starts the stopped node, because only a running node can tell whether other managers are reachable. Returns
-/// what the data directory contains.
+/// Starts the stopped node, because only a running node can tell whether other managers are reachable. Returns a
+/// report on the content of the data directory.
 async fn wake(data_dir: &Path) -> Result<RecoveryReport, Failure> {
     // If it is already clear that the recovery will be refused, the daemon stays stopped.
     let held = backend::examine(data_dir)?;
@@ -169,7 +170,8 @@ pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
     )
 }
 
-/// Starts the daemon of a stopped node. The data directory is kept if the start fails, unlike that of a new node.
+/// Starts the daemon of a stopped node. If the start fails, the data directory is kept. Only a new node's
+/// directory is removed after a failed start.
 pub(crate) async fn start(data_dir: &Path) -> Result<Client, Failure> {
     let mut daemon = launch::start(data_dir, true)?;
     launch::wait_until_serving(&mut daemon, data_dir).await

@@ -18,7 +18,7 @@ use crate::output::{inspect, line, table};
 
 /// Show the cluster on one screen
 ///
-/// Without a quorum, no leader is shown, and nodes that this one cannot reach are Unknown. LAG is unknown for
+/// Without a quorum, no leader is shown, and nodes that this node cannot reach are Unknown. LAG is unknown for
 /// replicas that do not answer. Disk writes are averaged over the last hour.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \

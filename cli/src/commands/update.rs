@@ -14,8 +14,8 @@ use crate::output;
 
 /// Change the settings of the cluster
 ///
-/// Changes the given settings of `swarm init`. Voters are the managers that commit every change. There is an odd
-/// number of voters, and the cluster works as long as more than half of them are available.
+/// Changes settings that were made with `swarm init`. Voters are the managers that commit every change. There is
+/// an odd number of voters, and the cluster works as long as more than half of the voters are available.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm update --max-voters 3\n  \

@@ -20,7 +20,7 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    /// Shows both versions. The daemon's is omitted if it does not answer.
+    /// Shows both versions. The daemon's version is omitted if the daemon does not respond.
     ///
     /// # Errors
     /// When the template is invalid.

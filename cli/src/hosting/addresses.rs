@@ -90,7 +90,7 @@ pub(crate) fn ip_of(
         })
 }
 
-/// The machine's address that other nodes can reach. Fails unless there is exactly one.
+/// The machine's address that other nodes can reach. Fails unless there is exactly one such address.
 fn only_candidate(machine: &[InterfaceAddress]) -> Result<IpAddr, Failure> {
     let outer = |address: &&InterfaceAddress| {
         address.is_global

@@ -9,8 +9,8 @@ use std::process::Command;
 
 const OPTION: &[u8] = b"--token";
 
-/// Executes the program again in the same process, with the token on stdin and `--token-file -` instead of
-/// `--token TOKEN`. Returns only if there is no such option, or if the program cannot be executed.
+/// Re-executes the program in the same process, with `--token-file -` instead of `--token TOKEN` and with the
+/// token on stdin. Returns only if there is no `--token` option, or if the exec fails.
 pub(crate) fn hide_token() {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     if let Some(token) = take_token(&mut arguments) {

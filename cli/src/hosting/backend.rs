@@ -98,7 +98,7 @@ fn unrecovered(error: &RecoverError) -> Failure {
     Failure::new(exit, chain(error))
 }
 
-/// Fails if the cluster of the backup still runs, because restoring the backup would end that cluster.
+/// Fails if the original cluster is still running, because restoring the backup would shut that cluster down.
 ///
 /// # Errors
 /// The message names the leader that answered.
@@ -187,7 +187,7 @@ async fn check_stopped(data_dir: &Path, then: &str) -> Result<(), Failure> {
 /// Changes the advertised address of a stopped node.
 ///
 /// # Errors
-/// When its daemon runs, or its settings cannot be written.
+/// When the node's daemon is running, or the settings cannot be written.
 pub(crate) async fn readdress(data_dir: &Path, addr: &LocalAddress) -> Result<(), Failure> {
     check_stopped(data_dir, "give --advertise-addr again").await?;
     let ip = addresses::ip_of(addr, &interfaces::list().unwrap_or_default())?;
@@ -199,8 +199,8 @@ pub(crate) async fn readdress(data_dir: &Path, addr: &LocalAddress) -> Result<()
     address::choose(data_dir, ip, addr.port).map_err(|error| Failure::failed(chain(&error)))
 }
 
-/// Runs the daemon of a data directory until SIGTERM or SIGINT. Its tasks keep running, unless the machine shuts
-/// down. In that case they are stopped, and the next daemon starts them again.
+/// Runs the daemon of a data directory until SIGTERM or SIGINT. The node's tasks keep running afterwards. If the
+/// machine is shutting down, however, the tasks are stopped, and the next daemon starts them again.
 ///
 /// # Errors
 /// The reason why the daemon could not start or had to stop.
@@ -223,7 +223,8 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
         Some(ended) => ended,
         None => {
             stop.cancel();
-            // The node stops first, so that the cluster does not see the tasks exit and treat that as a crash.
+            // The node stops before its tasks, so that the cluster does not see the tasks exit and mistake the
+            // exits for crashes.
             let (ended, shuts_down) = tokio::join!(node, power::is_shutting_down());
             if shuts_down && !matches!(ended, Ok(Ended::Left)) {
                 power::extend_stop(shut_down_tasks(data_dir)).await;
@@ -249,10 +250,10 @@ async fn shut_down_tasks(data_dir: &Path) {
     }
 }
 
-/// Stops all tasks of a stopped node. Its next daemon starts them again.
+/// Stops all tasks of a stopped node. The node's next daemon starts the tasks again.
 ///
 /// # Errors
-/// When its daemon runs, or a task cannot be stopped.
+/// When the node's daemon is running, or a task cannot be stopped.
 pub(crate) async fn stop_for_now(data_dir: &Path) -> Result<(), Failure> {
     check_stopped(data_dir, "its tasks").await?;
     process_runtime(data_dir)?.shut_down().await.map_err(|error| failed(&error))
@@ -272,8 +273,8 @@ fn failed(error: &dyn std::error::Error) -> Failure {
 
 /// Clears the data directory of a node that never served.
 pub(crate) fn discard(data_dir: &Path) {
-    // The directory was empty or missing before, so everything in it can go. Errors are ignored: the next attempt
-    // to create a node reports any files that remain.
+    // The directory was empty or missing before, so everything in it can be deleted. Errors are ignored: the next
+    // attempt to create a node reports any files that remain.
     let _emptied = setup::directory_lock::clear(data_dir);
     let _removed = std::fs::remove_dir(data_dir);
 }

@@ -11,7 +11,7 @@ use swarm_node::setup::directory_lock::DAEMON_LOG;
 use swarm_runtime::blocking::Blocking;
 use tokio::time::sleep;
 
-/// Maximum size in bytes. A longer log loses its oldest lines.
+/// Maximum size of the log in bytes. Beyond this size, the oldest lines are removed.
 const BYTES_MAX: u64 = 8 << 20;
 /// Number of bytes that are kept when the log is shortened.
 const BYTES_KEPT: u64 = 2 << 20;
@@ -23,7 +23,8 @@ const TAIL: u64 = 16 * 1024;
 /// Number of lines that are shown if the log contains no error.
 const LINES: usize = 3;
 
-/// The last error in the log of this data directory, or else its last lines. Empty without a log.
+/// The last error in the log of this data directory. If the log has no error, returns its last lines. Empty if
+/// there is no log.
 pub(crate) fn last_error(data_dir: &Path) -> String {
     let read = || -> io::Result<Vec<u8>> {
         let mut file = File::open(data_dir.join(DAEMON_LOG))?;

@@ -1,4 +1,4 @@
-//! Starts a node's daemon in the background and waits until it serves.
+//! Starts a node's daemon in the background and waits until the daemon serves requests.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -31,8 +31,8 @@ pub(crate) enum Daemon {
     Unit,
 }
 
-/// Starts the daemon of a prepared data directory. It becomes a systemd unit if `use_systemd` is set and systemd
-/// is running. Otherwise, it runs in its own session and logs to `daemon.log`.
+/// Starts the daemon of a prepared data directory. The daemon becomes a systemd unit if `use_systemd` is set and
+/// systemd is running. Otherwise, the daemon runs in its own session and logs to `daemon.log`.
 ///
 /// # Errors
 /// When the daemon cannot be started.
@@ -48,7 +48,7 @@ pub(crate) fn start(data_dir: &Path, use_systemd: bool) -> Result<Daemon, Failur
 /// Starts `program` as the daemon of a data directory, in a session of its own.
 ///
 /// # Errors
-/// When it cannot be started.
+/// When the program cannot be started.
 pub(crate) fn start_process(program: &Path, data_dir: &Path) -> Result<Child, Failure> {
     Command::new(program)
         .args(arguments(data_dir))
@@ -68,7 +68,7 @@ pub(crate) fn arguments(data_dir: &Path) -> [&OsStr; 4] {
 /// Opens the log of a data directory's daemon for writing.
 ///
 /// # Errors
-/// When it cannot be opened.
+/// When the log cannot be opened.
 pub(crate) fn open_log(data_dir: &Path) -> Result<File, Failure> {
     let log = data_dir.join(DAEMON_LOG);
     // Only the owner may read the log, since it contains errors of tasks.

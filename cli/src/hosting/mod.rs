@@ -1,5 +1,5 @@
-//! Manages nodes on this machine: prepares a data directory, starts the daemon, waits until it serves, and cleans
-//! up.
+//! Manages nodes on this machine: prepares a data directory, starts the daemon, waits until the daemon serves
+//! requests, and cleans up.
 
 pub(crate) mod addresses;
 pub(crate) mod arguments;

@@ -1,4 +1,5 @@
-//! Starts the node of a prepared data directory, in the background or in this process, and waits until it serves.
+//! Starts the node of a prepared data directory, in the background or in this process, and waits until the node
+//! serves requests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -56,7 +57,8 @@ pub(crate) async fn until_ready(client: &Client) {
     }
 }
 
-/// Runs the daemon in this process until the daemon is stopped. `announce` is called once the daemon serves.
+/// Runs the daemon in this process until the daemon is stopped. `announce` is called once the daemon serves
+/// requests.
 ///
 /// # Errors
 /// The reason why the daemon stopped or the announcement failed. A node that never served is removed again.

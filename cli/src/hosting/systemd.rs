@@ -1,4 +1,4 @@
-//! The systemd unit of a node. It is created when root starts a node on a machine with systemd.
+//! The systemd unit of a node. The unit is created when root starts a node on a machine with systemd.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -80,7 +80,7 @@ fn plain(path: &Path) -> String {
     path.to_string_lossy().replace('%', "%%")
 }
 
-/// The mount units for a directory and all its parents, whether they exist or not.
+/// The names of the mount units for a directory and all its parents. The units need not exist.
 ///
 /// `RequiresMountsFor=` would cover the same units, but is too strict. With that setting, systemd would never
 /// start the daemon if a disk appeared late, and would stop the daemon permanently if a disk briefly disappeared.
@@ -240,8 +240,8 @@ pub(crate) fn renew(program: &Path, data_dir: &Path) -> Result<String, Failure> 
     write(program, data_dir).map(|()| unit_name(data_dir))
 }
 
-/// Writes the unit and makes systemd load it. If a package has installed a unit with the same content, that unit
-/// is used instead, since the package keeps it up to date.
+/// Writes the unit and makes systemd load it. If a package has installed a unit with the same content, the
+/// packaged unit is used instead, because the package keeps that unit up to date.
 fn write(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     let (path, text) = (unit_path(data_dir), unit(program, data_dir));
     if fs::read_to_string(packaged(data_dir)).is_ok_and(|packaged| packaged == text) {
@@ -277,7 +277,8 @@ pub(crate) fn remove(data_dir: &Path) {
     if !has_unit {
         return;
     }
-    // Errors are ignored here: the node is removed already, and the next `systemctl` reports them.
+    // Errors are ignored here, because the node has already been removed. The next `systemctl` call reports any
+    // problem.
     let _disabled = systemctl(&["disable", "--now", &unit_name(data_dir)]);
     let _removed = fs::remove_file(&path);
     let _reloaded = systemctl(&["daemon-reload"]);

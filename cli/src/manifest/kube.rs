@@ -53,8 +53,8 @@ pub(crate) fn files(path: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Fai
 /// The objects in the texts of files.
 ///
 /// # Errors
-/// The first mistake of each file. Files without any object are an error, too, and so are objects
-/// outside a given `namespace`.
+/// The first mistake of each file. A file without objects is an error. If `namespace` is given, an object in
+/// another namespace is also an error.
 pub(crate) fn objects(
     texts: &[(PathBuf, String)],
     namespace: Option<&str>,
@@ -78,7 +78,7 @@ pub(crate) fn objects(
     Ok(objects)
 }
 
-/// What a translation needs to know about the cluster.
+/// Fetches the cluster state that the translation needs.
 ///
 /// # Errors
 /// When no node responds.

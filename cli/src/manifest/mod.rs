@@ -1,8 +1,8 @@
 //! Reads files that declare services, configs, secrets, volumes and networks, in JSON, YAML or TOML, with the
 //! field names of the API.
 //!
-//! The parsers of all formats return the same tree, which `typed` converts to the API's types. No node is needed
-//! for that: `POST /v1/apply` resolves names and compares the file with the cluster.
+//! The parsers of all formats return the same tree, which `typed` converts to the API's types. Reading a file
+//! needs no node. Names are resolved later by `POST /v1/apply`, which also compares the file with the cluster.
 
 pub(crate) mod kube;
 #[cfg(test)]
@@ -150,7 +150,8 @@ fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequ
     Ok(declared)
 }
 
-/// Converts objects whose keys are names, as in Compose files (`secrets: {db: {file: db.txt}}`), to lists.
+/// Converts objects that are keyed by name to lists. Compose files use the keyed form: `secrets: {db: {file:
+/// db.txt}}`.
 ///
 /// # Errors
 /// The line of an entry whose value is not an object with fields.

@@ -1,4 +1,4 @@
-//! Tests with files in all three formats, and with the messages for invalid ones.
+//! Tests files in all three formats, and the error messages for invalid files.
 
 use super::*;
 

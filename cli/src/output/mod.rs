@@ -13,8 +13,8 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::exit::Failure;
 
-/// Writes text for users to stdout. Untrusted text in it has to be passed through [`escape::one_line`], since a
-/// line break could fake a line of output.
+/// Writes text for users to stdout. Any untrusted part of the text must first be passed through
+/// [`escape::one_line`], because a line break could fake a line of output.
 ///
 /// # Errors
 /// When stdout is closed, or the disk behind a redirection is full.

@@ -1,8 +1,8 @@
 //! Shows the progress of a waiting command. On a terminal, one line is updated in place. Without a terminal, that
 //! line is not shown.
 //!
-//! Each reason why no task is running yet is printed once, even without a terminal. All texts are reduced to one
-//! line, since they may contain errors from tasks.
+//! Messages that explain why no task is running yet are printed once each, even without a terminal. All texts are
+//! reduced to one line, because they may contain errors from tasks.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! Prepares environment variables and arguments for the screen: hides secrets, which it recognises by their names,
-//! and shows templates as they were written.
+//! Prepares environment variables and arguments for display. Secret values, which are recognised by their names,
+//! are hidden. Templates are shown as they were written.
 //!
-//! JSON output keeps all values, because clients write back what they read.
+//! JSON output keeps all values, because clients may send that output back in an update.
 
 use swarm_model::template::written;
 

@@ -1,4 +1,4 @@
-//! The certificate authorities (CAs) that a node trusts. There are several while the cluster's CA is being
+//! The certificate authorities (CAs) that a node trusts. A node trusts several CAs while the cluster's CA is being
 //! replaced.
 
 use std::path::Path;
@@ -20,17 +20,17 @@ pub struct Authorities {
     /// The current CA, followed by the earlier CAs that are still trusted. An earlier CA stays trusted while some
     /// members have certificates that it signed.
     pub trusted: Vec<Vec<u8>>,
-    /// A cross-certificate for each CA after the first, signed by that CA's predecessor; newest first. They let a
-    /// node that only knows an earlier CA verify certificates from the current CA.
+    /// A cross-certificate for each CA after the first, newest first. Each is signed by the preceding CA. With
+    /// these certificates, a node that knows only an earlier CA can verify certificates from the current CA.
     pub bridges: Vec<Vec<u8>>,
-    /// The previous CA. A new node may have a join token for that CA. The certificate lets such a node tell that
-    /// it has reached the right cluster, and that its token is outdated.
+    /// The previous CA's certificate. A new node may still have a join token for that CA. This certificate lets
+    /// such a node recognise that it has reached the right cluster but has an outdated token.
     pub replaced: Option<Vec<u8>>,
 }
 
 impl Authorities {
-    /// Whether these CAs should replace `known` on a node. A retired CA never becomes trusted again, even if a
-    /// node has just started and its replica still lists that CA.
+    /// Whether these CAs should replace `known` on a node. A retired CA never becomes trusted again, even if the
+    /// node has just started and its outdated replica still lists that CA.
     pub fn supersede(&self, known: &Self) -> bool {
         match (self.trusted.first(), known.trusted.first()) {
             (None, _) => false,

@@ -91,7 +91,7 @@ impl NodeCertificate {
     }
 }
 
-/// The public key with these bytes. The CA signs no certificate for a key of another kind.
+/// The Ed25519 public key with these bytes. The CA signs certificates only for Ed25519 keys.
 pub(super) fn ed25519(bytes: &[u8]) -> Result<PublicKey, Error> {
     let bytes = bytes.try_into();
     let bytes = bytes.map_err(|_length| Error::certificate(WHAT, "its key is not Ed25519"))?;
@@ -109,7 +109,7 @@ fn created(ca: &[u8]) -> Result<Timestamp, Error> {
     Ok(issued_at(&parse(ca)?))
 }
 
-/// Whether one CA (DER) was created before another one of the same cluster.
+/// Whether the CA `ca` was created before the CA `than`. Both are DER certificates of the same cluster.
 pub fn is_older(ca: &[u8], than: &[u8]) -> bool {
     matches!((created(ca), created(than)), (Ok(ca), Ok(than)) if ca < than)
 }

@@ -1,4 +1,5 @@
-//! The identity of this node in one file: its key, its certificate, and the CA that signed it.
+//! The identity of this node, stored in one file: the node's key, the node's certificate, and the certificate of
+//! the issuing CA.
 
 use std::path::Path;
 
@@ -52,8 +53,8 @@ impl Identity {
     /// holds the node's certificate followed by the new CA's certificate.
     ///
     /// # Errors
-    /// When the certificate is for another key, node or cluster, when the CA did not sign it, or when the CA is
-    /// older than the one that this node knows.
+    /// When the certificate is for another key, node or cluster, when the CA did not sign the certificate, or when
+    /// the CA is older than this node's current CA.
     pub fn renewed(&self, mut certificate: Vec<u8>) -> Result<Self, Error> {
         let ca = certificate.split_off(certificate::length(&certificate)?);
         let ca = if ca.is_empty() { self.ca.clone() } else { ca };
@@ -81,9 +82,10 @@ impl Identity {
         &self.authorities
     }
 
-    /// The CAs (DER) whose certificates this node accepts. These are normally the cluster's CAs, as far as this
-    /// node knows them. If the node's own certificate is from a CA that is newer than all known CAs, the node was
-    /// offline when the CA was replaced. In that case, the node accepts only the newer CA.
+    /// The CAs (DER) whose certificates this node accepts. Normally, the result is the node's list of the
+    /// cluster's CAs. That list is outdated if the node's own certificate is from a CA that is newer than all
+    /// listed CAs, which happens if the node was offline during a CA replacement. In that case, the node accepts
+    /// only the newer CA.
     pub(crate) fn roots(&self) -> Vec<Vec<u8>> {
         let Some(present) = self.authorities.trusted.first() else { return vec![self.ca.clone()] };
         if is_older(present, &self.ca) {
@@ -93,9 +95,9 @@ impl Identity {
         }
     }
 
-    /// The certificate chain (DER) that this node presents. It consists of the node's own certificate, its CA's
-    /// certificate, and the certificates that link earlier CAs to the current one. The CA's certificate is for
-    /// joining nodes, which only know the CA's digest.
+    /// The certificate chain (DER) that this node presents. The chain consists of the node's own certificate, the
+    /// CA's certificate, and the cross-certificates from earlier CAs to the current CA. The CA's certificate is
+    /// included for joining nodes, which know only the CA's digest.
     pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
         let Authorities { bridges, replaced, .. } = &self.authorities;
         let own = [&self.certificate, &self.ca].into_iter();
@@ -112,7 +114,7 @@ impl Identity {
         self.contents.node_id
     }
 
-    /// The node's role when the certificate was issued; the member list may have a newer one.
+    /// The node's role when the certificate was issued. The member list may have a newer role.
     pub fn role(&self) -> Role {
         self.contents.role
     }
@@ -132,7 +134,7 @@ impl Identity {
         &self.key
     }
 
-    /// The public part of the key, by which the other members recognise the node.
+    /// The public key. The other members use it to recognise the node.
     pub fn public_key(&self) -> PublicKey {
         self.contents.public_key
     }

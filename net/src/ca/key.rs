@@ -34,14 +34,14 @@ impl NodeKey {
     /// Reads a PKCS #8 key.
     ///
     /// # Errors
-    /// When it is not an Ed25519 key.
+    /// When `pkcs8` is not an Ed25519 key.
     pub fn from_pkcs8(pkcs8: &[u8]) -> Result<Self, Error> {
         let key = Self { pkcs8: Zeroizing::new(pkcs8.to_vec()) };
         key.pair().map(|_usable| key)
     }
 
-    /// A certificate request (DER). It proves possession of the key; the issuer decides the node's id and
-    /// role.
+    /// A certificate request (DER). The request only proves possession of the key. The issuer decides the node's
+    /// id and role.
     ///
     /// # Errors
     /// When the key cannot sign.

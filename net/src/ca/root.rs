@@ -64,7 +64,8 @@ impl Root {
         Self::from_parts(certificate.der().to_vec(), key)
     }
 
-    /// Creates the CA that replaces this one. The new certificate always has a later date than the current one.
+    /// Creates the CA that replaces this CA. The new certificate always has a later date than the current
+    /// certificate.
     ///
     /// # Errors
     /// The same as for [`Root::create`].
@@ -72,14 +73,15 @@ impl Root {
         Self::create(self.cluster_id, now.max(self.created_at.after(Duration::from_secs(1))))
     }
 
-    /// Signs the certificate of `next` (DER), so that nodes that only know this CA can check certificates of
-    /// `next`.
+    /// Returns a cross-certificate (DER) for `next`, signed by this CA. With it, nodes that know only this CA can
+    /// verify certificates that `next` issues.
     ///
     /// # Errors
     /// When the keys cannot be used.
     pub fn vouch(&self, next: &Self) -> Result<Vec<u8>, Error> {
         let mut params = authority(self.cluster_id, self.created_at)?;
-        // There may be further CAs between `next` and a node's certificate.
+        // The path length is unconstrained, because there may be further CAs between `next` and a node's
+        // certificate.
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let signed = params
             .signed_by(&next.key.pair()?, &self.issuer)
@@ -198,9 +200,9 @@ impl Root {
         Ok(signed.der().to_vec())
     }
 
-    /// Authenticates a node that has no valid certificate, and returns the node that `certificate` (DER) names.
-    /// This CA must have signed the certificate, and `request` (DER) must be signed with the certificate's key.
-    /// The certificate may have expired.
+    /// Authenticates a node that has no valid certificate, and returns the node id in `certificate` (DER). The
+    /// certificate may have expired, but this CA must have signed it. `request` (DER) must be signed with the
+    /// certificate's key.
     ///
     /// # Errors
     /// When the certificate or the request is malformed, another CA signed the certificate, or the keys differ.
@@ -222,7 +224,7 @@ impl Root {
     /// Decodes the output of [`Root::to_pem`].
     ///
     /// # Errors
-    /// When it is damaged, or certificate and key do not match.
+    /// When `text` is damaged, or the certificate and the key do not match.
     pub fn from_pem(text: &str) -> Result<Self, Error> {
         let parts = pem::parse_many(text).map_err(|error| Error::certificate(WHAT, error))?;
         match &parts[..] {
@@ -270,8 +272,9 @@ fn authority(cluster_id: ClusterId, created_at: Timestamp) -> Result<Certificate
     Ok(params)
 }
 
-/// Returns the node and the key in `certificate` (DER), provided that `request` (DER) is signed with that key.
-/// Does not check who has signed the certificate: the caller has to know the key, or use [`Root::holder`].
+/// Returns the node id and the key in `certificate` (DER), provided that `request` (DER) is signed with that key.
+/// The certificate's signature is not checked. The caller must either compare the key with a known key, or use
+/// [`Root::holder`] instead.
 ///
 /// # Errors
 /// When the certificate or the request is malformed, or the keys differ.

@@ -1,9 +1,9 @@
 //! Encryption of small values that are stored where other nodes can read them.
 //!
 //! A sealed value is `format u8, salt 16, ciphertext and tag of ChaCha20-Poly1305`. Each value has its own
-//! encryption key, derived from the sealing key and the salt. The salt is an HMAC of context and data. The result
-//! therefore does not depend on random numbers or counters. Two sealed values are equal only if both their data
-//! and their context are equal.
+//! encryption key, derived from the sealing key and the salt. The salt is an HMAC of the context and the data, so
+//! sealing needs no random numbers or counters. Two sealed values are equal only if both their data and their
+//! context are equal.
 
 use std::fmt;
 

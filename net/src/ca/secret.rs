@@ -1,4 +1,5 @@
-//! The secret that managers share. The secrets of join tokens are derived from it, and are never stored.
+//! The secret that managers share. The secrets in join tokens are derived from this cluster secret, and are never
+//! stored.
 
 use std::fmt;
 
@@ -38,8 +39,9 @@ impl ClusterSecret {
         &self.0
     }
 
-    /// The secret part of the token for `role`; it differs for each `rotation`. Anyone who has the cluster secret
-    /// can derive it for any rotation. [`ClusterSecret::drawn_secret`] does not have this weakness.
+    /// The secret part of the token for `role`. The result differs for each `rotation`. Anyone who has the cluster
+    /// secret can derive the token secret for any rotation. [`ClusterSecret::drawn_secret`] does not have this
+    /// weakness.
     pub fn token_secret(&self, role: Role, rotation: u64) -> [u8; 16] {
         self.derive(&[b"join token 1\0", role_word(role).as_bytes(), &rotation.to_be_bytes()])
     }

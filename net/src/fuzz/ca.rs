@@ -28,7 +28,7 @@ pub(super) const REQUEST: Target = Target::new("net.certificate-request", issue,
 });
 /// The CA's file, which managers also send to each other.
 pub(super) const ROOT: Target = Target::new("net.ca-file", root_file, || vec![ROOT_PEM.into()]);
-/// The file with CAs that may replace the present one.
+/// The file with the CAs that may replace the current CA.
 pub(super) const ROOTS: Target = Target::new(
     "net.ca-next-file",
     |bytes| std::str::from_utf8(bytes).is_ok_and(|text| Root::all_from_pem(text).is_ok()),

@@ -1,4 +1,4 @@
-//! Fuzz targets for the headers of requests, answers and messages, and for hellos and refusals.
+//! Fuzz targets for the headers of requests, responses and stream messages, and for hellos and refusals.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) const REQUEST: Target = Target::new("net.request-head", request, || {
     };
     Method::ALL.iter().map(head).collect()
 });
-/// An answer's or a message's header.
+/// The header of a response or of a stream message.
 pub(super) const ANSWER: Target = Target::new("net.answer-head", answer, || {
     let done = wire::encode_answer(Status::Done, 300).expect("is short").to_vec();
     vec![done, wire::encode_message(7).expect("is short").to_vec()]
@@ -35,7 +35,7 @@ pub(super) const HELLO: Target = Target::new("net.hello", message::<Hello>, || {
     };
     vec![hello("10.0.0.1:2377")(None), hello("[fe80::1]:2377")(Some(Epoch::FIRST.next(7)))]
 });
-/// An answer that refuses the request.
+/// A response that refuses the request.
 pub(super) const REFUSAL: Target = Target::new("net.refusal", message::<Refusal>, || {
     let refusal = Refusal::new(RefusalCode::NotLeader, "the leader is elsewhere");
     vec![frame::encode(&refusal.with_detail(Bytes::from_static(b"10.0.0.1"))).to_vec()]

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-/// Gossip's timings. All are lower bounds: a slow link or a CPU-starved node lengthens them.
+/// Gossip's timings. All timings are lower bounds: a slow link or a CPU-starved node lengthens them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GossipConfig {
     /// Interval between probes; each goes to one random peer.
@@ -14,11 +14,11 @@ pub struct GossipConfig {
     pub probe_timeout: Duration,
     /// The time that a suspected node has to refute the suspicion before it is declared down.
     pub suspicion: Duration,
-    /// Interval at which two nodes compare everything they know, with a jitter of up to 20 %.
+    /// Interval at which a node compares its full state with a peer, with a jitter of up to 20 %.
     pub sync_interval: Duration,
     /// The longest wait between two attempts to reach a known peer that is not alive.
     pub announce_interval: Duration,
-    /// Published values wait at most this long, so that several are sent together.
+    /// Maximum delay before a published value is sent. The delay lets several values be sent together.
     pub batch: Duration,
 }
 

@@ -1,5 +1,5 @@
-//! Gossip without I/O: membership and status maps. Inputs are datagrams, answers and time; outputs are datagrams,
-//! requests to sync and deadlines.
+//! The gossip state machine for membership and status maps. It does no I/O. Its inputs are datagrams, responses
+//! and the time. Its outputs are datagrams, sync requests and deadlines.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use super::packet::{Exchange, News, PIECE, Packet};
 use super::status::{Applied, Delta, Head, StatusError, StatusKey, StatusMap, StatusView};
 use crate::frame::{self, FrameError};
 
-/// With at most this many peers, a status is sent to each of them directly.
+/// If a node has at most this many peers, it sends each status directly to all of them.
 const DIRECT: usize = 8;
 /// In larger clusters, a status is sent to this many peers. Each receiver forwards the status to the same number
 /// of peers.
@@ -29,8 +29,8 @@ const FANOUT: usize = 5;
 const SYNC_BYTES: usize = 512 * 1024;
 /// Minimum time between two push/pulls with the same peer.
 const SYNC_PAUSE: Duration = Duration::from_millis(250);
-/// If this process was suspended for at least this long, its connections are replaced. The old connections could
-/// otherwise wait up to four times as long as the suspension before retransmitting lost packets.
+/// If this process was suspended for at least this long, its connections are replaced. An old connection could
+/// take up to four times the length of the suspension to retransmit lost packets.
 const SUSPENSION: Duration = Duration::from_secs(3);
 /// Maximum number of members accepted from one message. The same limit applies to heads (versions of status maps).
 const MAX_RECORDS: usize = 8192;
@@ -289,10 +289,10 @@ impl Core {
         Ok(frame::encode(&answer))
     }
 
-    /// Applies the answer to a push/pull; returns the next request if either side has more to send.
+    /// Applies the response to a push/pull. Returns the next request if either side has more to send.
     ///
     /// # Errors
-    /// When the answer is malformed. Nothing was changed.
+    /// When the response is malformed. Nothing was changed.
     pub(crate) fn sync_answer(
         &mut self,
         now: Instant,

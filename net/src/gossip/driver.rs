@@ -1,6 +1,7 @@
 //! Runs gossip: the handle for the node, the timer task, and the task for push/pulls.
 //!
-//! [`super::core`] makes all decisions, under one short lock. Its outputs are sent after the lock is released.
+//! [`super::core`] makes all decisions while holding one lock for a short time. The core's outputs are sent after
+//! the lock is released.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -25,11 +26,11 @@ use crate::transport::{Peer, Transport};
 /// Maximum number of peers queued for a push/pull. Further requests are dropped; the peer's next packet triggers a
 /// new request.
 const SYNC_QUEUE: usize = 16;
-/// Time limit for the answer to a push/pull message.
+/// Time limit for the response to a push/pull message.
 const SYNC_DEADLINE: Duration = Duration::from_secs(3);
 /// Maximum number of messages in one push/pull; the remaining data waits for the next push/pull.
 const SYNC_ROUNDS: usize = 32;
-/// Sleep time when nothing is due. It is long because every event wakes the task.
+/// How long the timer task sleeps when nothing is due. The sleep can be long because every event wakes the task.
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// Gossip on this node. Clones are handles to the same instance.
@@ -59,8 +60,8 @@ pub struct Statuses {
 impl Gossip {
     /// Starts gossip: it runs until `tasks` is shut down.
     ///
-    /// `addr` is where peers reach this node; `seed` determines which peers it probes and asks, and in which
-    /// order.
+    /// `addr` is the address at which peers reach this node. `seed` determines which peers this node probes and
+    /// syncs with, and in which order.
     pub fn start(
         config: GossipConfig,
         me: NodeId,
@@ -161,8 +162,8 @@ impl Gossip {
 }
 
 impl Statuses {
-    /// The complete maps that have changed since the last call; waits if none has changed. An empty map may belong
-    /// to a node that is gone.
+    /// The complete maps that have changed since the last call. Waits if no map has changed. An empty map may mean
+    /// that its node is gone.
     ///
     /// # Cancel safety
     /// Cancel-safe: changes that were not returned are returned by the next call.

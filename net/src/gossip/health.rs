@@ -1,12 +1,13 @@
 //! This node's confidence in its own judgement: Lifeguard's local health.
 //!
 //! A CPU-starved or isolated node receives no answers and would suspect all other nodes. Signs of a fault on this
-//! node therefore raise a score. The score lengthens this node's own probe and suspicion timeouts, never those of
-//! other nodes. Source: Dadgar, Phillips, Currey, "Lifeguard: SWIM-ing with Situational Awareness" (2018).
+//! node therefore raise a score. A higher score lengthens this node's own probe and suspicion timeouts, but never
+//! the timeouts of other nodes. Source: Dadgar, Phillips, Currey, "Lifeguard: SWIM-ing with Situational Awareness"
+//! (2018).
 
 use std::time::Duration;
 
-/// The paper's S: at the highest score, all timeouts are nine times as long.
+/// The highest score, called S in the paper. At this score, all timeouts are nine times as long.
 const MAX_SCORE: u32 = 8;
 
 /// An observation about this node's own health.
@@ -14,9 +15,10 @@ const MAX_SCORE: u32 = 8;
 pub(crate) enum Sign {
     /// A probe was answered.
     ProbeAnswered,
-    /// A probe failed. `silent` is the number of helpers that did not confirm the request to probe.
+    /// A probe failed. Helpers are the nodes that were asked to probe the same peer, and `silent` is the number of
+    /// helpers that did not confirm that request.
     ProbeFailed { silent: u32 },
-    /// Other nodes suspected this one, so its own messages were late or lost.
+    /// Other nodes suspected this node, which means that this node's messages were late or lost.
     Suspected,
     /// This process did not run when it was due.
     Stalled,
@@ -33,7 +35,7 @@ impl LocalHealth {
         let score = match sign {
             Sign::ProbeAnswered => self.score.saturating_sub(1),
             // A helper's confirmation shows that the fault is not on this node, so only silent helpers raise the
-            // score. Without helpers there is no evidence.
+            // score. If no helpers were asked, there is no evidence and the score stays the same.
             Sign::ProbeFailed { silent } => self.score + silent,
             Sign::Suspected | Sign::Stalled => self.score + 1,
         };

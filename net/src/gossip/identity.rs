@@ -1,6 +1,7 @@
-//! The identity of a gossip member: a node, its incarnation and its address. The later incarnation wins.
+//! The identity of a gossip member: a node, its incarnation and its address. A later incarnation replaces an
+//! earlier incarnation of the same node.
 //!
-//! The transport proves the node id by certificate; this module proves nothing.
+//! The transport authenticates the node id by certificate. This module does no authentication.
 
 use std::net::SocketAddr;
 
@@ -11,11 +12,11 @@ use swarm_model::id::{Incarnation, NodeId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) node: NodeId,
-    /// A random number that the process chooses. It distinguishes two processes of the same node that have not
-    /// heard of each other yet.
+    /// A random number that the process chooses. The number distinguishes two processes of the same node that do
+    /// not know of each other yet.
     pub(crate) incarnation: Incarnation,
-    /// A counter that increases when the node returns after being declared down, or when it learns of an earlier
-    /// process of its own.
+    /// A counter that orders the node's identities. It increases when the node returns after being declared down,
+    /// and when the node learns of one of its own earlier processes.
     pub(crate) bump: u32,
     /// The address that the node announces.
     pub(crate) addr: SocketAddr,

@@ -1,6 +1,6 @@
 //! The state of the other nodes according to gossip, for the rest of the program.
 //!
-//! It is a hint: the replicated state decides which nodes belong to the cluster.
+//! This state is only a hint. The replicated state decides which nodes belong to the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,9 +17,10 @@ const MAX_FORGOTTEN: usize = 4096;
 pub enum Liveness {
     /// It answers.
     Alive,
-    /// It did not answer recently, or has not sent anything yet. It has a second or two to refute the suspicion.
+    /// The node did not answer recently, or has not sent anything yet. The node has a second or two to refute the
+    /// suspicion.
     Suspect,
-    /// It has failed or is cut off.
+    /// The node has failed or is cut off.
     Down,
 }
 
@@ -28,9 +29,9 @@ pub enum Liveness {
 pub struct MemberInfo {
     /// The address that the node announces.
     pub addr: SocketAddr,
-    /// Its process; zero if the node has not sent anything yet.
+    /// The node's process; zero if the node has not sent anything yet.
     pub incarnation: Incarnation,
-    /// Whether it seems to be running.
+    /// Whether the node seems to be running.
     pub liveness: Liveness,
     /// Time of the last change of `liveness`, on this node's clock.
     pub since: Instant,
@@ -49,7 +50,7 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Adds a node of the member list that has not sent anything yet.
+    /// Adds a node that is in the member list but has not sent anything yet.
     pub(crate) fn expect(&mut self, node: NodeId, addr: SocketAddr, now: Instant) -> bool {
         if self.view.contains_key(&node) || self.forgotten.contains(&node) {
             return false;

@@ -1,5 +1,5 @@
-//! Failure detection: SWIM by foca, with Lifeguard's local health. Sans-IO: packets (`inbox`) and time in, packets
-//! and deadlines (`outputs`) out.
+//! Failure detection with SWIM, as implemented by foca, plus Lifeguard's local health. The module does no I/O: it
+//! takes packets (`inbox`) and the time, and returns packets and deadlines (`outputs`).
 //!
 //! This module adds the following to foca. Timeouts grow when this node is unhealthy ([`super::health`]) and pause
 //! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. A restarted node
@@ -35,7 +35,8 @@ pub(crate) use exchange::Record;
 
 /// Maximum size of a foca packet. The frame around it adds less than a hundred bytes.
 const MAX_PACKET: usize = 1024;
-/// The number of helpers for a failed probe. It is also the number of receivers in each round of updates.
+/// The number of helpers, which are the nodes that are asked to probe a peer that did not answer. This is also the
+/// number of receivers in each round of updates.
 const FANOUT: usize = 3;
 /// Interval at which a suspected node is notified again.
 const TELL_SUSPECT: Duration = Duration::from_millis(200);
@@ -50,9 +51,9 @@ pub(crate) type RoundTrips = Box<dyn Fn(NodeId) -> Option<Duration> + Send>;
 pub(crate) enum Mail {
     /// A foca packet.
     Swim(Bytes),
-    /// The receiver's node had an earlier process with this bump. The receiver must choose a higher bump.
+    /// An earlier process of the receiving node used this bump. The receiver must choose a higher bump.
     Superseded { bump: u32 },
-    /// Confirms that the request to help with this probe arrived.
+    /// Confirms that the sender has received the request to help with this probe.
     Heard { probe: u8 },
     /// The receiver is suspected. It should refute the suspicion with a count higher than `refutations`.
     Suspected { refutations: u16 },
@@ -97,8 +98,8 @@ pub(crate) struct Swim {
 fn foca_config(config: &GossipConfig) -> foca::Config {
     let few = NonZeroUsize::new(FANOUT).expect("not zero");
     foca::Config {
-        // foca only needs these durations to be in the right order. The real durations are chosen when this module
-        // schedules a timer.
+        // foca only needs these durations to be ordered correctly relative to each other. The real durations are
+        // chosen when this module schedules a timer.
         probe_period: config.probe_interval.max(2 * config.probe_timeout),
         probe_rtt: config.probe_timeout,
         num_indirect_probes: few,
@@ -177,9 +178,9 @@ impl Swim {
         self.foca.iter_membership_state().find(|member| member.id().node == node)
     }
 
-    /// If this process was suspended until `now`, postpones all timers by the lost time, and returns that time.
-    /// Call this before anything else after a pause, because timers that are set after the pause must not be
-    /// postponed.
+    /// If this process was suspended until `now`, postpones all timers by the length of the suspension, and
+    /// returns that length. Call this before any other method, because timers that are set after the suspension
+    /// must not be postponed.
     pub(crate) fn wake(&mut self, now: Instant) -> Option<Duration> {
         let shift = self.timers.skip_stall(now)?;
         tracing::debug!(stalled = ?shift, "gossip did not run for a while");

@@ -1,4 +1,5 @@
-//! Gossip between nodes: which of them are alive, their addresses, and what each publishes about itself.
+//! Gossip between nodes. It spreads which nodes are alive, the nodes' addresses, and the status that each node
+//! publishes about itself.
 //!
 //! Gossip is a hint; the replicated state is authoritative. With gossip the leader notices a dead node in a second
 //! or two, and task states reach all nodes without the leader. Only nodes that the transport admits take part.

@@ -17,9 +17,9 @@ pub(crate) const PIECE: usize = 1000;
 pub(crate) enum Packet {
     /// A packet of the membership protocol, and the version of the sender's own status map.
     Swim { news: News, body: Bytes },
-    /// The receiver's node had an earlier process with this bump. The receiver must choose a higher bump.
+    /// An earlier process of the receiving node used this bump. The receiver must choose a higher bump.
     Superseded { bump: u32 },
-    /// Confirms that the request to help with a probe arrived.
+    /// Confirms that the sender has received the request to help with a probe.
     Heard { probe: u8 },
     /// The sender suspects the receiver.
     Suspected { refutations: u16 },

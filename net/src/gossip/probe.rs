@@ -10,11 +10,12 @@ use tokio::time::Instant;
 use super::health::{LocalHealth, Sign};
 use super::identity::Identity;
 
-/// The factor by which a suspect's time to refute the suspicion is extended if other nodes still hear from the
-/// suspect.
+/// If other nodes still hear from a suspect, the suspect's time to refute the suspicion is extended by this
+/// factor.
 const DOUBT: u32 = 3;
 
-/// One round: a ping, and requests to helpers if there is no answer.
+/// One probe round: a ping to the target and, if the target does not answer, requests to other nodes (helpers) to
+/// ping it too.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Probe {
     pub(crate) target: Identity,
@@ -55,7 +56,7 @@ impl Probe {
     }
 }
 
-/// A node that did not answer, and the time since which it has been suspected.
+/// A node that did not answer, and the time at which the suspicion began.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspicion {
     pub(crate) of: Identity,

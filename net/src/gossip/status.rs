@@ -1,9 +1,9 @@
 //! Status maps: each node publishes one small versioned map about itself, which is copied to all nodes.
 //!
-//! Each node writes only its own map. The other nodes hold copies and compare them by [`Head`]s. The copy from the
-//! writer's later process wins; within one process, the higher version wins. This module is pure: it decides what
-//! to send, but not when or to whom, and has no clock. The algorithm is Scuttlebutt reconciliation (van Renesse et
-//! al., 2008) with bounded tombstones.
+//! Each node writes only its own map. The other nodes hold copies and compare them by [`Head`]s. A copy from a
+//! later process of the writer replaces a copy from an earlier process. Within one process, the higher version
+//! wins. This module is pure and has no clock: it decides what to send, but not when or to whom. The algorithm is
+//! Scuttlebutt reconciliation (van Renesse et al., 2008) with bounded tombstones.
 
 mod ledger;
 #[cfg(test)]
@@ -20,7 +20,7 @@ pub(crate) use ledger::{Applied, Delta, Ledger};
 
 /// Size limit for all values of one node, including keys and overhead.
 pub const MAX_NODE_BYTES: usize = 64 * 1024;
-/// Maximum number of copies on this node, one per node.
+/// Maximum number of maps that this node stores. There is one map per node.
 pub(crate) const MAX_NODES: usize = 4096;
 /// Size limit for all copies, including keys and overhead. The limit is needed because a peer can send copies for
 /// nodes that do not exist.
@@ -37,7 +37,7 @@ pub enum StatusKey {
     Resources,
     /// One task's observed state.
     Task(TaskId),
-    /// Why the node's replica takes no part in the consensus group, as text.
+    /// The reason why the node's replica does not take part in consensus, as text.
     Quarantine,
     /// The node's disk is full; the text is the message for clients.
     DiskFull,
@@ -60,7 +60,7 @@ pub enum StatusError {
 }
 
 /// One process of the node that writes a map. A later process always has a higher epoch. The incarnation
-/// distinguishes two processes that have not heard of each other yet.
+/// distinguishes two processes that do not know of each other yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Life {
     pub(crate) epoch: u64,
@@ -81,7 +81,8 @@ pub(crate) struct StatusMap {
     me: NodeId,
     ledgers: BTreeMap<NodeId, Ledger>,
     forgotten: BTreeSet<NodeId>,
-    /// Counts changes on this node; readers ask for the changes after a revision.
+    /// A counter of the changes to all maps on this node. Readers ask for the changes after a given value of this
+    /// counter.
     revision: u64,
     changed: BTreeMap<NodeId, u64>,
 }
@@ -137,8 +138,8 @@ impl StatusMap {
 
     /// Compares with a peer's head; true if the peer has a newer copy of that node's map.
     ///
-    /// A head for this node's own map that this process did not write comes from an earlier process. In that case,
-    /// this node raises its own epoch above the head's epoch.
+    /// If the head describes this node's own map but was not written by this process, it comes from an earlier
+    /// process. This node then raises its own epoch above the head's epoch, so that peers prefer the current map.
     pub(crate) fn observe(&mut self, head: Head) -> bool {
         if head.life.epoch > MAX_EPOCH || self.forgotten.contains(&head.node) {
             return false;

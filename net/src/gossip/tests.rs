@@ -1,4 +1,5 @@
-//! Gossip finds dead nodes quickly, accuses no live node, and delivers all data to all nodes.
+//! Tests that gossip detects dead nodes quickly, never declares a live node down, and delivers all data to all
+//! nodes.
 
 mod live;
 mod mesh;
@@ -235,7 +236,8 @@ fn a_reported_death_only_makes_a_node_suspected() {
     mourning.run(8 * SECOND);
     assert_eq!(mourning.liveness(0, 2), Some(Liveness::Down));
     let hearsay = frame::encode(&mourning.core(0).sync_request());
-    // In a cluster with the same seed, node 2 has the same incarnation but keeps running.
+    // A second cluster with the same seed gives node 2 the same incarnation. In this cluster, node 2 keeps
+    // running.
     let mut world = up(4, 1);
     let heard = world.step(node(1), |core, now| core.handle_sync(now, node(0), &hearsay));
     heard.expect("sound");

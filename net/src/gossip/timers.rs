@@ -1,4 +1,4 @@
-//! Timers of gossip. If the process itself was not running, all of them are postponed.
+//! Timers of gossip. If the process itself was stalled, all timers are postponed.
 //!
 //! This module does not sleep: the driver asks for the next deadline.
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// If a timer is overdue by more than this, the process has stalled. Answers from other nodes may still be unread
 /// in the socket.
 const STALL: Duration = Duration::from_millis(250);
-/// The time allowed after a stall for reading the packets that arrived during it.
+/// The time allowed after a stall for reading the packets that arrived during the stall.
 const CATCH_UP: Duration = Duration::from_millis(200);
 
 /// A queue of `T`s by due time.

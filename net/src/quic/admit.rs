@@ -25,7 +25,7 @@ pub(crate) enum Guest {
     Node {
         /// The node.
         id: NodeId,
-        /// Its role when the certificate was issued.
+        /// The node's role when the certificate was issued.
         role: Role,
         /// The certificate's expiry.
         expires_at: Timestamp,

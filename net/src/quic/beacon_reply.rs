@@ -1,4 +1,4 @@
-//! Dials the senders of beacons, so that they find the cluster again.
+//! Dials the senders of beacons, so that these nodes can find the cluster again.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::transport::Membership;
 pub(crate) async fn run(shared: Arc<Shared>, mut beacons: mpsc::Receiver<(IpAddr, Beacon)>) {
     let answering = async {
         while let Some((ip, Beacon { cluster, node, port })) = beacons.recv().await {
-            // Dial only known nodes, because anybody could make up any number of senders.
+            // Dial only known nodes, because an attacker could forge beacons from any number of senders.
             let is_ours = cluster == shared.cluster_id && node != shared.me;
             let is_known = shared.addresses.of(node).is_some()
                 && shared.members.membership(node) != Membership::Removed;

@@ -15,8 +15,8 @@ use super::limits;
 #[derive(Debug, Clone)]
 pub(crate) struct Budget {
     kib: Arc<Semaphore>,
-    /// The number of additional streams that the receive windows may still grow for. All connections that share
-    /// this budget draw on this number.
+    /// A permit for each additional stream that may enlarge its connection's receive window. The permits are
+    /// shared by all connections that use this budget.
     room: Arc<Semaphore>,
 }
 
@@ -35,7 +35,8 @@ impl Budget {
         self.room.clone().try_acquire_owned().ok()
     }
 
-    /// Waits until `length` bytes fit. `None` for small messages, which are not counted.
+    /// Waits until `length` bytes fit into the budget, and reserves them. Returns `None` for small messages, which
+    /// are not counted.
     pub(crate) async fn take(&self, length: usize) -> Option<Share> {
         if length <= limits::FREE_BYTES {
             return None;

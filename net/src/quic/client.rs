@@ -30,7 +30,7 @@ impl Call {
         Self { to, method, body, deadline: Instant::now() + deadline }
     }
 
-    /// Sends a unary call and waits for its answer.
+    /// Sends a unary call and waits for its response.
     pub(crate) async fn unary(self, shared: Arc<Shared>) -> Result<Bytes, CallError> {
         self.check(Kind::Unary)?;
         let (answer, _stream) = self.exchange(&shared).await?;
@@ -43,7 +43,7 @@ impl Call {
         self.connection(&link, &shared).await.map(drop)
     }
 
-    /// Opens a stream and waits until it is admitted.
+    /// Opens a stream and waits until the peer admits the stream.
     pub(crate) async fn stream(self, shared: Arc<Shared>) -> Result<MessageStream, CallError> {
         self.check(Kind::Stream)?;
         let (_empty, (writer, reader)) = self.exchange(&shared).await?;
@@ -80,7 +80,7 @@ impl Call {
             };
             match result {
                 Err(Fault::NotSent) if again => {}
-                // The peer has restarted and does not know this connection, so it will never answer on it.
+                // The peer has restarted and does not know this connection, so no response will ever arrive on it.
                 Err(Fault::Call(CallError::Closed)) if again && was_reset(&connection) => {}
                 Err(Fault::NotSent) => return Err(CallError::Closed),
                 Err(Fault::Call(error)) => return Err(error),
@@ -124,7 +124,7 @@ fn was_reset(connection: &Connection) -> bool {
     matches!(connection.close_reason(), Some(ConnectionError::Reset))
 }
 
-/// Sends one request on its own stream and reads the answer.
+/// Sends one request on its own stream and reads the response.
 pub(crate) async fn attempt(
     connection: &Connection,
     method: Method,

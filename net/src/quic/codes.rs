@@ -1,6 +1,6 @@
-//! The codes with which connections and streams are closed, and their meaning for a caller.
+//! The error codes for closing connections and streams, and what each code means for a caller.
 //!
-//! A code is only a hint. A refusal with a reason is sent as the answer to a call instead (`rpc::Refusal`).
+//! A code is only a hint. A refusal that has a reason is sent as the response to a call instead (`rpc::Refusal`).
 
 use quinn::{ConnectionError, TransportErrorCode, VarInt};
 
@@ -33,7 +33,7 @@ pub(crate) const OTHER_EPOCH: VarInt = VarInt::from_u32(6);
 
 /// The TLS alert `certificate_expired` (RFC 8446, 6.2).
 const TLS_EXPIRED: u8 = 45;
-/// The TLS alert `access_denied`, which refuses a certificate whose key differs from the recorded key.
+/// The TLS alert `access_denied`. It is sent if the key in a certificate differs from the recorded key.
 const TLS_ACCESS_DENIED: u8 = 49;
 
 /// Whether the peer ended the connection because this node's certificate has expired according to the peer's

@@ -1,4 +1,4 @@
-//! Dials the connection of a link when a caller needs it, and watches it until it is lost.
+//! Dials a link's connection when a caller needs it, and monitors the connection until it is lost.
 //!
 //! At most one dial runs at a time, in its own task. Callers wait for the dial with their own deadlines, and the
 //! dial continues if a caller gives up. The back-off between failed dials grows.
@@ -21,8 +21,8 @@ use crate::frame;
 use crate::transport::{CallError, Membership};
 
 impl Link {
-    /// Returns the connection. If there is none, waits until any back-off has ended and a dial has finished. Fails
-    /// if that dial fails.
+    /// Returns the connection. If there is no connection, waits until any back-off has ended and a dial has
+    /// finished. Fails if that dial fails.
     pub(crate) async fn connection(
         self: &Arc<Self>,
         shared: &Arc<Shared>,

@@ -22,7 +22,7 @@ use crate::ca::NodeKey;
 /// Interval between checks of whether the port is free.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// The port's socket. It is dropped together with its last user.
+/// A weak reference to the port's socket. The socket is dropped together with its last user.
 pub(crate) type Port = Weak<dyn AsyncUdpSocket>;
 
 /// The beacons that arrive at the port.
@@ -57,9 +57,10 @@ pub(crate) fn bind(
     Ok((endpoint.map_err(failed)?, port, beacons))
 }
 
-/// Frees the port of a closed endpoint at once, even if the endpoint's connections still exist. Those connections
-/// usually linger for a few round trips, but for the maximum idle time if only one packet was exchanged
-/// (quinn-proto 0.11.19). They are therefore moved to a dummy socket, and end there.
+/// Frees the port of a closed endpoint at once, even if the endpoint's connections still exist. Closed connections
+/// usually linger for a few round trips. A connection that exchanged only one packet lingers for the maximum idle
+/// time (quinn-proto 0.11.19). The connections are therefore moved to a dummy socket, where they can expire
+/// without holding the port.
 ///
 /// # Errors
 /// When the system cannot provide the dummy socket.

@@ -1,5 +1,5 @@
 //! Keeps nodes of different epochs apart. Each connection begins with a comparison of epochs, before any request.
-//! The node with the older epoch learns the newer one.
+//! The node with the older epoch learns the newer epoch.
 //!
 //! How a node reacts to a newer epoch is decided elsewhere.
 
@@ -18,14 +18,14 @@ use crate::frame;
 use crate::rpc::Lane;
 use crate::transport::{Foreign, Membership, other_epoch};
 
-/// The closing message to a removed node. It contains the epoch, so that the node knows which epoch it was removed
-/// from.
+/// The closing message to a removed node. The message contains the epoch, so that the node knows which epoch it
+/// was removed from.
 pub(super) fn removal(shared: &Shared) -> Vec<u8> {
     let ours = shared.members.epoch();
     ours.map_or_else(|| b"removed from the cluster".to_vec(), |ours| closing_message(ours, true))
 }
 
-/// Compares epochs with the dialed node. Different epochs end the connection.
+/// Compares epochs with the dialed node, and closes the connection if the epochs differ.
 ///
 /// # Errors
 /// The error names both epochs.
@@ -49,7 +49,7 @@ pub(super) fn compare(
     Err(other_epoch(ours, theirs))
 }
 
-/// Reads the message with which `node` has closed the connection.
+/// Handles the closing message that `node` sent when it closed the connection.
 pub(super) fn heed(
     shared: &Shared,
     node: NodeId,
@@ -64,8 +64,8 @@ pub(super) fn heed(
     let Some((epoch, left_out)) = read_closing_message(&close.reason) else { return };
     let matters = match shared.members.epoch().map(|ours| ours.meet(epoch)) {
         Some(Encounter::Newer | Encounter::Rival) => true,
-        // The peer's epoch is not newer, but the peer may report that this node was removed. This node may not
-        // know that yet if it has lost its replica, or has founded a cluster of its own.
+        // The peer's epoch is not newer, so the message matters only if it says that this node was removed. This
+        // node may be unaware of its removal if it has lost its replica or has founded a cluster of its own.
         Some(Encounter::Same | Encounter::Older) | None => left_out,
     };
     if matters {
@@ -73,15 +73,15 @@ pub(super) fn heed(
     }
 }
 
-/// Dials `addr` to tell `node` this node's epoch.
+/// Dials `node` at `addr`, so that `node` learns this node's epoch.
 pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) {
     let comparing = async {
         let config = shared.dial_config(Lane::Rpc);
         let dialed = shared.endpoint.connect_with(config, addr, &server_name(node));
         let connection = dialed.map_err(|error| error.to_string())?.await;
         let connection = connection.map_err(|error| error.to_string())?;
-        // If the other node also counts this node as excluded, it refuses the connection. Such a node belongs to a
-        // rival epoch or to a newer epoch.
+        // The dialed node refuses the connection if it considers this node excluded. In that case, the dialed node
+        // belongs to a rival epoch or to a newer epoch.
         let turned_away = |error: &ConnectionError| {
             heed(shared, node, &connection, error);
             error.to_string()
@@ -108,7 +108,7 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
     }
 }
 
-/// Reports the peer to the member list. The peer belongs to another epoch, or counts this node as left out.
+/// Tells the member list that the peer belongs to another epoch, or that the peer considers this node excluded.
 fn tell(shared: &Shared, node: NodeId, connection: &Connection, (epoch, left_out): (Epoch, bool)) {
     let Some((certificate, shown)) = expiry::certificate(connection) else { return };
     let role = shown.role;

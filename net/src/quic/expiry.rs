@@ -1,7 +1,7 @@
-//! Ends connections whose certificates have become invalid since the handshake: the certificate has expired, its
-//! CA was replaced, or a different key has been recorded for its node.
+//! Closes connections whose certificates have become invalid since the handshake. A certificate becomes invalid
+//! when it expires, when its CA is replaced, or when a different key is recorded for its node.
 //!
-//! Each call is checked when it is served; this module ends long-running streams.
+//! Each call is already checked when it is served, so this module is needed only to close long-running streams.
 
 use std::sync::Arc;
 
@@ -33,10 +33,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 /// Checks every connection once, dialed or accepted.
 ///
-/// When a CA is retired, a connection with a certificate from that CA stays open only if the certificate names a
-/// member and has that member's recorded key. Keeping such a connection is safe, because only the member has the
-/// key. Closing it would disturb consensus. A handshake that began before the CA was retired may complete
-/// afterwards, so the check is repeated periodically.
+/// A connection with a certificate from a retired CA stays open only if the certificate names a member and
+/// contains that member's recorded key. Such a connection is safe, because only the member has the private key,
+/// and closing the connection would disturb consensus. The check is repeated periodically, because a handshake
+/// that began before the CA was retired may complete afterwards.
 pub(crate) fn sweep(shared: &Shared) {
     let (now, roots) = (shared.clock.0.now(), shared.roots());
     for connection in shared.inbound.all().into_iter().chain(shared.pool.all()) {

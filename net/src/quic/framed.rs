@@ -1,4 +1,5 @@
-//! Whole frames on a QUIC stream: small ones are sent in one write, large ones without a copy.
+//! Reads and writes whole frames on a QUIC stream. Small frames are sent in one write, and large frames are sent
+//! without a copy.
 //!
 //! This module does not interpret the frames. A frame's length is checked before its bytes are read, and memory
 //! grows with the received bytes, not with the announced length.
@@ -36,14 +37,16 @@ pub(crate) struct FrameReader {
     stream: RecvStream,
     chunks: VecDeque<Bytes>,
     buffered: usize,
-    /// Limits the received data that is being processed; `None` for answers, which this node asked for.
+    /// Limits the received data that is being processed. `None` for responses, because this node has requested
+    /// them.
     budget: Option<Budget>,
     /// The budget share of the frame being read, or of the last frame that was returned.
     share: Option<Share>,
-    /// The deadline for the message that is being read; its budget share is already reserved.
+    /// The deadline for the message that is being read. If it is set, the message's budget share is already
+    /// reserved.
     due: Option<Instant>,
-    /// The connection's window, if it has to grow for this stream. The window grows when the handler accepts the
-    /// stream, which happens at the handler's first read.
+    /// The connection's receive window, if the window has to grow for this stream. The window grows when the
+    /// handler accepts the stream by reading from it for the first time.
     window: Option<Arc<Window>>,
     accepted: Option<Accepted>,
 }
@@ -63,7 +66,7 @@ impl FrameWriter {
         self.frame(&head, body).await
     }
 
-    /// Writes an answer's header and body.
+    /// Writes a response's header and body.
     pub(crate) async fn answer(&mut self, status: Status, body: Bytes) -> Result<(), CallError> {
         let head = wire::encode_answer(status, body.len())?;
         self.frame(&head, body).await
@@ -130,14 +133,15 @@ impl FrameReader {
         }
     }
 
-    /// A reader for frames that this node did not request. A frame counts against the budget until the next one is
-    /// read or the reader is dropped.
+    /// A reader for frames that this node did not request. A frame counts against the budget until the next frame
+    /// is read or the reader is dropped.
     pub(crate) fn within(stream: RecvStream, budget: Budget, window: Option<Arc<Window>>) -> Self {
         Self { budget: Some(budget), window, ..Self::new(stream) }
     }
 
     async fn admit(&mut self, length: usize) {
-        // The previous frame was processed: release its budget share first, since this frame may need that share.
+        // The previous frame has been processed. Release its budget share first, because the new frame may need
+        // that part of the budget.
         self.share = None;
         if let Some(budget) = &self.budget {
             self.share = budget.take(length).await;
@@ -150,7 +154,7 @@ impl FrameReader {
         Ok(RequestHead::decode(head)?)
     }
 
-    /// Reads a whole answer.
+    /// Reads a whole response.
     pub(crate) async fn answer(&mut self) -> Result<(Status, Bytes), CallError> {
         let head = self.head::<ANSWER_HEAD>().await?.ok_or(CallError::Closed)?;
         let (status, length) = wire::decode_answer(head)?;

@@ -8,8 +8,8 @@ use swarm_model::epoch::Epoch;
 /// The prefix of a closing message that contains an epoch.
 const MARK: &[u8] = b"epoch:";
 
-/// The first message of the accepting side. It confirms that the dialing side was admitted. A completed TLS 1.3
-/// handshake does not prove that.
+/// The first message from the accepting side. The message confirms that the dialing side was admitted. A completed
+/// TLS 1.3 handshake alone does not prove admission.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Hello {
     /// The source address of the dialing side's packets.
@@ -18,7 +18,7 @@ pub(crate) struct Hello {
     pub(crate) epoch: Option<Epoch>,
 }
 
-/// The closing message to a node of another epoch, or to a node that was removed from this one.
+/// The closing message to a node of another epoch, or to a node that was removed from the current epoch.
 pub(super) fn closing_message(ours: Epoch, left_out: bool) -> Vec<u8> {
     [MARK, &ours.to_bytes(), &[u8::from(left_out)]].concat()
 }

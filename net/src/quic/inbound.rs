@@ -1,4 +1,5 @@
-//! Incoming connections by node. The list is used to disconnect nodes and to limit their connections and messages.
+//! Incoming connections by node. The list is used to disconnect nodes, and to limit each node's connections and
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -16,7 +17,7 @@ pub(crate) struct Inbound {
     by_node: Mutex<HashMap<NodeId, Guest>>,
 }
 
-/// One node's connections. Its budgets live as long as it has a connection.
+/// One node's connections. The node's budgets are kept for as long as the node has a connection.
 #[derive(Default)]
 struct Guest {
     connections: Vec<Connection>,
@@ -28,8 +29,8 @@ impl Inbound {
         self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a connection; closes the node's oldest one if there are too many. Returns the node's budget on `lane`,
-    /// which all its connections share.
+    /// Adds a connection, and closes the node's oldest connection if there are too many. Returns the node's budget
+    /// on `lane`, which all of the node's connections share.
     pub(crate) fn add(&self, node: NodeId, lane: Lane, connection: Connection) -> Budget {
         let mut by_node = self.lock();
         let Guest { connections, budgets } = by_node.entry(node).or_default();
@@ -51,7 +52,7 @@ impl Inbound {
         }
     }
 
-    /// The addresses from which the node's connections come.
+    /// The source addresses of the node's connections.
     pub(crate) fn sources(&self, node: NodeId) -> BTreeSet<SocketAddr> {
         let by_node = self.lock();
         let connections = by_node.get(&node).into_iter().flat_map(|guest| &guest.connections);

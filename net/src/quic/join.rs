@@ -31,8 +31,8 @@ use crate::transport::CallError;
 /// The expected server name: a joining node does not know its peer's id yet.
 const NAME: &str = "join.swarm";
 
-/// Sends `body` to the first of `addrs` that answers as a manager of the cluster, and returns the answer.
-/// `ca_digest` is the SHA-256 of the cluster's CA.
+/// Sends `body` to the first address in `addrs` that responds as a manager of the cluster, and returns the
+/// response. `ca_digest` is the SHA-256 of the cluster's CA.
 ///
 /// # Errors
 /// When there is a problem with the addresses, the cluster or the clocks, or when the cluster refuses the request.
@@ -48,8 +48,8 @@ pub async fn join_call(
     ask_each(addrs, &Trusted::Token(ca_digest), Method::Join, body, deadline, clock).await
 }
 
-/// Like [`join_call`], but sends `body` to managers of any cluster that once had one of the CAs in `known` (DER),
-/// regardless of the cluster's current CA. An attacker may have the key of a replaced CA, so `body` must not
+/// Like [`join_call`], but trusts the managers of any cluster that has ever used one of the CAs in `known` (DER),
+/// even if that CA has since been replaced. An attacker may have the key of a replaced CA, so `body` must not
 /// contain a secret.
 ///
 /// # Errors

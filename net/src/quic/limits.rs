@@ -1,4 +1,4 @@
-//! Every limit of the mesh in one place, and the QUIC configurations made from them.
+//! All limits of the mesh, and the QUIC configurations that apply these limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,21 +17,23 @@ const SEND_WINDOW: u64 = 4 << 20;
 pub(crate) const STRANGER_STREAMS: u32 = 4;
 /// Concurrent streams of a member on the raft and gossip lanes.
 const MEMBER_STREAMS: u32 = 32;
-/// Concurrent streams of a member on the rpc lane, where each waiting API client of the node uses one.
+/// Concurrent streams of a member on the rpc lane. Each waiting API client of the member uses one stream.
 const RPC_STREAMS: u32 = 1024;
-/// Concurrent streams of a member on the proxy lane, where each TCP connection uses one.
+/// Concurrent streams of a member on the proxy lane. Each proxied TCP connection uses one stream.
 pub(crate) const PROXY_STREAMS: u32 = 1024;
-/// Bytes of requests and messages of one member on one lane that are being read or processed.
+/// Maximum total size of the requests and messages that are being read or processed, for one member on one lane.
 pub(crate) const MEMBER_BYTES: usize = 8 << 20;
 /// The same limit for one connection without a certificate.
 pub(crate) const STRANGER_BYTES: usize = 256 << 10;
-/// Requests and messages up to this size are not counted: the number of streams limits them.
+/// Requests and messages up to this size do not count against the budget, because the limit on streams already
+/// bounds their memory use.
 pub(crate) const FREE_BYTES: usize = 8 << 10;
 /// Bytes of unread datagrams on one connection; the oldest are dropped.
 const DATAGRAM_BUFFER: usize = 128 << 10;
 /// The same limit for connections on which nobody reads datagrams.
 const UNASKED_DATAGRAMS: usize = 2 << 10;
-/// Datagrams that wait for a connection being dialed; the oldest are dropped.
+/// Maximum number of datagrams that are queued while a connection is being dialed. The oldest datagrams are
+/// dropped.
 pub(crate) const WAITING_DATAGRAMS: usize = 16;
 /// Size limit of the accepting side's hello.
 pub(crate) const HELLO_SIZE: usize = 256;
@@ -53,7 +55,7 @@ pub(crate) const CONNECTIONS_PER_MEMBER: usize = 16;
 
 /// Time limit for dialing; the next call dials again.
 pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(3);
-/// Delay before addresses other than the announced one are dialed.
+/// Delay between dialing a node's announced address and dialing its other addresses.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
 /// The age at which a pending dial is stale. An incoming call from the same peer restarts a stale dial.
 pub(crate) const STALE_DIAL: Duration = Duration::from_millis(250);
@@ -71,11 +73,11 @@ pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(20);
 pub(crate) const SLOWEST: u32 = 32 << 10;
 /// Interval at which the certificates of live connections are checked.
 pub(crate) const EXPIRY_CHECK: Duration = Duration::from_secs(10);
-/// Beacons that wait for an answer; more are dropped.
+/// Maximum number of beacons that wait for a reply. Further beacons are dropped.
 pub(crate) const WAITING_BEACONS: usize = 16;
-/// Minimum time between two answers to beacons.
+/// Minimum time between two replies to beacons.
 pub(crate) const BEACON_PAUSE: Duration = Duration::from_millis(100);
-/// Time limit for the peer to read an answer.
+/// Time limit for the peer to read a response.
 pub(crate) const ANSWER_DEADLINE: Duration = Duration::from_secs(30);
 /// The longest run time of a call, regardless of the caller's deadline.
 pub(crate) const LONGEST_CALL: Duration = Duration::from_secs(600);
@@ -84,9 +86,9 @@ pub(crate) const STRANGER_LIFETIME: Duration = Duration::from_secs(30);
 /// How long a close waits for the peers' acknowledgement.
 pub(crate) const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
 
-/// The initial round-trip estimate. It determines the time between the first retransmissions of a handshake, and
-/// therefore how long it takes to dial a node that is just starting. On a link with a longer round trip, the only
-/// cost of the low estimate is a few duplicate packets.
+/// The initial round-trip estimate. The estimate sets the interval between the first retransmissions of a
+/// handshake, so a low estimate speeds up dialing a node that is just starting. On a link with a longer round
+/// trip, the low estimate costs only a few duplicate packets.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 
 /// The idle time after which a connection is dead, and the keep-alive interval of the dialing side.
@@ -99,7 +101,8 @@ const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
         // Each probe goes to a random peer, so probes of the same peer can be far apart. The long timeout keeps
         // the connection open until the next probe.
         Lane::Gossip => (Duration::from_secs(90), None),
-        // This lane is rarely used, and a node that waits for a slow registry has nothing to send meanwhile.
+        // The timeout is long because this lane is often idle. For example, a node sends nothing while it waits
+        // for a slow registry.
         Lane::Bulk => (Duration::from_secs(60), None),
     }
 }
@@ -121,7 +124,8 @@ pub(crate) const fn streams(lane: Lane) -> u32 {
 }
 
 /// The size of a connection window that lets `streams` streams stall without blocking the other streams. quinn
-/// announces free room only in steps of an eighth of the window, so each stream needs more than [`STREAM_WINDOW`].
+/// grants new flow control credit only in steps of an eighth of the window, so the window needs more than
+/// [`STREAM_WINDOW`] per stream.
 pub(crate) const fn window_for(streams: u32) -> u32 {
     CONNECTION_WINDOW + streams * (STREAM_WINDOW / 4 * 5)
 }
@@ -159,7 +163,8 @@ pub(crate) fn dialing(lane: Lane) -> Arc<TransportConfig> {
         .receive_window(VarInt::from_u32(window))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(1))
-        // `None` would also disable sending. The peer sends its own datagrams on its own connection.
+        // No datagrams are expected here, because the peer sends its datagrams on its own connection. The buffer
+        // is still enabled, because `None` would also disable sending.
         .datagram_receive_buffer_size(Some(UNASKED_DATAGRAMS))
         .keep_alive_interval(keep_alive);
     Arc::new(config)

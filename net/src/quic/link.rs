@@ -28,7 +28,7 @@ pub(crate) struct Link {
 
 pub(super) struct State {
     pub(super) phase: Phase,
-    /// Counts dials, so that a waiting caller can tell whether the dial it waited for has failed.
+    /// A counter of dials. A waiting caller uses the counter to tell whether the awaited dial has failed.
     pub(super) attempt: u64,
     pub(super) failures: u32,
 }
@@ -131,8 +131,8 @@ impl Link {
         self.hurry(Duration::ZERO);
     }
 
-    /// Called after this node's certificate was renewed. The live connection keeps its streams, and the next call
-    /// dials a new one.
+    /// Called after this node's certificate was renewed. The live connection keeps serving its open streams, and
+    /// the next call dials a new connection.
     pub(crate) fn renew(&self) {
         if let Some(connection) = self.live() {
             self.lost(&connection);

@@ -27,10 +27,10 @@ const PEER: &str = "peer's certificate";
 pub(super) enum Trusted {
     /// The managers of the cluster whose CA has this SHA-256. The digest comes from a join token.
     Token([u8; 32]),
-    /// The managers of a cluster that had one of these CAs, whatever CA it has now.
+    /// The managers of a cluster that has ever used one of these CAs, regardless of the cluster's current CA.
     Successors(Arc<RootCertStore>),
-    /// Only the manager `node`. It must also be in the member list `members`: a certificate signed by a CA is not
-    /// enough, since an attacker may have the CA's key.
+    /// Only the manager `node`, which must also be in the member list `members`. A certificate signed by a CA is
+    /// not enough, because an attacker may have the CA's key.
     Member { node: NodeId, roots: Arc<RootCertStore>, members: Arc<dyn Members> },
 }
 
@@ -110,7 +110,7 @@ impl ManagerCheck {
         let NodeCertificate { node_id, role, public_key, .. } = NodeCertificate::read(leaf)?;
         let standing = match &self.trusted {
             Trusted::Token(_) | Trusted::Successors(_) => Some(Standing::Member(role)),
-            // Without this check, one manager could impersonate several others.
+            // Without this check, one manager could impersonate other managers.
             Trusted::Member { node, .. } if *node != node_id => {
                 return Err(Error::OtherNode { addr });
             }

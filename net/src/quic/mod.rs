@@ -67,7 +67,7 @@ pub struct MeshConfig {
     pub members: Arc<dyn Members>,
     /// Answers calls. Use [`crate::transport::LateHandler`] if the handler is created later.
     pub handler: Arc<dyn Handler>,
-    /// Owns the mesh's tasks; when it shuts down, the mesh stops.
+    /// The task group that owns the mesh's tasks. The mesh stops when the group shuts down.
     pub tasks: TaskGroup,
     /// The clock for checking the validity of certificates.
     pub clock: Arc<dyn Clock>,
@@ -114,7 +114,7 @@ impl Mesh {
     /// The listening address, with the port that the system chose.
     ///
     /// # Errors
-    /// When the system does not report it.
+    /// When the operating system does not report the address.
     pub fn local_addr(&self) -> Result<SocketAddr, Error> {
         let addr = SocketAddr::from(([0, 0, 0, 0], 0));
         self.shared.endpoint.local_addr().map_err(|source| Error::Bind { addr, source })
@@ -124,7 +124,7 @@ impl Mesh {
     /// a new connection. Existing streams continue until the old certificate expires.
     ///
     /// # Errors
-    /// When the certificate is invalid or belongs to another node; the old one stays in use.
+    /// When the certificate is invalid or belongs to another node. The old certificate then stays in use.
     pub fn set_identity(&self, identity: &Identity) -> Result<(), Error> {
         if identity.node_id() != self.shared.me || identity.cluster_id() != self.shared.cluster_id {
             return Err(Error::certificate("node identity", "it belongs to another node"));

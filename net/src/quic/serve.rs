@@ -1,4 +1,5 @@
-//! Serves one accepted stream: reads the request, checks its rule, and calls the handler.
+//! Serves one accepted stream: reads the request, checks that the caller may use the method, and calls the
+//! handler.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::stream::{MessageReceiver, MessageSender, MessageStream};
 use crate::transport::{CallError, Caller, Peer};
 
-/// The peer of a connection and its rights, according to the current member list. The peer is `None` for an
+/// The peer of a connection and the peer's rights, according to the current member list. The peer is `None` for an
 /// unauthenticated caller.
 ///
 /// A removed node is cut off at once, and so is a node whose certificate has expired or does not contain the

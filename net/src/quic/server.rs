@@ -38,22 +38,22 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Accepts an Initial packet, refuses it, or asks its sender to validate its address.
+/// Accepts an Initial packet, refuses it, or asks the sender for address validation.
 fn screen(incoming: Incoming, handshakes: usize) -> Option<Incoming> {
     if handshakes >= limits::HANDSHAKES {
         incoming.refuse();
         return None;
     }
     if handshakes >= limits::HANDSHAKES_UNPROVEN && !incoming.remote_address_validated() {
-        // `retry` cannot fail here, since the address is not validated yet. Even if it did, the packet would only
-        // be dropped.
+        // `retry` cannot fail here, because it fails only for an address that is already validated. Even a failure
+        // would only drop the packet.
         drop(incoming.retry());
         return None;
     }
     Some(incoming)
 }
 
-/// Counts a handshake while it lasts.
+/// A guard that counts a handshake as pending until the guard is dropped.
 struct Pending(Arc<AtomicUsize>);
 
 impl Pending {

@@ -49,8 +49,8 @@ impl Shared {
         self.credentials.read().unwrap_or_else(PoisonError::into_inner).roots.clone()
     }
 
-    /// Tells the member list if `node` ended a connection because this node's certificate has expired, or because
-    /// `node` is stopping.
+    /// Notifies the member list if `node` closed a connection for one of two reasons: this node's certificate has
+    /// expired, or `node` is stopping.
     pub(crate) fn note_close(&self, node: NodeId, error: &ConnectionError) {
         if codes::says_expired(error) {
             self.members.outdated(node);

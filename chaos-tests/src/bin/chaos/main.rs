@@ -1,4 +1,4 @@
-//! `chaos`: injects faults into real clusters of the `swarm` binary, and checks what must always hold.
+//! `chaos`: injects faults into real clusters of the `swarm` binary, and checks the invariants.
 #![expect(clippy::print_stdout, reason = "this program prints its results")]
 
 use std::num::NonZeroUsize;
@@ -179,7 +179,8 @@ fn worst(verdicts: &[Verdict]) -> u8 {
     [1, 3, 4].into_iter().find(|code| codes.contains(code)).unwrap_or(0)
 }
 
-/// Runs `work` to its end or until Ctrl-C. On Ctrl-C, `work` is dropped, which removes everything that it created.
+/// Runs `work` until it completes or the user presses Ctrl-C. On Ctrl-C, `work` is dropped, which removes
+/// everything that it created.
 fn until_interrupted(work: impl Future<Output = u8>) -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,

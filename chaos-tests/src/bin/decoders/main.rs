@@ -1,5 +1,5 @@
-//! `decoders`: feeds hostile bytes to every decoder, reproducibly by seed. Prints the cost of each decoder, and
-//! saves the inputs that broke one.
+//! `decoders`: feeds malformed input to every decoder. A seed makes the run reproducible. Prints the cost of each
+//! decoder, and saves every input that broke a decoder.
 #![expect(clippy::print_stdout, reason = "this program prints its results")]
 
 use std::num::NonZeroU64;

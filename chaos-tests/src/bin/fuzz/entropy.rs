@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 static STATE: AtomicU64 = AtomicU64::new(0x5eed);
 
-/// Runs `act` in a thread of its own, so that its random numbers do not change those of the simulated run. This is
-/// used to initialise logging.
+/// Runs `act` in a separate thread, so that the random numbers drawn by `act` do not affect the simulated run.
+/// Logging is initialised in this way.
 ///
 /// # Errors
 /// When no thread can be started.
@@ -25,7 +25,7 @@ pub(crate) fn apart(act: impl FnOnce() + Send + 'static) -> std::io::Result<()> 
 /// Replaces the system call. It returns the same bytes in each run (SplitMix64, Steele et al. 2014).
 ///
 /// # Safety
-/// The same as for the function of libc: `buffer` must be valid for `length` bytes.
+/// As with libc's `getrandom`, `buffer` must be valid for `length` bytes.
 #[expect(unsafe_code, reason = "the symbol that std calls for randomness must be defined here")]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, _flags: c_uint) -> isize {

@@ -9,8 +9,9 @@ use crate::history::{F, Operation};
 /// contains the writes whose revision is known only from the log. These writes do not count as answered.
 pub(super) fn check(operations: &[Operation], late: &BTreeSet<usize>) -> Result<Vec<u64>, String> {
     one_write_a_revision(operations)?;
-    // Each moment consists of a time, whether it is an answer, and the operation's index. Within the same
-    // microsecond, requests come first, so that the operations count as concurrent.
+    // Each moment is a tuple: the time, a flag that is true for an answer and false for a request, and the
+    // operation's index. Within the same microsecond, requests sort first, so that the operations count as
+    // concurrent.
     let mut moments: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);
     for (at, operation) in operations.iter().enumerate() {
         moments.push((operation.invoked, false, at));

@@ -1,5 +1,5 @@
-//! Compares the writes of a history with the log: no write may be missing from the log, unknown to the history, or
-//! applied twice. Assigns revisions to the writes without an answer.
+//! Compares the writes of a history with the log. Every acknowledged write must be in the log, every write in the
+//! log must be in the history, and no write may be applied twice. Also assigns revisions to unanswered writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,9 @@ use crate::history::{F, Operation, Outcome};
 /// The results from the log.
 #[derive(Debug, Default)]
 pub(super) struct Resolved {
-    /// Positions of writes without an answer that took effect.
+    /// Indexes of the unanswered writes that took effect.
     pub(super) late: BTreeSet<usize>,
-    /// Number of writes without an answer that did not take effect.
+    /// Number of unanswered writes that did not take effect.
     pub(super) never: usize,
 }
 

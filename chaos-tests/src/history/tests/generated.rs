@@ -1,5 +1,5 @@
-//! Generated histories of a correct register service with concurrent clients. They must pass the checks, and must
-//! fail once a single answer is falsified.
+//! Generates histories of a correct register service with concurrent clients. Each history must pass the checks,
+//! and must fail them once a single answer is falsified.
 
 use std::collections::BTreeMap;
 

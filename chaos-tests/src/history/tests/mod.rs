@@ -1,4 +1,4 @@
-//! Tests of the checks with valid and invalid histories, written by hand and generated.
+//! Tests of the checks with valid and invalid histories. Some histories are spelled out, and others are generated.
 
 mod generated;
 mod hand;

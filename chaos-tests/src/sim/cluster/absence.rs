@@ -1,5 +1,5 @@
-//! Changes the addresses, certificates and free disk space of machines, either while they are off or while their
-//! daemons run.
+//! Changes the addresses, certificates and free disk space of machines. A machine may be off or running during the
+//! change.
 
 use std::sync::Arc;
 
@@ -33,8 +33,8 @@ impl Cluster {
         Ok(NodeConfig { advertise: addr, ..config }.save(&machine.dir)?)
     }
 
-    /// Starts the daemon of a machine whose files may grow by `free` bytes in total. Returns false if that is not
-    /// enough for a start: in that case, the daemon waits for disk space without contacting the other nodes.
+    /// Starts the daemon of a machine with only `free` bytes of free disk space. Returns false if the daemon needs
+    /// more space to start. In that case, the daemon waits for disk space and does not contact the other nodes.
     ///
     /// # Errors
     /// When the daemon does not start for another reason.
@@ -42,8 +42,8 @@ impl Cluster {
         self.world.note(&format!("n{number}: room for {free} bytes"));
         self.disk(number)?.set_free(Some(free));
         let Err(error) = self.boot(number).await else { return Ok(true) };
-        // Check the store's error directly. The source chain of an `OpenError` omits the store's error and goes
-        // straight to its cause.
+        // Check the store's error directly, because the source chain of an `OpenError` skips the store's error and
+        // contains only the underlying cause.
         let reason: &(dyn std::error::Error + 'static) = match error.downcast_ref() {
             Some(OpenError::Store(error)) => error,
             Some(_) | None => error.as_ref(),
@@ -53,7 +53,7 @@ impl Cluster {
         Ok(false)
     }
 
-    /// Registers each renewed certificate of the node with the simulated network as soon as it is issued.
+    /// Whenever the node renews its certificate, registers the new certificate with the simulated network.
     pub(super) fn follow_certificate(&self, node: &Node) {
         let (network, core) = (self.network.clone(), node.core().clone());
         let clock = Arc::clone(&core.clock);

@@ -1,4 +1,4 @@
-//! Copies of data directories. They are either restored later or run as a separate cluster in the meantime.
+//! Copies of data directories. A copy can be restored later, and a set of copies can run as a separate cluster.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -70,8 +70,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs copies of all machines as a separate cluster that commits `writes` configs, while the original cluster
-    /// continues. Returns the disks of the copies, whose history now differs from the original.
+    /// Runs copies of all machines as a separate cluster, while the original cluster keeps running. The separate
+    /// cluster commits `writes` configs, so its history diverges from the original history. Returns the disks of
+    /// the copies.
     ///
     /// # Errors
     /// When the copies do not form a cluster.

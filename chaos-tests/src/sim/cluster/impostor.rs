@@ -27,8 +27,8 @@ impl Cluster {
         Ok(Root::load(&self.machine(number)?.dir.join(CA_FILE))?)
     }
 
-    /// Joins the network as manager `id` with a certificate that `root` signs for a new key. If a machine has that
-    /// id, it must be off.
+    /// Joins the network as the manager `id`, with a new key and a certificate signed by `root`. If a machine has
+    /// that id, the machine must be off.
     ///
     /// # Errors
     /// When the certificate cannot be signed.

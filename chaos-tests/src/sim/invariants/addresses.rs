@@ -18,7 +18,7 @@ fn lives(view: &View, holder: Holder) -> bool {
     }
 }
 
-/// Checks the addresses of `view`, and compares them with those of the earlier view `before`.
+/// Checks the addresses in `view`, and compares them with the addresses in the earlier view `before`.
 ///
 /// # Errors
 /// When an address is used twice, is outside of its subnet, outlives its holder, or has changed.
@@ -54,7 +54,8 @@ mod tests {
 
     use super::*;
 
-    /// A view with two objects, whose ids also serve as holders. Each pair is a holder and its last octets.
+    /// A view with two objects. The ids of the objects also serve as address holders. Each pair in `addresses` is
+    /// the id of a holder and the last two octets of its address.
     fn view(addresses: &[(u128, [u8; 2])]) -> View {
         let (mut view, network) = (View::default(), ObjectId::from_raw(1));
         for number in [1, 2] {

@@ -1,39 +1,39 @@
 //! Invariant M: the term and the log of a node never go back, not even after a power cut. The applied revision
 //! never goes back within an incarnation.
 //!
-//! A node's status may show a term or record shortly before the node writes it to its own disk. This is safe:
-//! either no other node has been told about the term or record yet, or a majority of the other nodes has already
-//! stored it. A power cut can therefore lose the latest status, so afterwards the node is compared with its status
-//! from a few polls earlier.
+//! A node's status may show a term or record shortly before the node writes it to disk. This is safe, because
+//! either no other node has been told about the term or record yet, or a majority has already stored it elsewhere.
+//! A power cut can therefore undo the latest status. After a power cut, the node's status is compared with its
+//! status from a few polls earlier.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Verdict;
 
-/// Once a node has shown a state, that state must be on its disk after this many polls. Together, these polls take
-/// longer than two syncs.
+/// Number of polls after which a state that a node has reported must be on disk. This many polls take longer than
+/// two syncs.
 const LOOKS_TO_DISK: usize = 3;
 
-/// The position of a node.
+/// The progress of a node at one poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Seen {
-    /// The incarnation of its daemon.
+    /// The incarnation of the node's daemon.
     pub life: u32,
     /// The term.
     pub term: u64,
-    /// The newest record in its view.
+    /// The newest record that the node has applied.
     pub applied: u64,
-    /// The newest record in its log.
+    /// The newest record in the node's log.
     pub last_log: u64,
 }
 
-/// The last position of every node.
+/// The last observed progress of every node.
 #[derive(Debug, Default)]
 pub struct Progress {
     nodes: BTreeMap<u32, Past>,
 }
 
-/// The earlier positions of a node.
+/// The progress of a node at earlier polls.
 #[derive(Debug, Default)]
 struct Past {
     recent: VecDeque<Seen>,
@@ -46,10 +46,10 @@ impl Progress {
         self.nodes.remove(&number);
     }
 
-    /// Adds the position `now` of a node.
+    /// Records `now` as the latest progress of a node.
     ///
     /// # Errors
-    /// When the node has gone back.
+    /// When the node's term, log or applied revision has gone back.
     pub fn see(&mut self, number: u32, now: Seen) -> Verdict {
         let past = self.nodes.entry(number).or_default();
         if past.recent.back().is_some_and(|last| last.life != now.life) {

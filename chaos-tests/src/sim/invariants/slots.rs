@@ -31,7 +31,8 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// Checks the tasks that run at the time `at`, in milliseconds, on the machines that the leader reaches.
+    /// Checks the tasks in `running`, which are the running tasks on the machines that the leader can reach. `at`
+    /// is the current time in milliseconds.
     ///
     /// # Errors
     /// When two tasks of a slot have run together for too long.

@@ -18,10 +18,10 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Checks the view of a node. Views older than the newest one are ignored.
+    /// Checks the view of a node. A view is ignored if a newer view has already been checked.
     ///
     /// # Errors
-    /// When a task has gone back.
+    /// When the state of a task has gone back.
     pub fn see(&mut self, view: &Arc<View>) -> Verdict {
         if view.revision <= self.newest.revision {
             return Ok(());

@@ -15,8 +15,8 @@ use crate::sim::cluster::Kill;
 use crate::sim::run::Run;
 
 /// A node joins, and the existing nodes lose power before they have recorded that the join is committed. The
-/// existing nodes get new addresses, and start once while the new node is unreachable. At their next start, they
-/// must still know the new node's address, although their replicas do not list that node.
+/// existing nodes then get new addresses and start once while the new node is unreachable. At their next start,
+/// the existing nodes must still know the new node's address, although their replicas do not list the new node.
 pub(super) fn newest_stays(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let moving = run.cluster.numbers();

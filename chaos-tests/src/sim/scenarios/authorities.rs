@@ -25,8 +25,8 @@ use crate::sim::run::Run;
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
 /// How long an attacker with the first CA's key tries to reach a node that has come back.
 const BOTHERED: Duration = Duration::from_secs(8);
-/// The clocks advance in two steps while the worker is away. These are their offsets after each step, in days. The
-/// other nodes renew their certificates after the first step.
+/// The clock offsets in days. The clocks advance in two steps while the worker is away, and each entry is the
+/// total offset after a step. The other nodes renew their certificates after the first step.
 const ABSENCE: [i64; 2] = [60, 100];
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Longer than the interval at which running nodes check their certificates.
@@ -104,7 +104,7 @@ pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow
         let first = run.cluster.steal_ca(1)?;
         let mut wanted = 1;
         if run.chance.percent(50) {
-            // The partition comes in the middle of another replacement.
+            // The partition begins in the middle of another CA replacement.
             begin(run, wanted).await?;
             wanted += 1;
             sleep(run.chance.millis(0, 400)).await;
@@ -146,8 +146,8 @@ pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow
     .boxed()
 }
 
-/// All managers but one are lost during a CA replacement. The survivor may not know of the replacement, or may
-/// lack the new key.
+/// All managers except one are lost during a CA replacement. The survivor may not know about the replacement, or
+/// may lack the new key.
 pub(super) fn replaced_and_recovered(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 6).await?;
@@ -217,8 +217,8 @@ async fn until_replaced(run: &Run, absent: &[u32]) -> anyhow::Result<()> {
     wait_until(&run.cluster, what, REPLACED_WITHIN, || replaced(run, absent)).await
 }
 
-/// Whether all nodes but `absent` have certificates of the current CA, all managers have its key, and no earlier
-/// CA is valid.
+/// Checks that the replacement is complete: all nodes except `absent` have certificates from the current CA, all
+/// managers have that CA's key, and no earlier CA is valid.
 fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
     let text = |error: anyhow::Error| error.to_string();
     let view = run.cluster.node(leader_of(run).map_err(text)?).map_err(text)?.view();
@@ -241,7 +241,8 @@ fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
     Ok(())
 }
 
-/// An attacker with the first CA's key keeps calling a node that may still trust that CA. No call may be served.
+/// An attacker with the first CA's key keeps calling a node that may still trust that CA. The node must refuse
+/// every call.
 async fn bother(run: &Run, thief: &dyn Transport, number: u32) -> anyhow::Result<()> {
     let (to, end) = (run.cluster.id(number)?, Instant::now() + BOTHERED);
     while Instant::now() < end {

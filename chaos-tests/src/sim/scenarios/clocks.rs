@@ -1,5 +1,6 @@
-//! Wall clocks that differ by days or jump. Different monotonic clocks (scenario 55 of the catalogue) need no test
-//! here: nodes never exchange monotonic times, and in every simulation each incarnation starts with a new clock.
+//! Wall clocks that differ by days or jump. Differing monotonic clocks (scenario 55 of the catalogue) need no
+//! separate test, because nodes never exchange monotonic times and every simulated incarnation already starts with
+//! a new clock.
 
 use std::time::Duration;
 

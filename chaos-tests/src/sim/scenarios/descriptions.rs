@@ -1,4 +1,5 @@
-//! The description from a node's earlier process is committed after the description from its current process.
+//! A delayed node description: the description from a node's previous process is committed after the description
+//! from the node's current process.
 
 use std::time::Duration;
 
@@ -13,8 +14,9 @@ use crate::sim::cluster::Kill;
 use crate::sim::converge::wait_until;
 use crate::sim::run::Run;
 
-/// A node restarts and opens its session. Then the description of its previous process is committed. The leader
-/// must end the session, so that the agent describes its node again. Nothing else corrects the record.
+/// A node restarts and opens its session. Then the node description from the previous process is committed. The
+/// leader must close the session, so that the agent reconnects and sends its description again. Nothing else would
+/// correct the stale description.
 pub(super) fn delayed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let victim = *others(run, &[leader_of(run)?]).last().context("there is no other node")?;

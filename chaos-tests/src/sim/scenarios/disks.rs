@@ -1,5 +1,5 @@
-//! Disks that fail. A daemon exits at once after a failed sync, and everything that it acknowledged before
-//! survives the following power cuts.
+//! Disks that fail. A daemon must exit at once after a failed sync. Everything that the daemon acknowledged before
+//! the failure must survive later power cuts.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::super::converge::wait_until;
 use super::super::run::Run;
 use super::{create, until_exact, until_settled};
 
-/// Time until a daemon ends after one of its next syncs fails.
+/// Time limit for a daemon to exit after its disk is set to fail one of the next syncs.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
 /// Scenario 32 of the catalogue: a write or sync of a table fails, and then the power fails several times.

@@ -1,4 +1,4 @@
-//! Drained nodes: tasks move away as long as another node accepts them.
+//! Drained nodes: tasks move off a drained node if another node accepts them.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::super::converge::wait_until;
 use super::super::run::Run;
 use super::{agree, busy_follower, create, leader_of, running, until_exact};
 
-/// Time for which no task may change while no node accepts tasks.
+/// How long the test checks that tasks stay unchanged while no node accepts tasks.
 const STAY: Duration = Duration::from_secs(70);
 
 pub(super) async fn set(
@@ -30,7 +30,7 @@ pub(super) async fn set(
     Ok(())
 }
 
-/// A drained node soon has no tasks and gets none.
+/// A drained node soon loses its tasks and gets no new tasks.
 pub(super) fn one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;
@@ -53,8 +53,8 @@ pub(super) fn one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// If all nodes are drained, their tasks keep running. A task that ends is not replaced until a node accepts tasks
-/// again.
+/// If all nodes are drained, their tasks keep running. A task that exits is not replaced until a node accepts
+/// tasks again.
 pub(super) fn all(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 6).await?;
@@ -63,7 +63,7 @@ pub(super) fn all(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         for number in &numbers {
             set(run, *number, Availability::Drain).await?;
         }
-        // Tasks that were being moved when the last node was drained still start.
+        // Wait for any tasks that were being moved when the last node was drained. Such tasks are still started.
         sleep(Duration::from_secs(5)).await;
         let before = running(run);
         ensure!(

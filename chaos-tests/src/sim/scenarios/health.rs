@@ -45,7 +45,8 @@ fn condition(run: &Run, number: Option<u32>, program: &str, condition: &Conditio
     }
 }
 
-/// The tasks on a machine become unhealthy while its daemon is down. The daemon notices this after its restart.
+/// The tasks on a machine become unhealthy while the machine's daemon is down. The daemon detects the unhealthy
+/// tasks after its restart.
 async fn fall_ill_unseen(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let machine = |run: &Run| {
         run.cluster.world.machines().get(&number).cloned().context("there is no machine")

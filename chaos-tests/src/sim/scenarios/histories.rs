@@ -1,5 +1,5 @@
-//! Disks that hold a different history of the same cluster. They come from copies that ran separately, or from a
-//! majority that lost committed records.
+//! Disks that hold a diverged history of the same cluster. A history diverges when copies of the machines run
+//! separately, or when a majority loses committed records.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::sim::faults::leader;
 use crate::sim::run::Run;
 use crate::sim::workload::{Settled, write_config};
 
-/// Time for a machine to report that its records differ from those of the majority.
+/// Time limit for a machine to report that its records differ from the majority's records.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
 /// Time for the other machines to receive the changes of a machine.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(30);
@@ -39,8 +39,8 @@ pub(super) fn disk_of_a_clone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
     .boxed()
 }
 
-/// Runs copies of all machines as a separate cluster, and gives a machine the disk of its copy. Returns the
-/// machine.
+/// Runs copies of all machines as a separate cluster. Then replaces the disk of one machine with the disk of that
+/// machine's copy. Returns the number of the machine.
 pub(in crate::sim) async fn take_disk_of_a_clone(run: &mut Run) -> anyhow::Result<u32> {
     let numbers = run.cluster.numbers();
     let stopped = run.chance.percent(50);
@@ -86,7 +86,7 @@ pub(super) fn one_against_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         run.chance.shuffle(&mut numbers);
         let (foreign, original, late) = (numbers[0], numbers[1], numbers[2]);
         kill_replaceable(&mut run.cluster, foreign).await?;
-        // `original` loses only its process, not its power. After a power cut, it would not know which of its last
+        // Kill only the process of `original`. After a power cut, `original` would not know which of its last
         // records were committed.
         run.cluster.kill_together(&[(original, Kill::Process), (late, Kill::Power)]).await?;
         run.cluster.restore(
@@ -125,10 +125,10 @@ pub(super) fn majority_went_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
     .boxed()
 }
 
-/// One voter gets an old copy of its disk and continues with voters that were off. Together they form a majority
-/// that lacks committed records. Then the remaining voters, which still have those records, are restarted (or
-/// reconnected if they kept running). The remaining voters must report the lost records. No other writes may
-/// happen in the meantime.
+/// A majority loses committed records. One voter gets an old copy of its disk, and forms a majority with voters
+/// that were off when the records were committed. The remaining voters still have the records. They are then
+/// restarted or reconnected, and must report the records as lost. The caller must not run other writes during this
+/// function.
 pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<()> {
     write(run, "before").await?;
     until_settled(run, 30).await?;
@@ -197,7 +197,8 @@ async fn until_told(run: &mut Run, number: u32) -> anyhow::Result<Loss> {
 }
 
 /// Restores all links. In most runs, the nodes at first behave like version 0.1.0, which cannot compare logs.
-/// During that time, the only protection is that a node refuses to truncate committed records.
+/// During that time, the only protection against a diverged history is that a node refuses to truncate committed
+/// records.
 async fn heal_beside_older_programs(run: &mut Run) -> anyhow::Result<()> {
     let older = run.chance.percent(70);
     let numbers = run.cluster.numbers();

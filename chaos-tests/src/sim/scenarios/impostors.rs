@@ -30,8 +30,8 @@ pub(super) const PRIZES: [Method; 6] = [
     Method::Exec,
 ];
 
-/// A copy of a removed manager tries to rejoin under three identities: as itself, as a member that is off, and as
-/// a new manager.
+/// A copy of a removed manager tries to rejoin under three identities: its own identity, the identity of a member
+/// that is off, and the identity of a new manager.
 pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -81,7 +81,7 @@ pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Res
     .boxed()
 }
 
-/// A worker pretends to lead the group. The other nodes accept records only from managers.
+/// A worker pretends to be the Raft leader. The other nodes accept records only from managers.
 pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

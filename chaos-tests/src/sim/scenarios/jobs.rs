@@ -1,4 +1,5 @@
-//! Jobs while leaders change. The number of succeeded tasks is exact, no matter how many tasks were needed.
+//! Jobs while leaders change. Exactly the requested number of tasks must succeed, no matter how many tasks had to
+//! be started.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -80,8 +81,8 @@ pub(super) fn twenty_runs_ten_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Re
     .boxed()
 }
 
-/// Waits until a run is complete, and checks that the number of slots with a successful task equals the run's
-/// number of completions.
+/// Waits until a run is complete. Then checks that the run has exactly one slot with a successful task for each
+/// requested completion.
 pub(super) async fn until_complete(run: &Run, id: ServiceId, number: u64) -> anyhow::Result<()> {
     let limit = Duration::from_secs(120);
     wait_until(&run.cluster, "the end of the run", limit, || {
@@ -110,7 +111,7 @@ const DAY_MS: i64 = 24 * 3600 * 1000;
 const HOUR_MS: u64 = 3600 * 1000;
 
 /// Hourly jobs in a cluster that has no majority for a day. Each job catches up on missed runs according to its
-/// catch-up policy. It does so only once, even though the leader changes in the meantime.
+/// catch-up policy. A job catches up only once, even though the leader changes in the meantime.
 pub(super) fn schedule_day_without_quorum(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         program(run, Duration::from_millis(200));
@@ -168,7 +169,8 @@ pub(super) fn schedule_day_without_quorum(run: &mut Run) -> BoxFuture<'_, anyhow
                 })
                 .collect();
             match counts[..] {
-                // A regular run may be due just when the majority is restored.
+                // Each count may be higher by one, because a regular run may be due just when the majority is
+                // restored.
                 [(0 | 1, 0, _), (1 | 2, 0, _), (24 | 25, 0, true)] => Ok(()),
                 _ => Err(format!(
                     "for each job: due runs, unfinished runs, whether they are hourly: {counts:?}"

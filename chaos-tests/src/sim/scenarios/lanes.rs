@@ -39,8 +39,8 @@ pub(super) fn gossip(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A leader whose raft lane is blocked is replaced, although the others see it as alive. Blocking a follower's
-/// raft lane has no effect.
+/// A leader whose Raft lane is blocked is replaced, although the other nodes still see it as alive. Blocking a
+/// follower's Raft lane has no effect.
 pub(super) fn raft(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

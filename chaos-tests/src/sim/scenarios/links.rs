@@ -1,4 +1,5 @@
-//! Faults of links: delays, repeated packets, and topologies in which a majority exists but not all nodes see it.
+//! Faults of links: delays, duplicated packets, and partial partitions in which only some nodes can reach a
+//! majority.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(super) fn slow(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     live_with(run, Link { delay, jitter, ..Link::LAN }).boxed()
 }
 
-/// Scenario 10 of the catalogue: a fifth of all datagrams are repeated, and delayed ones arrive in another order.
+/// Scenario 10 of the catalogue: a fifth of all datagrams are duplicated, and delays reorder the datagrams.
 pub(super) fn replayed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     let jitter = Duration::from_millis(40);
     live_with(run, Link { jitter, replay: 0.2, ..Link::LAN }).boxed()
@@ -60,7 +61,8 @@ pub(super) fn each_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Running machines get new addresses one after the other. Their records are updated, and all tasks continue.
+/// Running machines get new addresses one after the other. The cluster records the new addresses, and all tasks
+/// keep running.
 pub(super) fn readdressed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;
@@ -93,8 +95,9 @@ pub(super) fn readdressed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenario 13 of the catalogue: all machines are disconnected from each other for a while. No task ends, not even
-/// just after the links are restored, when a leader still considers all other nodes down.
+/// Scenario 13 of the catalogue: all machines are disconnected from each other for a while. No task may be
+/// stopped. The critical moment is just after the links are restored, when a leader still considers all other
+/// nodes down.
 pub(super) fn dark(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;

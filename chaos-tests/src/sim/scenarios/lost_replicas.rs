@@ -44,7 +44,7 @@ fn damage_table(run: &mut Run, number: u32, table: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until all nodes have recovered, and restarts daemons that request it.
+/// Waits until all nodes have recovered. While waiting, restarts any daemon that requests a restart.
 pub(in crate::sim) async fn until_well(run: &mut Run) -> anyhow::Result<()> {
     let end = Instant::now() + BACK_WITHIN;
     loop {
@@ -184,10 +184,10 @@ pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 pub(super) fn old_copy(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
-        // The copy is made either while the node is down or while it runs. A copy of a stopped node can be
-        // recognized as old, because the other nodes learn of the node's next start, which the copy lacks. A copy
-        // of a running node can only be recognized by the leader, which knows the records that each follower had.
-        // In that case, the node has to be a follower.
+        // The copy is made either while the node is down or while it is running. Any node can recognize a copy of
+        // a stopped node as old: the other nodes have seen a later start of the node, and the copy has no record
+        // of that start. Only the leader can recognize a copy of a running node as old, because the leader knows
+        // which records each follower had. A node that is copied while running must therefore be a follower.
         let live = run.chance.percent(50);
         let leading = leader_of(run)?;
         let victim = if live { others(run, &[leading])[0] } else { victim(run)? };
@@ -221,7 +221,8 @@ pub(super) fn old_copy(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// The node is killed repeatedly before it has recovered. Each start continues where the last one ended.
+/// The node is killed repeatedly during its recovery. After each start, the recovery resumes where it was
+/// interrupted.
 pub(super) fn killed_meanwhile(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -316,7 +317,7 @@ pub(super) fn voters_gone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Waits until the voters of the leader meet `wanted`, and returns them.
+/// Waits until the leader's set of voters satisfies `wanted`, and returns that set.
 async fn until_voters(
     run: &Run,
     wanted: impl Fn(&BTreeSet<u32>) -> bool,

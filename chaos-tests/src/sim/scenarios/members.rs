@@ -22,8 +22,8 @@ use crate::sim::run::Run;
 /// Maximum number of voters of a cluster.
 const MOST: u32 = 7;
 
-/// The cluster grows from one manager to seven, three of them fail for a while, and then it shrinks back to one,
-/// all under load.
+/// Under load, the cluster grows from one manager to seven, loses three managers for a while, and then shrinks
+/// back to one manager.
 pub(super) fn one_seven_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(5);
@@ -55,8 +55,8 @@ pub(super) fn one_seven_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
 }
 
 /// A cluster has one manager and two workers. Both workers are promoted, and the first manager fails right
-/// afterwards. A promoted node may become the leader before it has the managers' keys. It gets the keys from the
-/// first manager later.
+/// afterwards. A promoted node may become the leader before it has the managers' keys. The new leader then gets
+/// the keys later from the first manager.
 pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -88,14 +88,14 @@ pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
 }
 
 /// As many voters die as the cluster tolerates, including the leader. A manager then leaves while the dead voters
-/// are still recorded as ready. A dead node must not be handed the leadership, and dead nodes must not end up as a
-/// majority of the voters.
+/// are still recorded as ready. Leadership must not be transferred to a dead node, and dead nodes must not end up
+/// as a majority of the voters.
 pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
         let leading = leader_of(run)?;
-        // Among otherwise equal voters, those with the lowest ids keep their votes. The test kills exactly these
-        // voters, which is the worst case.
+        // When the number of voters shrinks, the voters with the lowest ids are preferred. The test kills exactly
+        // those voters, which is the worst case.
         let mut rest = others(run, &[leading]);
         rest.sort_by_key(|number| run.cluster.id(*number).ok());
         let living = rest.split_off(rest.len() / 2 - 1);

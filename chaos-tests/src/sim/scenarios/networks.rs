@@ -22,7 +22,7 @@ use crate::sim::run::Run;
 use crate::sim::workload::{Settled, propose, service_spec};
 use crate::sim::world::World;
 
-/// The networks with their subnets. The first one is small, so that its addresses are used again.
+/// The networks with their subnets. The first network is small, so that its addresses get reused.
 const NETWORKS: [(&str, Option<&str>); 2] = [("small", Some("192.168.77.0/26")), ("large", None)];
 /// Number of services that exist at the same time.
 const SERVICES: u32 = 3;
@@ -43,8 +43,8 @@ struct Churn {
 impl Churn {
     fn spec(&mut self, name: &str) -> Box<ServiceSpec> {
         let mut spec = service_spec(name, self.chance.between(2, 4), 0, self.changes);
-        // Vary the number of networks, to cover that a service keeps its virtual address in a network that it has
-        // left.
+        // Vary the number of networks, so that services sometimes leave a network. A service must keep its virtual
+        // address in a network that it has left.
         let count = if self.chance.percent(50) { 1 } else { self.networks.len() };
         spec.task_template.runtime.program_mut().networks = self.networks[..count].to_vec();
         Box::new(spec)
@@ -69,7 +69,7 @@ impl Churn {
                 Op::UpdateService { id, version: None, spec: self.spec(&name), steered: true }
             }
         };
-        // During the faults, a change may be lost. Later changes of this service are then refused.
+        // During the faults, a change may be lost. Later changes to the same service are then refused.
         if let Settled::Applied(..) = propose(&self.world, &mut self.chance, op).await {
             self.world.count("load: changes in networks");
         }

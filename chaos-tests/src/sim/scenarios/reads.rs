@@ -11,11 +11,11 @@ use tokio::time::sleep;
 use super::super::run::Run;
 use super::{create, leader_of, new_leader, others, until_settled};
 
-/// Longer than a leader can stay leader without contact with the other nodes.
+/// This is longer than a leader can remain leader without contact with the other nodes.
 const UNTIL_DEPOSED: Duration = Duration::from_secs(3);
 
-/// The disconnected node misses a write. In the first round, the node is a follower. In the second round, it is a
-/// leader that does not know yet that it has been replaced.
+/// The disconnected node misses a write. In the first round, the node is a follower. In the second round, the node
+/// is a deposed leader that still considers itself the leader.
 pub(super) fn cut_off(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let leader = leader_of(run)?;

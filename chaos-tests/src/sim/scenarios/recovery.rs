@@ -17,7 +17,8 @@ use crate::sim::converge::settled;
 use crate::sim::faults::leader;
 use crate::sim::run::Run;
 
-/// Time for the kept nodes to follow the survivor, and for the excluded managers to learn that they were excluded.
+/// Time limit for the remaining nodes to follow the survivor, and for the excluded managers to learn of their
+/// exclusion.
 const KNOWN_WITHIN: Duration = Duration::from_secs(70);
 
 /// Two of three managers are lost. The survivor and the workers continue without restarting a task. The lost
@@ -30,8 +31,7 @@ pub(super) fn majority_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
         sleep(run.chance.millis(500, 4000)).await;
         run.stop_clients().await?;
         until_settled(run, 30).await?;
-        // Let the survivor catch up. Any records that it does not have yet would be lost, which is expected in a
-        // recovery.
+        // Let the survivor catch up. A recovery loses the records that the survivor does not have, by design.
         sleep(Duration::from_secs(3)).await;
         let mut managers: Vec<u32> = run.cluster.numbers().into_iter().take(3).collect();
         run.chance.shuffle(&mut managers);

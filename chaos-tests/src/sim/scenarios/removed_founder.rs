@@ -31,7 +31,7 @@ pub(super) fn takes_over_nobody(run: &mut Run) -> BoxFuture<'_, anyhow::Result<(
         run.cluster.recover(founder)?;
         run.cluster.boot_unobserved(founder).await?;
         sleep(run.chance.millis(0, 5000)).await;
-        // The replica of this node still contains the removed manager.
+        // This node missed the removal, so its replica still lists the removed manager.
         run.cluster.boot(absent).await?;
         sleep(run.chance.millis(0, 5000)).await;
         run.cluster.join(Role::Manager).await?;

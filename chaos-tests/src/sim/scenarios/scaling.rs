@@ -1,5 +1,5 @@
-//! Autoscaling while leaders change: load adds tasks, the end of the load removes them, and nothing is written
-//! after that.
+//! Autoscaling while leaders change. Tasks are added under load and removed when the load ends. After that, the
+//! autoscaler writes nothing more.
 
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ pub(super) fn survives_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()
         until_tasks(run, id, MAX).await?;
         let scaled = service(run, id)?.scaling.context("the service was not scaled")?;
         ensure!(scaled.reason.contains("the target is 50%"), "the reason is {}", scaled.reason);
-        // A load at the target changes nothing, so nothing is written.
+        // CPU use that equals the target causes no scaling, so nothing is written.
         busy(run, 500);
         sleep(2 * WINDOW).await;
         let before = service(run, id)?;

@@ -18,11 +18,11 @@ use super::{agree, others, until_settled};
 /// Maximum number of members.
 const MEMBERS_MAX: usize = 7;
 
-/// The directory for snapshots on every simulated disk, and the extension of an incomplete one.
+/// The directory for snapshots on every simulated disk, and the file extension of an incomplete snapshot.
 const SNAPSHOTS: &str = "/data/store/snapshots";
 const UNFINISHED: &str = "tmp";
-/// Number of kills during a snapshot. If none of them has interrupted the writing of the file, more kills follow,
-/// up to `KILLS_MAX`.
+/// Minimum number of kills during a snapshot. If no kill has interrupted the writing of the snapshot file, more
+/// kills follow, up to `KILLS_MAX`.
 const KILLS: u32 = 5;
 const KILLS_MAX: u32 = 15;
 /// Number of changes to the disk while a snapshot is written: header, content, sync, rename and so on.
@@ -73,14 +73,14 @@ fn is_unfinished(run: &Run, number: u32) -> anyhow::Result<bool> {
     Ok(files.any(|(path, _size)| path.extension().is_some_and(|end| end == UNFINISHED)))
 }
 
-/// Scenario 49 of the catalogue: members join or leave for good while others are disconnected or lose power, and
-/// the log is truncated continuously.
+/// Scenario 49 of the catalogue: some members join or leave permanently while other members are disconnected or
+/// lose power. The log is truncated continuously.
 pub(super) fn members_and_partitions(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(5);
         for _ in 0..6 {
-            // Spare the first machine, which new members contact, and the last one, whose number must not be
-            // reused.
+            // Spare the first machine, because new members contact it. Also spare the last machine, because its
+            // number must not be reused.
             let numbers = run.cluster.numbers();
             let middle: Vec<u32> = numbers[1..numbers.len() - 1].to_vec();
             let away = *run.chance.pick(&middle).context("there is no other node")?;

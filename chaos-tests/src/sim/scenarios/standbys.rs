@@ -28,7 +28,7 @@ const ZONES: [&str; 3] = ["a", "b", "c"];
 type Zones = BTreeMap<u32, &'static str>;
 
 /// Three of six managers vote, one in each zone. In total, more voters fail than a group of three could tolerate
-/// at once, but each is replaced before the next one fails.
+/// at once, but each failed voter is replaced before the next voter fails.
 pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let view = run.cluster.node(1)?.view();
@@ -68,8 +68,8 @@ pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Moves a voter to the zone of another voter. The standby manager in the zone that is left without a voter then
-/// becomes a voter.
+/// Moves a voter to the zone of another voter, which leaves the original zone without a voter. The standby manager
+/// in the original zone then becomes a voter.
 async fn one_moves(run: &mut Run, zones: &mut Zones) -> anyhow::Result<()> {
     let before = voters(run)?;
     let mut voting = Vec::new();
@@ -123,7 +123,7 @@ fn voters(run: &Run) -> anyhow::Result<BTreeSet<NodeId>> {
     Ok(leading.core().consensus.status_now().voters)
 }
 
-/// Kills a voter that has a standby manager in its zone, and waits until the standby has replaced it.
+/// Kills a voter that has a standby manager in the same zone, and waits until the standby has replaced the voter.
 async fn one_is_replaced(run: &mut Run, zones: &Zones) -> anyhow::Result<u32> {
     let before = voters(run)?;
     let (mut voting, mut standing_by) = (Vec::new(), Vec::new());

@@ -38,8 +38,9 @@ fn apart(run: &Run) -> anyhow::Result<Vec<u32>> {
     Ok(apart)
 }
 
-/// Each member of the group is killed once, including leaders and members from which other nodes read the log.
-/// Meanwhile, new tasks start on the nodes outside the group, and clients continue.
+/// Each member of the leader's group is killed once. This includes leaders, and members that serve the log to
+/// nodes outside the group. Meanwhile, new tasks start on the nodes outside the group, and the clients keep
+/// running.
 pub(super) fn sources_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -84,9 +85,9 @@ async fn run_on(run: &Run, service: ServiceId, numbers: &[u32]) -> anyhow::Resul
     .await
 }
 
-/// The leader replicates to a group of limited size. A worker that becomes a manager displaces another node from
-/// that group. A node that leaves makes room in the group, and a node that was down for a long time is outside the
-/// group when it returns.
+/// The leader replicates to a group of limited size. A worker that is promoted to manager displaces another node
+/// from the group. A node that leaves the cluster frees a place in the group. A node that returns after a long
+/// downtime stays outside the group.
 pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(4);

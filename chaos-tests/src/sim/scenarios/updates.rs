@@ -1,4 +1,5 @@
-//! Updates while leaders change: a good version is rolled out completely, and a bad one is rolled back once.
+//! Updates while leaders change: a good version is rolled out completely, and a bad version is rolled back exactly
+//! once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,7 +48,8 @@ pub(super) fn program(task: &Task) -> &str {
     &process.command[0]
 }
 
-/// At random moments, leaders hand over or are killed. A kill ends either the daemon alone or the whole machine.
+/// At random moments, the leader transfers its leadership or is killed. A kill affects either the daemon alone or
+/// the whole machine.
 pub(super) async fn change_leaders(run: &mut Run) -> anyhow::Result<()> {
     for _ in 0..4 {
         sleep(run.chance.millis(50, 900)).await;
@@ -148,7 +150,7 @@ pub(super) fn canary(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Checks that `tried` ran only in as many slots as the canary has: two of six.
+/// Checks that the program `tried` ran only in the canary, which is two of the six slots.
 fn only_canary(run: &Run, id: ServiceId, tried: &str) -> anyhow::Result<()> {
     let view = leading_view(run)?;
     let tried = view.tasks_of(id).filter(|task| program(task) == tried);

@@ -19,12 +19,12 @@ use super::section::Section;
 pub struct Build {
     /// The service that uses the image.
     pub service: Name,
-    /// Whether the image is built even without `--build`, which is the case if the service names no image or has
+    /// Whether the image is built even without `--build`. This is true if the service names no image or has
     /// `pull_policy: build`.
     pub is_needed: bool,
     /// The build context: a directory or a URL.
     pub context: PathBuf,
-    /// The Dockerfile; the default one in the context when `None`.
+    /// The Dockerfile. `None` selects the default Dockerfile in the context.
     pub file: Option<PathBuf>,
     /// The content of the Dockerfile, if it is inline in the Compose file.
     pub text: Option<String>,
@@ -46,14 +46,14 @@ pub struct Build {
     pub no_network: bool,
     /// Additional lines of `/etc/hosts`.
     pub hosts: Vec<(String, IpAddr)>,
-    /// The content of each secret by its id, or why it cannot be read. The error is reported only if the image is
-    /// built.
+    /// For each secret id, the secret's content or the reason why it cannot be read. Such an error is reported
+    /// only if the image is built.
     pub secrets: BTreeMap<String, Result<Data, String>>,
 }
 
 impl Scope<'_> {
-    /// The build of the service that `field` declares in `file`, if the service has one. `folder` is the project
-    /// directory.
+    /// Reads the `build` key of a service, if it has one. `field` is the service's entry in `file`, and `folder`
+    /// is the project directory.
     pub(super) fn build(
         &self,
         field: &Field,

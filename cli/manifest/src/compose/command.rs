@@ -6,7 +6,7 @@ use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
 use crate::words;
 
-/// The shell operators at which Docker Compose cuts off a command in string form.
+/// The shell operators. Docker Compose truncates a command in string form at the first of these operators.
 const OPERATORS: [char; 5] = [';', '&', '|', '<', '>'];
 
 /// The words of a command.

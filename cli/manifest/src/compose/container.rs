@@ -159,7 +159,7 @@ fn device(item: &Item) -> Result<DeviceMapping, Fault> {
     Ok(DeviceMapping { path, target, permissions })
 }
 
-/// The lines of `/etc/hosts`: `NAME:ADDRESS`, `NAME=ADDRESS`, or an object.
+/// Reads entries for `/etc/hosts`, given as `NAME:ADDRESS`, as `NAME=ADDRESS`, or as an object.
 pub(super) fn hosts(item: &Item) -> Result<Vec<HostEntry>, Fault> {
     let mut pairs = Vec::new();
     if let Value::Fields(fields) = &item.value {

@@ -12,9 +12,9 @@ use super::item::{Field, Item, Value};
 pub(super) struct Dependencies<'a> {
     /// For each service, the services that it waits for.
     pub(super) needs: BTreeMap<&'a str, BTreeSet<&'a str>>,
-    /// The services that must complete successfully before others start.
+    /// The services that must complete successfully before their dependents start.
     pub(super) awaited: BTreeSet<&'a str>,
-    /// The aliases by which other services refer to each service.
+    /// For each service, the aliases that other services use for it.
     pub(super) links: BTreeMap<&'a str, Vec<Name>>,
 }
 

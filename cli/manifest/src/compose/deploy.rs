@@ -1,4 +1,4 @@
-//! `deploy` and the older keys with the same meaning: number of tasks, resources, placement, restarts and updates.
+//! Translates `deploy` and its older equivalents: number of tasks, resources, placement, restarts and updates.
 
 use std::collections::BTreeMap;
 
@@ -163,7 +163,8 @@ pub(super) fn restart(
     }
 }
 
-/// Reads a condition of `deploy.restart_policy`. Many files use values here that belong to the `restart` key.
+/// Reads a condition of `deploy.restart_policy`. Also accepts `always` and `unless-stopped`: they belong to the
+/// `restart` key, but many files use them here.
 fn condition(text: &str) -> Result<RestartCondition, String> {
     match text {
         "always" | "unless-stopped" => Ok(RestartCondition::Any),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// A line of a file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The file name, as given by the user or by the file that refers to it.
+    /// The file name, as given by the user or by the referring file.
     pub file: Arc<str>,
     /// The line number, starting at 1; 0 means the whole file.
     pub line: usize,
@@ -39,7 +39,7 @@ impl fmt::Display for Place {
 pub struct Fault {
     /// Its position.
     pub place: Place,
-    /// What is wrong, and what would be right.
+    /// What is wrong, and how to correct it.
     pub reason: String,
 }
 
@@ -69,7 +69,7 @@ impl fmt::Display for Fault {
 pub struct Warning {
     /// The first line that the warning applies to.
     pub place: Place,
-    /// The other lines that it applies to.
+    /// The other lines that the warning applies to.
     pub others: BTreeSet<Place>,
     /// What is different, and why.
     pub reason: String,

@@ -6,8 +6,8 @@ use super::variables::replace;
 /// A function that looks up the value of a variable.
 pub(super) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The variables of a file, in the order in which they appear. A name without `=` takes its value from `values`.
-/// Values may use the variables above them.
+/// The variables of a file, in file order. A name without `=` takes its value from `values`. A value may refer to
+/// variables that are defined on earlier lines.
 ///
 /// # Errors
 /// The number of the invalid line, and the reason.
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    /// Reads the value at the start of `text`, and continues after it.
+    /// Reads the value at the start of `text`, and advances the parser past the value.
     fn value(&mut self, text: &'a str) -> Result<String, String> {
         let Some(quote) = text.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
             let end = text.find('\n').unwrap_or(text.len());

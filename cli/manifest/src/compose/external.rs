@@ -1,4 +1,5 @@
-//! The objects with `external: true` that services use. The translation cannot tell whether they exist.
+//! Finds the objects with `external: true` that services use. The translation cannot tell whether these objects
+//! exist in the cluster.
 
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
@@ -9,14 +10,14 @@ use super::diagnostic::Place;
 use super::item::Item;
 use super::objects::{Declared, Network, Objects, Volume};
 
-/// An object that a service of the stack uses, and that the stack does not create.
+/// An object that is used by a service of the stack but is not created by the stack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct External {
     /// Its kind.
     pub kind: Kind,
-    /// Its name in the cluster.
+    /// The object's name in the cluster.
     pub name: Name,
-    /// The position of its key `external`.
+    /// The position of the object's `external` key.
     pub place: Place,
 }
 
@@ -38,7 +39,8 @@ pub(super) fn used(file: &Item, objects: &Objects, services: &[ServiceSpec]) -> 
             found.extend(external(file, Kind::Volume, key, volume));
         }
     }
-    // Unlike volumes, configs and secrets need no check for use: `objects` contains only the used ones.
+    // Unlike volumes, configs and secrets are not filtered here, because `objects` contains only the configs and
+    // secrets that are used.
     found
         .extend(objects.configs.iter().flat_map(|(key, it)| external(file, Kind::Config, key, it)));
     found

@@ -23,7 +23,7 @@ struct File {
     mode: u32,
 }
 
-/// The name of the config or secret that an item of a service's `configs` or `secrets` refers to.
+/// The name of the referenced config or secret. `item` is an entry in a service's `configs` or `secrets`.
 pub(super) fn source(item: &Item) -> Option<&str> {
     item.field("source").unwrap_or(item).scalar()
 }
@@ -66,7 +66,7 @@ pub(super) fn secrets(
     files.into_iter().map(secret).collect()
 }
 
-/// The files of a list. If several have the same target, the last one wins.
+/// Reads a list of files. If several files have the same target, the last file wins.
 fn files<S>(
     list: &str,
     service: &Section<'_>,

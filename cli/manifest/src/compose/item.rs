@@ -1,4 +1,5 @@
-//! The content of Compose files as a tree. Each value knows its file and line, since several files are merged.
+//! The content of Compose files as a tree. Each value records its file as well as its line, because several files
+//! are merged into one tree.
 
 use std::str::FromStr;
 
@@ -148,7 +149,7 @@ impl Item {
     /// Parses a scalar with a string parser.
     ///
     /// # Errors
-    /// When it is not a scalar, or the parser refuses it.
+    /// When the value is not a scalar, or the parser rejects it.
     pub(super) fn parsed<T>(
         &self,
         parse: impl FnOnce(&str) -> Result<T, String>,

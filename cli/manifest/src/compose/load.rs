@@ -27,7 +27,8 @@ pub(super) struct Loader<'a, 'n> {
     pub(super) notes: &'n mut Notes,
     /// Whether variables are replaced.
     pub(super) replaces: bool,
-    /// The files that other files extend, by path, with their variables already substituted.
+    /// A cache of the files that are loaded through `extends`, keyed by path. Their variables are already
+    /// substituted.
     pub(super) extended: BTreeMap<PathBuf, Option<Item>>,
 }
 
@@ -37,11 +38,11 @@ struct Context<'a> {
     variables: Variables<'a>,
     /// The project directory, against which relative paths are resolved.
     folder: PathBuf,
-    /// The chain of files that include or extend this one.
+    /// The chain of files that include or extend the current file.
     ancestors: Vec<PathBuf>,
 }
 
-/// The services of a file that another file extends.
+/// The services of a file that is loaded through `extends`.
 struct Base {
     services: Item,
     folder: PathBuf,
@@ -49,7 +50,7 @@ struct Base {
 }
 
 impl<'a> Loader<'a, '_> {
-    /// Loads several files into one tree, merging each file into the earlier ones.
+    /// Loads several files into one tree. Each file is merged into the result of the files before it.
     pub(super) fn project(
         &mut self,
         files: &[PathBuf],
@@ -84,7 +85,7 @@ impl<'a> Loader<'a, '_> {
         variables.add(self.notes.kept(found).unwrap_or_default());
     }
 
-    /// The variables of a project: those from `.env` in its directory, and those from the environment.
+    /// The variables of a project. They come from the environment and from `.env` in the project directory.
     pub(super) fn variables(&mut self, folder: &Path, known: &Variables<'a>) -> Variables<'a> {
         let mut variables = known.clone();
         let file = folder.join(DOT_ENV);
@@ -196,7 +197,7 @@ impl<'a> Loader<'a, '_> {
         Some(all)
     }
 
-    /// Resolves `extends`: merges each service into the service that it extends.
+    /// Resolves `extends`: merges each service into a copy of its base service.
     fn extend(&mut self, item: &mut Item, file: &Path, context: &Context<'a>) {
         let Some(services) = item.field("services").cloned() else { return };
         let extends = |field: &Field| field.item.field("extends").is_some();
@@ -222,8 +223,8 @@ impl<'a> Loader<'a, '_> {
         }
     }
 
-    /// The service `name` of a file, merged into the service that it extends. `ancestors` is the chain of services
-    /// that extend the service `name`.
+    /// The service `name` of a file, merged with its base service. `ancestors` is the chain of services that
+    /// extend the service `name`.
     fn extended_service(
         &mut self,
         name: &str,
@@ -258,7 +259,7 @@ impl<'a> Loader<'a, '_> {
         self.notes.kept(both)
     }
 
-    /// Loads the services of a file that another file extends.
+    /// Loads the services of a file that is named in `extends`.
     fn base(
         &mut self,
         file: &str,

@@ -1,4 +1,4 @@
-//! The key `logging` of a service. Services have no log settings, so this only decides whether to warn.
+//! The key `logging` of a service. Services have no log settings, so this module only decides whether to warn.
 
 use swarm_model::units::Bytes;
 

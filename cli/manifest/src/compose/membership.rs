@@ -1,4 +1,4 @@
-//! The networks that a service joins, and its aliases in them.
+//! The networks that a service joins, and the service's aliases in each network.
 
 use std::net::Ipv4Addr;
 
@@ -22,7 +22,7 @@ pub(super) enum Joined {
     Cluster(Vec<NetworkReference>),
 }
 
-/// The networks of the service `key`. `links` holds the aliases that other services use for it.
+/// The networks of the service `key`. `links` holds the aliases that other services use for this service.
 pub(super) fn joined(
     key: &str,
     service: &Section<'_>,
@@ -94,8 +94,8 @@ fn own_aliases(section: &Section<'_>, notes: &mut Notes) -> Vec<Name> {
     all.unwrap_or_default()
 }
 
-/// The value of `ipv4_address`. The cluster checks the address as well, but its error cannot name the line in the
-/// file.
+/// The value of `ipv4_address`. The cluster validates the address too, but only a check here can report the line
+/// in the file.
 fn own_address(
     section: &Section<'_>,
     network: Option<&Network>,
@@ -132,7 +132,7 @@ fn network_named<'a>(
     })
 }
 
-/// A network by its name in the file, and the settings of the service in it.
+/// A network's name in the file, the position of that name, and the service's settings for that network.
 type Member<'a> = (String, &'a Place, Option<&'a Item>);
 
 /// The networks of a list or an object.

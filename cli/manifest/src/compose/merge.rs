@@ -5,7 +5,7 @@ use super::diagnostic::Fault;
 use super::item::{Field, Item, Value};
 use crate::tree::Mark;
 
-/// How a value is merged into an earlier one.
+/// How a value is merged into the value from an earlier file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
     /// Objects are merged by key, lists are appended, and other values are replaced.
@@ -18,7 +18,8 @@ enum Rule {
     Names,
     /// The value is a list or a single item, and is appended.
     Items,
-    /// The value is an object. Its short form is a scalar, which stands for the value of the given key.
+    /// The value is an object, or a scalar as a short form. The scalar stands for an object that has only the
+    /// given key.
     Short(&'static str),
     /// Like `Usual`, but a different driver discards the earlier options.
     Logging,
@@ -156,7 +157,8 @@ fn unfolded(item: Item, key: &str) -> Item {
     Item::object(&place, vec![field])
 }
 
-/// Resolves the remaining `!reset` and `!override` tags, which had no earlier value to apply to.
+/// Resolves leftover `!reset` and `!override` tags. A tag is left over if no earlier file has a value for the same
+/// key.
 pub(super) fn settled(item: Item) -> Item {
     let value = match item.value {
         Value::Marked(Mark::Override, inner) => return settled(*inner),

@@ -1,8 +1,9 @@
 //! Compose files: translates the services, networks, volumes, configs and secrets of a stack into their specs.
 //!
-//! A pure translation: files and variables come in through [`Host`], and the cluster compares the result with what
-//! exists. Nothing in a file is dropped silently: a key without effect produces a warning with its line. A key is
-//! refused if the file would mean something else without it. The `keys` module lists all keys.
+//! The translation is pure: files and variables come in through [`Host`], and the cluster later compares the
+//! result with the existing objects. Nothing in a file is dropped silently. A key without effect produces a
+//! warning with its line number. A key is refused if ignoring it would change the meaning of the file. The `keys`
+//! module lists all keys.
 
 mod build;
 mod command;
@@ -65,10 +66,10 @@ pub use self::host::Host;
 pub struct Request<'a> {
     /// The name of the stack.
     pub stack: &'a Name,
-    /// The files. Later ones are merged into earlier ones.
+    /// The files. Later files are merged into earlier files.
     pub files: &'a [PathBuf],
-    /// The absolute path of the project directory. Relative paths are resolved against it, and it may contain a
-    /// `.env` file.
+    /// The absolute path of the project directory. Relative paths are resolved against this directory, and the
+    /// `.env` file is read from it.
     pub folder: &'a Path,
     /// The active profiles; `*` activates all of them.
     pub profiles: &'a BTreeSet<String>,
@@ -77,19 +78,19 @@ pub struct Request<'a> {
 /// The specs of a stack.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Stack {
-    /// The configs that its services use.
+    /// The configs that the stack's services use.
     pub configs: Vec<ConfigSpec>,
-    /// The secrets that its services use.
+    /// The secrets that the stack's services use.
     pub secrets: Vec<SecretSpec>,
-    /// The volumes that its services use.
+    /// The volumes that the stack's services use.
     pub volumes: Vec<VolumeSpec>,
-    /// The networks that its services use.
+    /// The networks that the stack's services use.
     pub networks: Vec<NetworkSpec>,
     /// Its services.
     pub services: Vec<ServiceSpec>,
-    /// The images that its services build.
+    /// The images that are built for the stack's services.
     pub builds: Vec<Build>,
-    /// The external objects that its services use.
+    /// The external objects that the stack's services use.
     pub externals: Vec<External>,
     /// Warnings about keys that behave differently from Docker or have no effect.
     pub warnings: Vec<Warning>,
@@ -143,7 +144,7 @@ pub fn merged(
     }
 }
 
-/// Looks up a variable, whose value comes from the environment or is the name of the stack.
+/// Looks up a variable in the environment. `COMPOSE_PROJECT_NAME` defaults to the name of the stack.
 fn own(stack: &Name, host: &dyn Host, name: &str) -> Option<String> {
     let value = host.variable(name);
     value.or_else(|| (name == "COMPOSE_PROJECT_NAME").then(|| stack.to_string()))

@@ -18,7 +18,7 @@ const SOCKET: &str = "/docker.sock";
 /// The socket on which a node serves Docker's API.
 const OWN_SOCKET: &str = "/var/lib/swarm/docker.sock";
 
-/// All mounts of a service. If several have the same target, the last one wins.
+/// All mounts of a service. If several mounts have the same target, the last mount wins.
 pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes) -> Vec<Mount> {
     let mut mounts: Vec<Mount> = Vec::new();
     let mut add = |mount: Mount| {
@@ -67,8 +67,9 @@ fn volume(
 ) -> Result<MountSource, Fault> {
     match objects.volumes.get(name) {
         Some(Volume::Named(declared)) => {
-            // Docker's client puts the volume's labels on the mount too. Doing the same gives an identical
-            // template, so redeploying a stack that Docker's client created does not replace its tasks.
+            // Copy the volume's labels to the mount, as Docker's client does. The task template is then identical
+            // to the template from Docker's client, so redeploying a stack that Docker's client created does not
+            // replace the tasks.
             let mut labels = declared.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
             labels.extend(options.labels);
             let name = declared.name.to_string();

@@ -35,7 +35,7 @@ pub(super) struct Scope<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Declared<S> {
     pub(super) name: Name,
-    /// Its spec; `None` if it exists outside of the stack.
+    /// The object's spec; `None` if the object is external to the stack.
     pub(super) spec: Option<S>,
 }
 
@@ -144,8 +144,8 @@ impl Scope<'_> {
         objects
     }
 
-    /// The network for services that do not name any network. This default applies unless the files declare the
-    /// network `default` themselves.
+    /// The network for services that do not name any network. This default is not used if the files declare a
+    /// network called `default`.
     fn default_network(&self) -> Result<Network, String> {
         let name = self.name(DEFAULT)?;
         let spec = NetworkSpec {
@@ -247,8 +247,8 @@ impl Scope<'_> {
                 None
             }
         };
-        // The error is already recorded. The object still counts as declared, so that the services that use it do
-        // not cause further errors.
+        // The error is already recorded. The object still counts as declared, which avoids follow-up errors in the
+        // services that use the object.
         let Some(data) = data else { return Some(Declared { name, spec: None }) };
         let length = data.len();
         if !S::CONTENT_BYTES.contains(&length) {

@@ -1,5 +1,5 @@
-//! Paths in Compose files. They are relative to the project directory, except in a file that is loaded through
-//! `extends`, where they are relative to that file's directory.
+//! Paths in Compose files. Paths are relative to the project directory. The exception is a file that is loaded
+//! through `extends`: its paths are relative to its own directory.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -33,7 +33,8 @@ impl Published<'_> {
     }
 }
 
-/// The ports of a service, and the addresses to which some of them are bound. Duplicates are dropped.
+/// The ports of a service, and the listen addresses of the ports that are bound to a specific address. Duplicates
+/// are dropped.
 pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> (Vec<Port>, Vec<ListenAddress>) {
     let (mut ports, mut bound) = (Vec::new(), Vec::new());
     for item in service.item("ports").map(Item::items).unwrap_or_default() {
@@ -56,12 +57,13 @@ pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> (Vec<Port>, Vec
     (ports, bound)
 }
 
-/// The ports that the services of a stack publish, each with the first service that publishes it.
+/// The ports that the services of a stack publish. Each port is mapped to the first service that publishes it.
 #[derive(Debug, Default)]
 pub(super) struct Taken<'a>(BTreeMap<HostPort, (&'a str, Port)>);
 
 impl<'a> Taken<'a> {
-    /// Adds the ports of a service, and refuses the first one that conflicts with a port of another service.
+    /// Adds the ports of a service. Reports an error for the first port that conflicts with a port of another
+    /// service.
     pub(super) fn add(&mut self, service: &'a Field, ports: &[Port], notes: &mut Notes) {
         let own = service.name.as_str();
         for port in ports {
@@ -94,8 +96,8 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         protocol: *protocol,
         target,
         published,
-        // Two cases need host mode. A free port is chosen by each node independently, and a port that is bound to
-        // an address exists only on the node with that address.
+        // Two kinds of ports need host mode. If the file gives no published port, each node picks a free port
+        // independently. If the port is bound to an address, the port exists only on the node with that address.
         mode: if published == ANY || is_bound { PublishMode::Host } else { *mode },
     };
     let Some(published) = published else {

@@ -10,7 +10,7 @@ use super::item::{Item, Value};
 /// file.
 ///
 /// # Errors
-/// When it is a list or an object.
+/// When the item is a list or an object.
 pub(super) fn text(item: &Item, notes: &mut Notes) -> Result<String, Fault> {
     let written = item.text()?;
     let Value::Word(word) = &item.value else { return Ok(written.to_owned()) };
@@ -57,7 +57,8 @@ fn integer(text: &str) -> Option<String> {
     Some(if number == 0 { "0".to_owned() } else { format!("{sign}{number}") })
 }
 
-/// A number with a point or an exponent, or one that is too large for an integer.
+/// A floating-point number: a number with a decimal point or an exponent, or a number that is too large for an
+/// integer.
 fn float(text: &str) -> Option<String> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let is_plain = |c: char| c.is_ascii_digit() || matches!(c, '.' | 'e' | 'E' | '+' | '-');

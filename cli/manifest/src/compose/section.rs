@@ -99,7 +99,7 @@ impl<'a> Section<'a> {
         field.map_or(self.place, |field| &field.place)
     }
 
-    /// The value of a key; `None` if there is none.
+    /// The value of a key; `None` if the key is missing or null.
     pub(super) fn item(&self, key: &str) -> Option<&'a Item> {
         let field = self.fields.iter().find(|field| field.name == key)?;
         (field.item.value != Value::Nothing).then_some(&field.item)
@@ -128,7 +128,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Whether it has no keys.
+    /// Whether the object has no keys.
     pub(super) fn is_empty(&self) -> bool {
         self.fields.is_empty()
     }
@@ -148,7 +148,7 @@ impl<'a> Section<'a> {
         self.read(key, notes, |item, _| item.texts()).unwrap_or_default()
     }
 
-    /// `true` or `false`; `false` if it is missing.
+    /// The bool under a key; `false` if the key is missing.
     pub(super) fn flag(&self, key: &str, notes: &mut Notes) -> bool {
         let item = self.item(key).filter(|item| item.scalar() != Some(""));
         item.and_then(|_| self.read(key, notes, |item, _| item.flag())).unwrap_or_default()

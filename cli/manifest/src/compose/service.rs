@@ -24,7 +24,7 @@ use super::ports::ports;
 use super::section::Section;
 use crate::duration;
 
-/// Maps substrings of spec field names to the Compose keys that those fields come from.
+/// Maps a substring of a spec field's name to the Compose key that sets the field.
 const ORIGINS: [(&str, &str); 20] = [
     ("Mode", "deploy"),
     ("Config.", "deploy"),
@@ -90,7 +90,8 @@ impl Scope<'_> {
         Some(spec)
     }
 
-    /// The image of a service. With `build` and without `image`, it is `STACK-SERVICE`, as in Docker Compose.
+    /// The image of a service. If the service has `build` but no `image`, the name is `STACK-SERVICE`, as in
+    /// Docker Compose.
     fn image(&self, key: &str, service: &Section<'_>, notes: &mut Notes) -> Option<String> {
         let given = service.text("image", notes).filter(|image| !image.is_empty());
         let built = service.item("build").map(|_| format!("{}-{key}", self.stack).to_lowercase());

@@ -90,8 +90,8 @@ fn check(keys: &str, path: &str, want: &Value, said: &[&str]) {
     assert!(said.iter().zip(&warnings).all(|(part, line)| line.contains(part)), "{warnings:?}");
 }
 
-/// Keys of a service, the path of the field that they set, and its value in JSON. In a path, `%` stands for the
-/// container and `@` for its program.
+/// Each case has the keys of a service, the path of the spec field that the keys set, and the field's expected
+/// value in JSON. In a path, `%` stands for the container and `@` for the container's program.
 const PROGRAM: &[(&str, &str, &str)] = &[
     ("command: sh -c 'a; $$B' \"{{.x}}\"", "@/Command/2", r#""a; $B""#),
     ("command: [a, '{{.x}}']", "@/Command/1", r#""{{\"{{\"}}.x}}""#),

@@ -2,12 +2,12 @@
 
 use super::item::{Item, Value};
 
-/// Words that are not parsed as strings when unquoted, at least in older versions of YAML.
+/// Words that YAML, at least in older versions, parses as bools or null unless they are quoted.
 const SPECIAL: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
 /// Punctuation that is safe in an unquoted string.
 const PLAIN: &str = "_./:=@%+-";
 
-/// The text of a whole file. Set `escapes` if all variables have already been replaced: dollar signs are then
+/// The text of a whole file. Set `escapes` if all variables have already been replaced. Dollar signs are then
 /// doubled, so that they stay literal when the file is read again.
 pub(super) fn yaml(item: &Item, escapes: bool) -> String {
     let mut writer = Writer { out: String::new(), escapes };

@@ -27,7 +27,8 @@ impl Timing {
     pub fn probe(self, command: Vec<String>) -> Probe {
         let mut probe = Probe::new(Check::Command(command));
         probe.timeout_ms = if self.timeout > 0 { self.timeout } else { TIMEOUT };
-        // Docker measures the interval from the end of a check; swarm measures it from the start.
+        // Docker measures the interval from the end of a check, whereas swarm measures it from the start of a
+        // check.
         let interval = if self.interval > 0 { self.interval } else { INTERVAL };
         probe.interval_ms = interval.max(probe.timeout_ms);
         probe.start_period_ms = self.start_period;
@@ -50,7 +51,7 @@ pub fn shell(text: &str) -> Vec<String> {
 /// `None` for no check at all.
 ///
 /// # Errors
-/// When the test has another form.
+/// When `test` has none of these forms.
 pub fn command(test: &[String]) -> Result<Option<Vec<String>>, String> {
     let Some((kind, rest)) = test.split_first() else { return Ok(None) };
     match (kind.as_str(), rest) {

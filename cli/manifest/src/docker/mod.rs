@@ -1,4 +1,4 @@
-//! What Compose files and Docker's API have in common: Docker's terms and defaults, mapped to the model's types.
+//! Code that Compose files and Docker's API share. It maps Docker's terms and defaults to the model's types.
 
 pub mod health;
 pub mod mounts;

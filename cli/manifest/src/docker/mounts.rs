@@ -73,7 +73,7 @@ impl Options {
     }
 }
 
-/// Reads `[SOURCE:]TARGET[:OPTIONS]`, whose source is an absolute path or the name of a volume.
+/// Reads `[SOURCE:]TARGET[:OPTIONS]`. The source is an absolute path or the name of a volume.
 ///
 /// # Errors
 /// The message says which part is invalid.
@@ -113,7 +113,7 @@ pub fn volume(text: &str) -> Result<Mount, String> {
 /// Checks the name of a volume. Without a name, each task gets a new volume.
 ///
 /// # Errors
-/// When it is a path, or not a valid name.
+/// When `name` is a path or is not a valid name.
 pub fn volume_name(name: String) -> Result<String, String> {
     if name.starts_with(['/', '.', '~']) {
         return Err(format!(

@@ -37,7 +37,7 @@ pub(crate) struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Makes the change and waits until the services run, or shows the plan if the query asks for one.
+    /// Makes the change and waits until the services run. If the query asks for a plan, only shows the plan.
     ///
     /// # Errors
     /// When the node refuses, or the timeout expires.
@@ -118,7 +118,8 @@ impl Change<'_> {
         plan::judge(forecast)
     }
 
-    /// Prints the warnings of the node, and warns about arguments like `$PORT` that no shell expands.
+    /// Prints the node's warnings. Also warns about arguments like `$PORT`, which stay literal because no shell
+    /// expands them.
     fn warn(&self, answer: &ApplyAnswer) {
         answer.warnings.iter().for_each(|warning| output::warning(warning));
         for spec in &self.request.services {
@@ -153,7 +154,7 @@ impl Change<'_> {
     }
 }
 
-/// The objects that will be removed once the tasks that use them have ended.
+/// The objects whose removal is waiting for their tasks to exit.
 fn ending(answer: &ApplyAnswer) -> Vec<String> {
     let objects = answer.objects.iter().filter(|object| object.change == ObjectChange::Ending);
     objects.map(|object| format!("{} {}", object.kind, object.name)).collect()

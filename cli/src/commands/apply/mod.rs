@@ -27,12 +27,12 @@ pub(crate) use change::Change;
 
 /// Create and change the objects that a file declares
 ///
-/// Creates missing objects and changes those that differ, in one atomic step. Then waits until the services run.
-/// If nothing differs, it changes nothing.
+/// Creates missing objects and updates objects that differ from the file, in one atomic step. Then waits until the
+/// services run. If no object differs, the command changes nothing.
 ///
-/// FILE is JSON, YAML or TOML with Configs, Secrets, Volumes, Networks and Services, each as `inspect` shows it in
-/// Spec. The content of a config is in File (a path relative to FILE), Content or Data (base64). The content of a
-/// secret is in File.
+/// FILE is JSON, YAML or TOML with the lists Configs, Secrets, Volumes, Networks and Services. Each entry has the
+/// same form as Spec in the output of `inspect`. The content of a config is in File (a path relative to FILE),
+/// Content or Data (base64). The content of a secret is in File.
 ///
 /// The command also accepts Kubernetes manifests. Unsupported fields are refused with their line numbers, and
 /// fields without effect get a warning.

@@ -1,4 +1,4 @@
-//! What was done to each object of a file, as text.
+//! Formats what `apply` did to each object of a file.
 
 use swarm_node::api::types::{AppliedObject, ObjectChange};
 

@@ -27,10 +27,10 @@ const EXTENSION: &str = "swarmbak";
 
 /// Save the cluster's state and keys to a file
 ///
-/// Run it on a manager. The file holds the whole replicated state and the keys of the certificate authority:
-/// anyone who can read it controls the cluster. Therefore it is encrypted with a passphrase (Argon2id,
-/// ChaCha20-Poly1305), unless --plain is given, and only its owner can read it. The file gets its final name
-/// after it has been verified.
+/// Run this command on a manager. The file holds the whole replicated state and the keys of the certificate
+/// authority, so anyone who can read the file controls the cluster. The file is therefore readable only by its
+/// owner and, unless --plain is given, encrypted with a passphrase (Argon2id, ChaCha20-Poly1305). The file gets
+/// its final name only after it has been verified.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm backup create --passphrase-file ./secret cluster.swarmbak\n  \
@@ -175,7 +175,7 @@ fn write(
         rename_new(&beside, path).and_then(|()| sync(path)).map_err(|error| failed(path, &error))
     })();
     if placed.is_err() {
-        // Fails if the file does not exist, which is fine.
+        // The removal fails if the file does not exist. That error is harmless.
         let _gone = fs::remove_file(&beside);
     }
     placed
@@ -211,7 +211,7 @@ fn sync(path: &Path) -> io::Result<()> {
     synced
 }
 
-/// Reads the backup again and compares its manifest.
+/// Reads the backup again and checks that its manifest equals `made`.
 fn verify(path: &Path, passphrase: Option<&str>, made: &Manifest) -> Result<(), Failure> {
     let wrong = |why: String| Failure::failed(format!("{} is unusable: {why}", path.display()));
     let file = fs::read(path).map_err(|error| wrong(error.to_string()))?;

@@ -40,9 +40,9 @@ pub(super) struct Passphrase {
 }
 
 impl Passphrase {
-    /// Version 0.1.0 treated a byte-order mark and a final `\r` as part of the passphrase, so the first line is
-    /// also tried exactly as it appears in the file. Another variant adds a byte-order mark, in case the backup
-    /// was created from a different passphrase file that had such a mark.
+    /// Version 0.1.0 treated a byte-order mark and a final `\r` as part of the passphrase. The first variant is
+    /// therefore the first line exactly as it appears in the file. Another variant adds a byte-order mark, in case
+    /// the backup was created with a different passphrase file that had such a mark.
     fn new(words: &str, bytes: &[u8]) -> Self {
         let read = std::str::from_utf8(bytes).ok().and_then(|text| text.lines().next());
         let marked = format!("{MARK}{words}");

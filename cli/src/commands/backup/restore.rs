@@ -21,11 +21,12 @@ use crate::output::{inspect, line};
 /// Restore a cluster from a backup
 ///
 /// This machine becomes a new node and the only manager. The cluster keeps its certificate authority, join tokens,
-/// services and workers; changes after the backup are lost. The data directory must be empty, and the whole file
-/// is verified before anything is written. Workers of the backup follow automatically and keep their tasks.
-/// Managers of the backup are excluded, and fenced when they come back. The backup does not list managers that
-/// joined after it: make sure that those machines are turned off. The command fails if the cluster of the backup
-/// still runs, because the restored cluster would shut the running one down.
+/// services and workers; changes made after the backup are lost. The data directory must be empty, and the whole
+/// file is verified before anything is written. The workers in the backup follow the new manager automatically and
+/// keep their tasks. The managers in the backup are excluded, and are fenced when they come back. Managers that
+/// joined after the backup was made are not listed in it: make sure that those machines are turned off. The
+/// command fails if the original cluster is still running, because the restored cluster would shut the original
+/// cluster down.
 ///
 /// To try out a backup, restore it on a machine that cannot reach the managers.
 #[derive(Debug, Args)]
@@ -47,7 +48,7 @@ pub(crate) struct Restore {
     /// Whether the node accepts tasks: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active")]
     availability: Availability,
-    /// Restore even if the cluster of the backup still runs; this ends that cluster
+    /// Restore even if the original cluster is still running; this shuts that cluster down
     #[arg(short, long)]
     force: bool,
     /// Run the node in this process
@@ -135,8 +136,8 @@ impl Restore {
     }
 }
 
-/// Adds a hint to `failure` that the restored node is kept. Workers may already follow that node, and removing it
-/// would leave them without a cluster.
+/// Adds a hint to `failure` that the restored node is kept. The node is kept because workers may already follow
+/// it, and would otherwise be left without a cluster.
 fn stays(failure: &Failure, data_dir: &Path) -> Failure {
     let dir = data_dir.display();
     let start = format!("start it with `swarm start --data-dir {dir}`");

@@ -10,11 +10,11 @@ use crate::exit::Failure;
 /// The file or directory to copy.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// The directory that contains it.
+    /// The directory that contains the source.
     pub(super) dir: OwnedFd,
-    /// Its path in that directory, after any symbolic links in the argument have been resolved.
+    /// The source's path in that directory, after any symbolic links in the argument have been resolved.
     pub(super) path: PathBuf,
-    /// Its name at the destination, which is the name that the user gave in the argument.
+    /// The name of the copy at the destination. This is the name that the user gave in the argument.
     pub(super) name: PathBuf,
 }
 
@@ -22,7 +22,7 @@ impl Source {
     /// Finds the file or directory at `path`.
     ///
     /// # Errors
-    /// When it does not exist.
+    /// When `path` does not exist.
     pub(super) fn find(path: &str) -> Result<Self, Failure> {
         let whole = std::fs::canonicalize(path)
             .map_err(|error| Failure::failed(format!("{path}: {error}")))?;
@@ -50,7 +50,7 @@ impl Target {
     /// Finds the destination for `path`.
     ///
     /// # Errors
-    /// When the directory for it does not exist.
+    /// When the destination directory does not exist.
     pub(super) fn find(path: &str) -> Result<Self, Failure> {
         let whole = Path::new(path);
         if whole.is_dir() {
@@ -80,7 +80,7 @@ mod tests {
 
     use super::*;
 
-    /// The names in an empty directory after `path` was copied there.
+    /// Copies `path` into an empty directory, and returns the names in that directory.
     fn copied(path: &Path) -> Vec<String> {
         let Source { dir, path, name } = Source::find(&path.to_string_lossy()).expect("is there");
         let mut archive = Vec::new();

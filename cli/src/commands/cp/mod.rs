@@ -166,7 +166,7 @@ async fn copy_to_task(session: Session, source: Option<Source>) -> Result<(), Fa
         while let Some(part) = packed_parts.recv().await {
             writer.send(&Chunk::Input(part)).await?;
         }
-        // If packing fails, `InputEnd` is not sent. Its absence tells the other end that the archive is
+        // If packing fails, `InputEnd` is not sent. The missing `InputEnd` tells the other end that the archive is
         // incomplete.
         let packed = match packing {
             Some(packing) => packing.await.map_err(io::Error::other)?,

@@ -82,7 +82,7 @@ impl DevCluster {
             } else {
                 self.join(&data_dir, address, number < usize::from(MANAGERS)).await?;
             }
-            // Record the node before waiting for it, so that it is removed even after an interruption.
+            // Record the node before waiting for it, so that the node is removed even if the wait is interrupted.
             let daemon = launch::start(&data_dir, false)?;
             self.nodes.push(DevNode { data_dir, daemon });
             if let Some(DevNode { data_dir, daemon }) = self.nodes.last_mut() {
@@ -214,7 +214,7 @@ impl DevCluster {
             }
         }
         if let Some(failure) = failed {
-            // The run directories are kept, since they show which tasks are still left over.
+            // The run directories are kept, because they identify the tasks that could not be stopped.
             let left = self.dir.keep();
             let message = format!("some tasks may still run, see {}: {failure}", left.display());
             return Err(Failure::failed(message));
@@ -224,7 +224,7 @@ impl DevCluster {
     }
 }
 
-/// A loopback address for each node. All addresses use the same port, which is free on each of them.
+/// A loopback address for each node. All addresses use the same port, which must be free on every address.
 fn free_addresses(nodes: u16) -> Result<Vec<SocketAddr>, Failure> {
     let address = |number: u16, port: u16| {
         let [high, low] = number.to_be_bytes();

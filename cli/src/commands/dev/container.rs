@@ -1,5 +1,5 @@
-//! A container for the example of `swarm dev`. Its image contains this program and its libraries, so it needs no
-//! registry.
+//! A container for the example of `swarm dev`. The image consists of this program and its libraries, so no
+//! registry is needed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Name of the image.
 const IMAGE: &str = "swarm-hello:1";
 
-/// Says hello until `end`.
+/// Prints greetings until `end` completes.
 ///
 /// # Errors
 /// When stdout is closed.
@@ -86,8 +86,8 @@ fn pack(scratch: &Path) -> io::Result<PathBuf> {
     let maps = fs::read("/proc/self/maps")?;
     for library in libraries(&String::from_utf8_lossy(&maps)) {
         put(&library, &library.to_string_lossy())?;
-        // The program refers to its dynamic loader by a fixed path, which is usually a link to the mapped file.
-        // The loader is therefore also stored in `/lib` and `/lib64`.
+        // The program refers to its dynamic loader by a fixed path. That path is usually a symbolic link, so it
+        // differs from the path of the mapped file. The loader is therefore also stored in `/lib` and `/lib64`.
         if let Some(name) = library.file_name().and_then(|name| name.to_str())
             && name.starts_with("ld-")
         {

@@ -48,7 +48,7 @@ pub(crate) struct Dev {
     /// Services to run [default: an example]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Say hello until told to end: the program of the example's container
+    /// Print greetings until stopped; this is the program of the example's container
     #[arg(long, hide = true)]
     hello: bool,
 }
@@ -152,7 +152,7 @@ async fn show(
     let info: Value = client.get("/v1/info", &[]).await?;
     let mut hints = vec![
         format!("alias swarm={}", shell_word(&program())),
-        // Use the last node: the first one is the leader, which the user may kill with the command below.
+        // Use the last node. The first node is the leader, which the user may kill with the command below.
         format!("export SWARM_HOST={}", cluster.last_endpoint()?),
         "swarm status".to_owned(),
         format!("swarm service logs -f {name}"),

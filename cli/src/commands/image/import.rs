@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::line;
 
-/// Create an image from an archive of its root directory
+/// Create an image from an archive of a root file system
 ///
 /// `docker export` writes such archives. The image has no command, so the service has to set one.
 #[derive(Debug, Args)]

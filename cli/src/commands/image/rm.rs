@@ -9,7 +9,8 @@ use crate::exit::{Failure, for_each};
 
 /// Remove images from this node
 ///
-/// Removes a name. The image itself is removed with its last name. An id removes the image with all its names.
+/// Given a name, the command removes that name, and removes the image once it has no names left. Given an id, the
+/// command removes the image with all its names.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm image rm app:1")]
 pub(crate) struct Rm {
@@ -25,7 +26,7 @@ impl Rm {
     /// Removes the images and shows what was removed.
     ///
     /// # Errors
-    /// The first failure, like "not found" or "a service needs it". The other images are removed.
+    /// The first failure, like "not found" or "a service needs it". The other images are still removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         for_each(&self.images, async |image| {
             match client.remove::<ImagesRemoved>("/v1/images", &[("name", &image)]).await {

@@ -36,7 +36,7 @@ pub(super) async fn registry(
     Err(Failure::new(Exit::Unreachable, message))
 }
 
-/// Sends the archive `file` and waits for the answer.
+/// Sends the archive `file` and waits for the response.
 pub(super) async fn archive<T: DeserializeOwned>(
     client: &Client,
     path: &str,

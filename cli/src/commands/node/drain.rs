@@ -16,12 +16,12 @@ use crate::interrupt;
 use crate::output::line;
 use crate::output::progress::Progress;
 
-/// Move all tasks off a node and wait until it has none
+/// Move all tasks off a node and wait until the node is empty
 ///
 /// Each task stops after its replacement runs on another node. Shows which tasks cannot move, and why. The node
 /// accepts no new tasks until `swarm node update --availability active`.
 ///
-/// Run the command on a manager. To drain a worker, give the worker's name, because self refers to the manager.
+/// Run the command on a manager. To drain a worker, give the worker's name; `self` would refer to the manager.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node drain NODE\n  \

@@ -14,9 +14,9 @@ use crate::output::list::{self, Column, Cut, ListOptions, Row};
 /// A star marks the node that answers. Filters: id, name, label (node and engine labels), node.label,
 /// engine.label, role, availability, membership (always accepted).
 ///
-/// MANAGER STATUS is Leader, Reachable (votes), Standby, Unreachable, or Quarantined (copies its replica from
-/// the others). A standby manager replaces a voter that has been down for 30 s, or a voter whose zone has at
-/// least two more voters than the zone of the standby manager.
+/// MANAGER STATUS is Leader, Reachable (a voter), Standby, Unreachable, or Quarantined (copying its replica from
+/// other nodes). A standby manager replaces a voter that has been down for 30 s. It also replaces a voter if the
+/// voter's zone has at least two more voters than the standby's zone.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node ls\n  \

@@ -10,7 +10,8 @@ use crate::output::line;
 
 /// Remove nodes from the cluster
 ///
-/// The node has to be down; --force also removes a running one. A removed node cannot join again with the same id.
+/// The node has to be down; --force also removes a running node. A removed node cannot join again with the same
+/// id.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm node rm NODE\n  swarm node rm --force NODE")]
 pub(crate) struct Rm {
@@ -28,7 +29,7 @@ impl Rm {
     /// Removes the nodes and prints each reference.
     ///
     /// # Errors
-    /// The first failure. The other nodes are removed.
+    /// The first failure. The other nodes are still removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let query: &[(&str, &str)] = if self.force { &[("force", "true")] } else { &[] };
         let mut guard = self.guard;

@@ -13,7 +13,7 @@ use crate::output::line;
 
 /// Turn workers into managers
 ///
-/// An odd number of the managers votes; the others stand by to replace a lost voter.
+/// An odd number of managers vote. The remaining managers are standbys that can replace a lost voter.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm node promote NODE")]
 pub(crate) struct Promote {
@@ -42,7 +42,7 @@ pub(crate) struct Nodes {
 /// Changes the role of the nodes.
 ///
 /// # Errors
-/// The first failure. The other nodes are changed.
+/// The first failure. The other nodes are still changed.
 pub(super) async fn set(client: &Client, to: Nodes, role: Role) -> Result<(), Failure> {
     let Nodes { mut nodes, mut guard } = to;
     if role == Role::Worker && nodes.len() > 1 {

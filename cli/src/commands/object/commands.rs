@@ -64,7 +64,7 @@ impl Verb {
     }
 }
 
-/// The kinds that use these generic commands because they have none of their own.
+/// The kinds that use these generic commands because they have no commands of their own.
 fn kinds() -> impl Iterator<Item = Kind> {
     Kind::NAMED.iter().copied().filter(|kind| *kind != Kind::Volume)
 }

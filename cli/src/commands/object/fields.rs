@@ -23,7 +23,7 @@ const CONTENT: &str = "content";
 const TEMPLATE: &str = "template-driver";
 /// Id and name of the option that gives a network IPv6.
 const IPV6: &str = "ipv6";
-/// Prefix of the ids of all other options. The field name follows it.
+/// Prefix of the ids of all other options. The rest of each id is the field name.
 const PREFIX: &str = "spec.";
 
 /// The content and the fields that were given.

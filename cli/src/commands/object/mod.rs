@@ -105,7 +105,7 @@ impl Rm {
     /// Removes the objects and prints each reference.
     ///
     /// # Errors
-    /// The first failure, like "not found" or "a service uses it". The other objects are removed.
+    /// The first failure, like "not found" or "a service uses it". The other objects are still removed.
     pub(crate) async fn run(self, client: &Client, kind: Kind) -> Result<(), Failure> {
         remove(client, kind, &self.references, self.guard).await
     }
@@ -116,7 +116,7 @@ pub(crate) fn path(kind: Kind, reference: &str) -> String {
     format!("/v1/{kind}s/{}", encode(reference))
 }
 
-/// The size of a config. Users do not see the content of secrets.
+/// The size of a config's content. Secrets have no size here, because users cannot see their content.
 fn content_size(spec: ObjectSpec) -> Option<usize> {
     let ObjectSpec::Config(config) = spec else { return None };
     Some(config.data.as_slice().len())
@@ -159,7 +159,7 @@ pub(crate) async fn inspect(
 /// Removes objects and prints each reference.
 ///
 /// # Errors
-/// The first failure, like "not found" or "a service uses it". The other objects are removed.
+/// The first failure, like "not found" or "a service uses it". The other objects are still removed.
 pub(crate) async fn remove(
     client: &Client,
     kind: Kind,

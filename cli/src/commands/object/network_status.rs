@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 
-/// Show the paths between this node and the others
+/// Show the paths between this node and the other nodes
 ///
 /// Measures the round trip to each node that runs containers in networks. Tasks on nodes that do not answer get no
 /// new connections from this node.

@@ -16,8 +16,8 @@ pub(super) fn own_words() -> Vec<String> {
 }
 
 /// Builds the command that applies a plan. `words` is the command line that produced the plan. The resulting
-/// command fails if the state changed after `revision`. The plan may have generated the name of a new service, so
-/// `name` is added unless the user gave a name.
+/// command fails if the state changed after `revision`. `name` is the name that the plan generated for a new
+/// service, and is added to the command unless the user gave a name.
 pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) -> String {
     let mut out = vec!["swarm".to_owned()];
     // Counts the subcommand words seen so far: `plan`, the noun and the verb. New options are inserted after the

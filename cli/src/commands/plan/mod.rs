@@ -1,4 +1,5 @@
-//! `swarm plan`: shows what a change would do, as computed by the scheduler, and the command that applies it.
+//! `swarm plan`: uses the scheduler to show what a change would do, and prints the command that applies the
+//! change.
 //!
 //! A plan takes the options of the planned command and changes nothing.
 
@@ -102,7 +103,7 @@ pub(crate) struct StackPlan {
     format: Format,
 }
 
-// The options of the planned command, and those of the plan itself.
+// The options of the planned command, and the options of the plan itself.
 #[derive(Debug, Args)]
 pub(crate) struct PlanOf<T: Args> {
     #[command(flatten)]

@@ -22,7 +22,7 @@ use crate::output;
 /// Maximum time for a credential helper, which may ask the user to unlock its store.
 const HELPER_PATIENCE: Duration = Duration::from_secs(60);
 
-/// Store a login that all nodes use for their images
+/// Store a registry login that all nodes use to pull images
 ///
 /// Without --username, the command stores the login that `docker login` saved, from ~/.docker/config.json or a
 /// credential store. The login is not stored if the registry refuses it.

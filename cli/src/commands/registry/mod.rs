@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use names::{host, object_name};
 
-/// Manage the logins and mirrors of registries that all nodes use, or serve a registry
+/// Manage the registry logins and mirrors that all nodes use, or serve a registry
 ///
 /// The cluster stores a login as a secret and mirrors as a config. Both have the label swarm.registry.
 #[derive(Debug, Subcommand)]

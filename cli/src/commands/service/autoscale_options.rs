@@ -1,5 +1,5 @@
-//! `--autoscale` of `service create` and `service update`, and the check that a number of replicas is within the
-//! autoscaling bounds.
+//! The `--autoscale` option of `service create` and `service update`. This module also checks that a number of
+//! replicas is within the autoscaling bounds.
 
 use std::time::Duration;
 

@@ -87,7 +87,7 @@ pub(super) struct ContainerLists {
     /// Add a name to /etc/hosts, like db:10.0.0.7, or node:host-gateway for the node of each task; may be repeated
     #[arg(long = "add-host", value_name = "NAME:ADDRESS", value_parser = host)]
     hosts: Vec<HostEntry>,
-    /// Use a name server instead of the node's; may be repeated
+    /// Use this name server instead of the node's name servers; may be repeated
     #[arg(long = "dns", value_name = "ADDRESS")]
     dns: Vec<IpAddr>,
     /// Add a search domain for short names; may be repeated
@@ -241,8 +241,8 @@ impl ContainerOptions {
             *field = given.unwrap_or(*field);
         }
         spec.shm_size = self.shm_size.or(spec.shm_size);
-        // An option overrides the existing spec, so the capability is removed from the opposite list. If a command
-        // both adds and drops a capability, the capability is dropped.
+        // An option overrides the existing spec: an added capability is removed from the drop list, and vice
+        // versa. If one command both adds and drops a capability, the capability is dropped.
         for name in self.cap_add {
             spec.capability_drop.remove(&name);
             spec.capability_add.insert(name);

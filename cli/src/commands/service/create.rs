@@ -136,8 +136,7 @@ pub(crate) struct CreateOptions {
     options: SpecOptions,
     #[command(flatten)]
     lists: Lists,
-    /// Image, and a command that replaces that of the image; with --runtime process, a program and
-    /// its arguments
+    /// Image, and a command that replaces the image's command; with --runtime process, a program and its arguments
     #[arg(required = true, trailing_var_arg = true, value_name = "IMAGE [CMD]")]
     words: Vec<String>,
 }
@@ -286,8 +285,8 @@ mod tests {
         }
     }
 
-    /// A fake node that returns a warning for each change. Its service has two replicas at first, and none after a
-    /// change.
+    /// A fake node that returns a warning for each change. The node's service has two replicas at first, and no
+    /// replicas after a change.
     fn warning_node() -> fake_node::FakeNode {
         let changed = AtomicBool::new(false);
         fake_node::FakeNode::new(move |request| match request.split_once(' ') {

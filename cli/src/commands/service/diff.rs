@@ -14,7 +14,7 @@ use crate::output::{inspect, line, secret};
 
 /// Show how two versions of a service differ
 ///
-/// Without a version, shows the last change. With one version, compares that version with the current one.
+/// Without a version, shows the last change. With one version, compares that version with the current version.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service diff web\n  \
@@ -84,7 +84,7 @@ fn text_of(diff: &SpecDiff) -> String {
     lines.join("\n")
 }
 
-/// A line for each removed value and for each new one.
+/// A line for each removed value and a line for each added value.
 pub(crate) fn difference_lines(differences: &[Difference]) -> Vec<String> {
     let mut lines = Vec::new();
     for difference in differences {

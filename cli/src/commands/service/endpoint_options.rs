@@ -7,8 +7,8 @@ use swarm_model::endpoint::{Balance, EndpointMode, EndpointSpec};
 #[derive(Debug, Clone, Copy, Default, Args)]
 #[command(next_help_heading = "Network")]
 pub(super) struct EndpointOptions {
-    /// What the service's name stands for in networks: vip (one virtual address for all ready tasks) or dnsrr (the
-    /// addresses of the tasks) [default: vip]
+    /// What the service's name resolves to in networks: vip (one virtual address for all ready tasks) or dnsrr
+    /// (the addresses of the tasks) [default: vip]
     #[arg(long, value_name = "MODE")]
     endpoint_mode: Option<EndpointMode>,
     /// Which task gets a connection: random, client (always the same task for a client address) or near (a task on

@@ -23,9 +23,10 @@ use crate::output::{inspect, line, table};
 ///
 /// Shows waiting tasks and tasks with failing probes, each with the reason.
 ///
-/// Then ranks the nodes as the scheduler would for one more task, best node first. The table shows the reasons
-/// against each node and its score for each placement preference. Ties go to the node with the fewest tasks of the
-/// service, then to the node with the fewest tasks in total. With binpack, the fullest node is first.
+/// Then ranks the nodes as the scheduler would for one more task, best node first. For each node, the table shows
+/// why the node is unsuitable, if it is, and the node's score for each placement preference. Ties go to the node
+/// with the fewest tasks of the service, then to the node with the fewest tasks in total. With binpack, the
+/// fullest node is first.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm service explain web\n  \
     swarm service explain web --format '{{.Refusal}}'")]
@@ -144,8 +145,8 @@ fn row(node: &NodeVerdict) -> Vec<String> {
     row
 }
 
-/// A node's value for a preference: its number of tasks, how full it is, or a score, depending on the kind of
-/// preference.
+/// A node's value for a preference. Depending on the kind of preference, the value is the node's number of tasks,
+/// its utilisation, or a score.
 fn preference_text(score: &PreferenceScore) -> String {
     match &score.preference {
         Preference::Spread(_) => {

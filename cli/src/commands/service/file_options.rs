@@ -21,7 +21,7 @@ fn secret(text: &str) -> Result<ConfigMount, String> {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Process")]
 pub(super) struct Files {
-    /// Give tasks a config as a file in $SWARM_CONFIGS_DIR; containers can have it at any path, like
+    /// Give tasks a config as a file in $SWARM_CONFIGS_DIR; in containers, the file can be at any path, like
     /// target=/etc/app.conf; may be repeated
     #[arg(
         long = "config",

@@ -14,8 +14,8 @@ use crate::output::secret;
 
 /// List the versions of a service
 ///
-/// Lists the newest version first, at most ten. `swarm service rollback --to VERSION` restores one,
-/// `swarm service diff` compares two.
+/// Lists at most ten versions, newest first. `swarm service rollback --to VERSION` restores a version, and `swarm
+/// service diff` compares two versions.
 ///
 /// JSON fields: Version Created At Cause By Ran Current Command.
 #[derive(Debug, Args)]

@@ -37,14 +37,14 @@ pub(super) fn sidecar(text: &str) -> Result<Sidecar, String> {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Hooks")]
 pub(super) struct HookOptions {
-    /// Command that runs in each task before its program; if it fails, the task fails; '' removes
-    /// it
+    /// Command that runs in each task before the task's program; if the command fails, the task fails; '' removes
+    /// the command
     #[arg(long, value_name = "COMMAND", value_parser = parse)]
     pre: Option<Command>,
     /// Time limit of --pre; after it, the command is killed and the task fails [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pre_timeout: Option<Duration>,
-    /// Command that runs in each task after its program, even if that failed; '' removes it
+    /// Command that runs in each task after the task's program, even if the program failed; '' removes the command
     #[arg(long, value_name = "COMMAND", value_parser = parse)]
     post: Option<Command>,
     /// Time limit of --post; after it, the command is killed [default: 30s]

@@ -66,8 +66,8 @@ impl JobOptions {
     /// Checks the options for a new service.
     ///
     /// # Errors
-    /// When the schedule is empty. Without this check, a schedule taken from an unset shell variable would turn a
-    /// nightly job into one that runs immediately.
+    /// When the schedule is empty. An unset shell variable produces an empty schedule, and without this check a
+    /// nightly job would then run immediately.
     pub(super) fn check_new(&self) -> Result<(), Failure> {
         match self.schedule {
             Some(Times(None)) => Err(Failure::usage(

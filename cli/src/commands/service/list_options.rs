@@ -1,4 +1,4 @@
-//! The options that add items to lists, and the options of `service update` that remove items from them.
+//! The options that add items to lists, and the options of `service update` that remove items from lists.
 //!
 //! The options for containers and for files are in separate modules, which this module includes.
 
@@ -274,8 +274,8 @@ impl Lists {
 }
 
 /// Finds the port that a user means by `PORT[/PROTOCOL]`. As in Docker, PORT is matched against the published port
-/// first, then against the target port. If several ports have this target, returns the one whose published port
-/// the nodes choose automatically.
+/// first, then against the target port. If several ports have this target, returns the port whose published port
+/// is chosen automatically.
 fn named(ports: &[Port], name: HostPort) -> Option<Port> {
     let fixed = ports.iter().find(|port| port.host() == name);
     let leads_there = |port: &&Port| (port.target, port.protocol) == (name.number, name.protocol);

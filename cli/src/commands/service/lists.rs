@@ -1,4 +1,4 @@
-//! Changes to lists: `service update` removes items first, then adds others.
+//! Changes to lists. `service update` first removes items and then adds new items.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -6,8 +6,8 @@ use std::fmt::Display;
 use crate::commands::absent::absent;
 use crate::output;
 
-/// Removes the items in `removed`. Prints a warning for each item that is not there; `kind` is the word for an
-/// item.
+/// Removes the items in `removed` from a list. Prints a warning for each item that is not in the list. `kind` is
+/// the word for an item in that warning.
 pub(super) fn remove<T, K: Display>(
     kind: &str,
     list: &mut Vec<T>,
@@ -18,7 +18,7 @@ pub(super) fn remove<T, K: Display>(
     list.retain(|item| !removed.iter().any(|name| is_called(item, name)));
 }
 
-/// Removes the keys in `removed` from a map. Prints a warning for each key that is not there.
+/// Removes the keys in `removed` from a map. Prints a warning for each key that is not in the map.
 pub(super) fn remove_keys<T>(kind: &str, map: &mut BTreeMap<String, T>, removed: &[String]) {
     warn(absent(kind, removed, |key| map.contains_key(key)));
     map.retain(|key, _| !removed.contains(key));
@@ -37,7 +37,7 @@ pub(super) fn add<T>(list: &mut Vec<T>, added: Vec<T>, is_same: impl Fn(&T, &T) 
     }
 }
 
-/// Appends all items. Each replaces any existing item with the same key, as decided by `is_same`.
+/// Appends all items. A new item replaces any existing item that `is_same` considers equal.
 pub(super) fn replace<T>(list: &mut Vec<T>, added: Vec<T>, is_same: impl Fn(&T, &T) -> bool) {
     list.retain(|old| !added.iter().any(|new| is_same(new, old)));
     list.extend(added);

@@ -46,12 +46,13 @@ impl LogTail {
         self.last
     }
 
-    /// Whether `entry` is too old to be shown. This filters the response to the second request (for `--follow`),
-    /// which repeats the lines of the first response before it continues with new lines.
+    /// Whether `entry` is too old to be shown. `--follow` sends a second request, whose response repeats the lines
+    /// of the first response and then continues with new lines. This method filters that second response.
     pub(super) fn passes_over(&mut self, entry: &LogEntry) -> bool {
         let Some(seen) = self.tasks.get_mut(&entry.task) else { return false };
-        // The API returns a fixed number of lines for each task, so a new line may have displaced an old line
-        // since the first request. The count alone is therefore not enough, and the time is checked too.
+        // The API returns a fixed number of lines for each task, so the second response may contain a new line in
+        // place of an old line. Skipping lines by count alone would drop that new line, so the timestamp is
+        // checked too.
         let is_older = seen.older > 0 && entry.at <= seen.newest;
         seen.older = if is_older { seen.older - 1 } else { 0 };
         is_older
@@ -92,7 +93,7 @@ mod tests {
     fn a_new_line_in_the_place_of_an_older_one_is_shown() {
         let mut tail = LogTail::new(1);
         [line(1, 5, "a"), line(2, 6, "b")].into_iter().for_each(|line| tail.push(line));
-        // The last line of the task has been replaced by a new one.
+        // Task 1 has written a new line, which takes the place of its old line in the response.
         assert!(!tail.passes_over(&line(1, 7, "c")));
         assert!(!tail.passes_over(&line(2, 6, "b")));
     }

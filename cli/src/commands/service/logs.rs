@@ -214,7 +214,7 @@ async fn open(client: &Client, references: &[String], wanted: &Wanted) -> Result
         });
         streams.push(entries.boxed());
     }
-    // Errors get the time zero, so they are sorted before all lines.
+    // Errors are given the timestamp zero, so they sort before all lines.
     let at = |entry: &Result<LogEntry, Failure>| {
         entry.as_ref().map(|entry| entry.at).unwrap_or_default()
     };

@@ -40,8 +40,8 @@ fn hostname(text: &str) -> Result<String, String> {
     check_hostname(text).map(|()| text.to_owned()).map_err(|error| error.reason)
 }
 
-/// An option that is accepted for compatibility with Docker scripts but has no effect. In Docker, it sends the
-/// registry login to the nodes.
+/// An option that is accepted for compatibility with Docker scripts but has no effect. In Docker, the option sends
+/// the registry login to the nodes.
 pub(crate) fn with_registry_auth() -> Arg {
     Arg::new("with_registry_auth")
         .long("with-registry-auth")
@@ -63,7 +63,7 @@ pub(super) struct TemplateOptions {
     /// Host name of the task, at most 64 bytes; templates like web-{{.Task.Slot}} are expanded
     #[arg(long, value_name = "NAME", value_parser = hostname, help_heading = "Process")]
     hostname: Option<String>,
-    /// Give each task its own namespaces, like mount,pid,net,ipc; none: share all of them with the machine
+    /// Give each task its own namespaces, like mount,pid,net,ipc; none: share all namespaces with the machine
     #[arg(long, value_name = "WHAT", value_parser = isolation, help_heading = "Process")]
     isolate: Option<BTreeSet<Namespace>>,
     /// Signal that stops a task [default: SIGTERM]
@@ -97,8 +97,8 @@ pub(super) struct TemplateOptions {
     /// When an ended task is restarted: any, on-failure, none [default: any]
     #[arg(long, value_name = "WORD", help_heading = "Restart")]
     restart_condition: Option<RestartCondition>,
-    /// Delay before each restart; auto: none for the first, then 100ms, doubling up to 30s
-    /// [default: auto]
+    /// Delay before each restart; auto: no delay for the first restart, then 100ms, doubling up to 30s [default:
+    /// auto]
     #[arg(long, value_name = "DURATION", value_parser = restart_delay, help_heading = "Restart")]
     restart_delay: Option<RestartDelay>,
     /// Maximum number of restarts of a slot within the window; 0 is no limit [default: 0]
@@ -122,7 +122,7 @@ fn set<T>(field: &mut T, value: Option<T>) {
     }
 }
 
-/// Sets `field` if there is a value. Zero or an empty string clears it.
+/// Sets `field` if there is a value. Zero or an empty string clears the field.
 fn set_or_clear<T: Default + PartialEq>(field: &mut Option<T>, value: Option<T>) {
     if let Some(value) = value {
         *field = (value != T::default()).then_some(value);

@@ -43,7 +43,8 @@ fn defaults() -> &'static Value {
 fn subtract(value: &mut Value, other: &Value) {
     let Value::Object(fields) = value else { return };
     fields.retain(|field, value| {
-        // `Mode` is a string in an endpoint, but an object in a service.
+        // A service's `Mode` is an object and is always shown. An endpoint's `Mode` is a string and is not exempt
+        // from removal.
         let is_empty = *value == json!([]) || field == "Mode" && value.is_string();
         if SHOWN.contains(&field.as_str()) && !is_empty {
             return true;

@@ -13,8 +13,8 @@ use crate::output;
 
 /// Pause the update of a service
 ///
-/// Replacements in progress are completed, and no further tasks are replaced. `swarm service resume` continues
-/// the update, `swarm service rollback` undoes it, and another `swarm service update` replaces it.
+/// Replacements in progress are completed, and no further tasks are replaced. `swarm service resume` continues the
+/// update, `swarm service rollback` undoes the update, and another `swarm service update` supersedes it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm service pause web")]
 pub(crate) struct Pause {

@@ -47,7 +47,7 @@ fn retries() -> RangedU64ValueParser<u32> {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Health")]
 pub(super) struct ProbeOptions {
-    /// No health probe, not even that of the image
+    /// Disable the health probe, including the image's probe
     #[arg(long)]
     no_healthcheck: bool,
     /// No readiness probe
@@ -68,7 +68,7 @@ pub(super) struct ProbeOptions {
     /// Time limit of a health probe; after it, the probe has failed [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     health_timeout: Option<Duration>,
-    /// Consecutive failures that make a task unhealthy; it is then stopped [default: 3]
+    /// Consecutive failures that make a task unhealthy; an unhealthy task is stopped [default: 3]
     #[arg(long, value_name = "N", value_parser = retries())]
     health_retries: Option<u32>,
     /// Time after the start in which failures do not count [default: 0s]
@@ -101,7 +101,7 @@ pub(super) struct ProbeOptions {
     /// Longest time between readiness probes before the first success [default: 1s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ready_start_interval: Option<Duration>,
-    /// Count a task as running only once it has been ready, so that updates wait for that [default: false]
+    /// Count a task as running only once it has been ready, so that updates wait for readiness [default: false]
     #[arg(long, value_name = "true|false", num_args = 0..=1)]
     #[arg(require_equals = true, default_missing_value = "true")]
     wait_for_ready: Option<bool>,

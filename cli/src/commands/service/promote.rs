@@ -10,10 +10,10 @@ use crate::commands::guard::Guard;
 use crate::exit::Failure;
 use crate::output;
 
-/// Update all tasks to the version of the canary and wait until that is complete
+/// Update all tasks to the canary's version and wait until the update is complete
 ///
-/// Use it after an update with --canary, once the canary has run for --update-monitor. `swarm service rollback`
-/// undoes the update instead.
+/// Use this command after an update with --canary, once the canary has run for --update-monitor. To undo the
+/// update instead, use `swarm service rollback`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm service promote web")]
 pub(crate) struct Promote {

@@ -35,7 +35,7 @@ pub(crate) struct Ps {
 }
 
 impl Ps {
-    /// Lists the tasks of the services that exist, then fails if one does not.
+    /// Lists the tasks of the services that exist, then fails if any service was not found.
     ///
     /// # Errors
     /// When a service does not exist, or no node answers.
@@ -67,7 +67,7 @@ impl Ps {
     }
 }
 
-/// The nodes that do not publish a port of the service.
+/// A line for each port that a node cannot publish because another program is using the port.
 pub(super) fn conflict_lines(entry: &ServiceEntry) -> impl Iterator<Item = String> {
     entry.port_conflicts.iter().map(|it| {
         let PortConflict { port, node_hostname, program, .. } = it;

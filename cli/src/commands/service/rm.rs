@@ -32,7 +32,7 @@ impl Rm {
     /// Removes the services and prints each reference.
     ///
     /// # Errors
-    /// The first failure. The other services are removed.
+    /// The first failure. The other services are still removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut guard = self.guard;
         for_each(&self.options.services, async |service| {

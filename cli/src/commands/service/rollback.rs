@@ -12,8 +12,8 @@ use crate::output;
 
 /// Roll a service back to an earlier version and wait until it runs
 ///
-/// Without --to, goes back to the last version that ran. Running tasks of that version are kept;
-/// the others are replaced according to the --rollback-... options.
+/// Without --to, goes back to the last version that ran. Running tasks of that version are kept. All other tasks
+/// are replaced according to the --rollback-... options.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service rollback web\n  \

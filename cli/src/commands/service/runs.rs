@@ -19,8 +19,8 @@ use crate::output::list::{self, Column, Cut, ListOptions, Row};
 /// List the runs of a job
 ///
 /// Lists the newest run first. STATE is active, complete, failed, replaced (by another run), stopped, or skipped
-/// (it was due while another run was active). REASON says why, or what an active run waits for. DUE is the
-/// scheduled time of the run. Filter: state.
+/// (the run was due while another run was active). REASON explains the state, or says what an active run is
+/// waiting for. DUE is the scheduled time of the run. Filter: state.
 ///
 /// JSON fields: Run State Succeeded Running Failures Due Started StartedAt EndedAt Duration Reason.
 #[derive(Debug, Args)]
@@ -136,7 +136,7 @@ impl StartRun {
 
 /// Stop a run of a job
 ///
-/// Its tasks are stopped. Without a number, stops all active runs.
+/// The run's tasks are stopped. Without a run number, the command stops all active runs.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service stop-run batch\n  \

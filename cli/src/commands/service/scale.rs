@@ -64,7 +64,7 @@ impl Scale {
     /// Scales the services one after the other and waits until their tasks run.
     ///
     /// # Errors
-    /// The first failure. The other services are scaled.
+    /// The first failure. The other services are still scaled.
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
         let targets = self.options.targets()?;
         let services: Vec<_> = targets.iter().map(|(service, _)| service.clone()).collect();

@@ -35,9 +35,9 @@ pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
     Some(line)
 }
 
-/// Reapplies a user's change to a service that was autoscaled in the meantime. The user changed the spec from
-/// `old` to `spec`, but the service's current spec is `new`. Returns `None` unless an autoscaling step is the only
-/// difference between `old` and `new`.
+/// Reapplies a user's change to a service that was autoscaled in the meantime. `old` is the spec that the user
+/// read, `spec` is the user's changed version, and `new` is the service's current spec. Returns `None` if `old`
+/// and `new` differ by anything other than an autoscaling step.
 pub(super) fn rebase(
     old: &ServiceSpec,
     new: &ServiceSpec,
@@ -132,8 +132,8 @@ mod tests {
         assert_eq!(rebase(&spec(2), &changed, &changed), None, "somebody changed more");
     }
 
-    /// A fake node on which autoscaling changes the service `web` a total of `steps` times before an update
-    /// succeeds. If `label` is set, another user also changes a label.
+    /// A fake node on which autoscaling changes the service `web` `steps` times before an update succeeds. If
+    /// `label` is set, another user also changes a label.
     fn busy_node(steps: u32, label: Option<&'static str>) -> FakeNode {
         let looks = AtomicU32::new(0);
         FakeNode::new(move |request| {

@@ -1,4 +1,4 @@
-//! Warns if arguments like `$PORT` are passed to a program without a shell, where nothing expands them.
+//! Warns about arguments like `$PORT` if the program runs without a shell, because nothing expands such arguments.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use swarm_model::service::ServiceSpec;
 
 /// Programs that expand variables themselves.
 const SHELLS: [&str; 8] = ["sh", "bash", "dash", "ash", "zsh", "ksh", "fish", "busybox"];
-/// Variables that every task has, besides those that begin with `SWARM_`.
+/// Variables that every task has, in addition to the `SWARM_` variables.
 const ALWAYS: [&str; 5] = ["HOME", "HOSTNAME", "PATH", "PORT", "USER"];
 
-/// The warning for an argument that refers to one of the task's variables when there is no shell to expand it.
+/// The warning for an argument that refers to a task variable although no shell will expand the variable.
 pub(crate) fn warning(spec: &ServiceSpec) -> Option<String> {
     let process = spec.task_template.runtime.program();
     let (program, arguments) = process.command.split_first()?;

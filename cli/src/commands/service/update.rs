@@ -19,18 +19,19 @@ use crate::commands::guard::Guard;
 use crate::exit::{Exit, Failure};
 use crate::output;
 
-/// Maximum number of times that a change is retried because the service's running update advanced in the meantime.
+/// Maximum number of retries of a change. A change is retried if an update in progress has modified the service in
+/// the meantime.
 const STEPS_MAX: u32 = 5;
 
 /// Change a service and wait until the change is rolled out
 ///
-/// Replaces the affected tasks one by one: each new task has to run for --update-monitor before the next one is
-/// replaced. The --update-... options change this. If new tasks fail, the service is rolled back or the update
-/// pauses, and the command fails with exit code 1 and the reason. A new version of a job starts a new run; other
-/// changes take effect with the job's next run. Name and mode cannot change. If another user changes the service
-/// at the same moment, the command changes nothing and exits with 4.
+/// Replaces the affected tasks one by one: each new task has to run for --update-monitor before the next task is
+/// replaced. The --update-... options change this behaviour. If new tasks fail, the service is rolled back or the
+/// update pauses, and the command prints the reason and exits with 1. A new version of a job starts a new run;
+/// other changes take effect with the job's next run. Name and mode cannot change. If another user changes the
+/// service at the same moment, the command changes nothing and exits with 4.
 ///
-/// An empty string or 0 removes a value. If an update is paused, repeating it resumes it.
+/// An empty string or 0 removes a value. To resume a paused update, repeat the same command.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service update --env-add MODE=slow --env-rm OLD web\n  \
@@ -184,8 +185,8 @@ pub(super) fn set_replicas(spec: &mut ServiceSpec, number: u32) -> Result<(), Fa
     }
 }
 
-/// Writes the new spec of `entry`, prints the name, and waits. Fails if the service was changed meanwhile. Sets
-/// the guard to the new revision even if the wait fails.
+/// Writes the new spec of `entry`, prints the name, and waits for the change to complete. Fails if the service was
+/// changed in the meantime. Sets the guard to the new revision even if the wait fails.
 ///
 /// # Errors
 /// When the node refuses, or the timeout expires.
@@ -205,7 +206,8 @@ pub(super) async fn write(
     if wait.detach {
         return Ok(());
     }
-    // Releasing a canary continues the existing update, so the command waits for that update.
+    // A change of the canary settings continues the existing update instead of starting a new update, so the
+    // command waits for the existing update.
     let expect = match frees_a_canary(&entry.service, spec) {
         true => Expect::resumed(false),
         false => Expect::update(written.version),
@@ -213,7 +215,8 @@ pub(super) async fn write(
     wait_for_update(client, global, &id, wait, expect).await
 }
 
-/// Whether `spec` changes the canary of the active update of `service`.
+/// Whether `service` has an active canary update, and `spec` changes the canary settings but not the task
+/// template.
 fn frees_a_canary(service: &Service, spec: &ServiceSpec) -> bool {
     let canary = |spec: &ServiceSpec| (spec.update.canary, spec.update.auto_promote);
     let has_one =

@@ -54,7 +54,7 @@ pub(super) struct UpdateOptions {
     /// Pause between two replacements [default: 0s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     update_delay: Option<Duration>,
-    /// Time that a new task has to run; if it ends sooner, it has failed [default: 5s]
+    /// Time that a new task has to run; a task that exits sooner has failed [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     update_monitor: Option<Duration>,
     /// What to do if too many tasks fail: pause, continue, rollback [default: rollback]
@@ -70,8 +70,8 @@ pub(super) struct UpdateOptions {
     /// Time in which a new task has to start running; after it, the task has failed [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     update_start_timeout: Option<Duration>,
-    /// Update only N tasks, or N%; `swarm service promote` updates the others; 0 is no canary
-    /// [default: 0]
+    /// Update only N tasks, or N%; `swarm service promote` updates the remaining tasks; 0 is no canary [default:
+    /// 0]
     #[arg(long, value_name = "N|N%")]
     canary: Option<Share>,
     /// Promote the canary automatically once it has run for --update-monitor [default: false]

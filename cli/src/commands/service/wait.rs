@@ -1,5 +1,5 @@
-//! Waits until a service runs. The node decides when that is the case. This module only prints the node's reports,
-//! and stops waiting on Ctrl-C or after a timeout.
+//! Waits until a service runs. The node decides when the service counts as running. This module only prints the
+//! node's reports, and stops waiting on Ctrl-C or after a timeout.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl Expect {
     /// Waits until the service runs, regardless of its updates.
     pub(super) const RUNNING: Self = Self { since: None, back: false };
 
-    /// Waits for the update that the change with this `version` started, if it started one.
+    /// Waits for the update, if any, that was started by the change with this `version`.
     pub(super) fn update(version: Version) -> Self {
         Self { since: Some(version), back: false }
     }

@@ -23,12 +23,12 @@ pub(crate) struct Awaited {
     pub(crate) name: String,
     /// The version that the service is being updated to; `None` if it is not being updated.
     pub(crate) update: Option<Version>,
-    /// The services that it depends on.
+    /// The services that this service depends on.
     pub(crate) needs: Vec<String>,
 }
 
-/// Waits until all `services` run. Ctrl-C ends only this command. If a service fails, the command stops waiting
-/// for the services that depend on it, and a warning names the updates that stay in effect.
+/// Waits until all `services` run. Ctrl-C stops only this command. If a service fails, the command stops waiting
+/// for that service's dependents, and a warning names the updates that stay in effect.
 ///
 /// # Errors
 /// The first failure, together with the messages of the other failures.
@@ -83,8 +83,8 @@ async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
             continue;
         }
         failed.push(failure);
-        // After a failed update, the previous version may still be running. In that case, the services that depend
-        // on it can still start.
+        // After a failed update, the previous version of the service may still be running. In that case, the
+        // service's dependents can still start.
         let entry = client.get::<ServiceEntry>(&path(&services[at].id), &[]).await;
         if entry.is_ok_and(|entry| entry.service_status.running_tasks > 0) {
             continue;

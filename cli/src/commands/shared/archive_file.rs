@@ -1,4 +1,4 @@
-//! `--output FILE` of commands that write an archive: the file only appears once it is complete.
+//! `--output FILE` of commands that write an archive. The file appears only once the archive is complete.
 
 use std::fs;
 use std::io::{self, IsTerminal as _};
@@ -21,8 +21,8 @@ pub(crate) type Output<'a> = &'a mut (dyn AsyncWrite + Unpin + Send);
 /// Where the data for `--output FILE` is written until it is complete.
 #[derive(Debug)]
 enum Place {
-    /// To `FILE` itself, if it is a device, a pipe, or a file that another program has open, such as
-    /// `/dev/stdout`.
+    /// Directly to `FILE`. This applies if `FILE` is a device, a pipe, or a file that another program has open,
+    /// such as `/dev/stdout`.
     Itself,
     /// To a temporary file next to this path. Once complete, the temporary file is renamed to this path.
     Beside(PathBuf),

@@ -15,8 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Maximum number of tasks in a list whose lines are fetched.
 const TASKS_MAX: usize = 10;
 
-/// Appends the last stderr line of each failed task to its error in a task list. Among tasks with the same name,
-/// only the newest gets a line.
+/// In a task list, appends each failed task's last stderr line to the task's error. Among tasks with the same
+/// name, only the newest task gets a line.
 pub(crate) async fn list(client: &Client, tasks: &mut [TaskEntry]) {
     let mut newest = BTreeMap::<String, &mut TaskEntry>::new();
     for entry in tasks.iter_mut().filter(|entry| entry.task.status.failed_by_program()) {

@@ -12,7 +12,7 @@ use swarm_options::{generic, key_value};
 /// Options for the addresses of a new node, and for its tasks.
 #[derive(Debug, Args)]
 pub(crate) struct NodeOptions {
-    /// Address at which other nodes reach this one [default: the address of the network route to them]
+    /// Address at which other nodes reach this node [default: the local address of the route to the other nodes]
     #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address::local)]
     pub(crate) advertise_addr: Option<LocalAddress>,
     /// UDP address to listen on for all traffic between nodes [default: 0.0.0.0:2377]

@@ -14,7 +14,7 @@ const NAMED: usize = 5;
 /// Opens a session of this kind with a task, or with the only task of a service.
 ///
 /// # Errors
-/// When the API refuses, nothing has this name, or the service runs no task or several.
+/// When the API refuses, no task or service has this name, or the service does not run exactly one task.
 pub(crate) async fn open_session<B: Serialize + Sync>(
     client: &Client,
     reference: &str,

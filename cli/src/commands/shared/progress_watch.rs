@@ -47,7 +47,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Waits for the service or node at `path`. `hint` tells the user how to check it later.
+    /// Waits for the service or node at `path`. `hint` tells the user how to check the progress later.
     pub(crate) fn new(
         path: String,
         query: Vec<(&'static str, String)>,
@@ -105,13 +105,14 @@ impl Watch {
         }
     }
 
-    /// Shows the progress until it ends; `None` if the stream ends earlier.
+    /// Shows the progress until the operation ends. Returns `None` if the stream is closed before then.
     async fn follow(&mut self, client: &Client) -> Result<Option<ProgressEntry>, Failure> {
         let target = format!("{}/progress", self.path);
         let query: Vec<_> = self.query.iter().map(|(key, value)| (*key, value.as_str())).collect();
         let mut lines = match client.stream(&target, &query).await {
             Err(failure) if failure.is_not_found() => {
-                // If the service itself is found, the daemon is an older version that lacks the progress route.
+                // Either the service or the progress route is missing. If the service exists, the daemon is an
+                // older version without that route.
                 let _known: IgnoredAny = client.get(&self.path, &[]).await?;
                 return Err(Failure::failed(format!(
                     "the change was made, but the daemon of this node is older than this program and does not \
@@ -133,7 +134,7 @@ impl Watch {
 
     fn show(&mut self, entry: &ProgressEntry) {
         self.is_job = entry.state == ProgressState::Running;
-        // Skip reasons that the message already contains. This is the case for the message of a failure.
+        // Skip reasons that the message already contains. The message of a failure includes its reasons.
         let reasons = entry.reasons.iter().map(|reason| &reason.message);
         for reason in reasons.filter(|reason| !entry.message.contains(*reason)) {
             self.progress.say(reason);

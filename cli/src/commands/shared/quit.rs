@@ -1,5 +1,5 @@
-//! The signals that end a command, for commands that have to restore the terminal or remove a file before they
-//! exit.
+//! Catches the signals that terminate a command. This is for commands that have to restore the terminal or remove
+//! a file before they exit.
 
 use std::io;
 
@@ -14,7 +14,7 @@ impl Quit {
     /// Begins to watch for signals from the terminal (Ctrl-C) and from other processes.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When a signal handler cannot be installed.
     pub(crate) fn new() -> io::Result<Self> {
         let watch =
             |number: u8| signal(SignalKind::from_raw(number.into())).map(|signal| (number, signal));

@@ -103,8 +103,8 @@ impl Row for TaskRow {
     }
 }
 
-/// The rows, sorted by service and slot. The newest task of a slot comes first, and the older ones are indented
-/// below it.
+/// The rows, sorted by service and slot. The newest task of a slot comes first, and older tasks are indented below
+/// it.
 pub(crate) fn rows(mut tasks: Vec<TaskEntry>) -> Vec<TaskRow> {
     let place = |entry: &TaskEntry| (entry.service_name.clone(), slot_order(entry));
     tasks.sort_by(|a, b| {
@@ -199,8 +199,8 @@ fn error_text(entry: &TaskEntry) -> String {
     }
 }
 
-/// Details about a task that has not ended: the progress of its image pull, a note that its pre hook is still
-/// running, or the result of its probes.
+/// Details about a task that has not ended. This is the progress of the image pull, a note that the pre hook is
+/// still running, or the result of the probes.
 fn detail_text(entry: &TaskEntry) -> Cow<'static, str> {
     let status = &entry.task.status;
     if status.state == ObservedState::Preparing && status.message.starts_with(PULLS) {

@@ -8,8 +8,8 @@ use crate::output::exact;
 
 /// Show Compose files merged into one
 ///
-/// Merges the files, with those that they include and extend, and replaces variables by their values. Needs no
-/// node.
+/// Merges the given files and all files that they include or extend, and replaces variables by their values. Needs
+/// no node.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
     swarm stack config -c compose.yaml -c production.yaml")]

@@ -15,11 +15,12 @@ use crate::commands::service::{WaitOptions, with_registry_auth};
 use crate::exit::Failure;
 use crate::output::format::Format;
 
-/// Run the services of Compose files, or change them
+/// Create or update the services of Compose files
 ///
-/// Creates missing services, networks, volumes, configs and secrets, and changes those that differ, in one atomic
-/// step. Then waits until the services run. If nothing differs, it changes nothing. Names are prefixed with the
-/// stack's name, like shop_web. Images of services with `build` and without `image` are built first.
+/// Creates missing services, networks, volumes, configs and secrets, and updates objects that differ from the
+/// files, in one atomic step. Then waits until the services run. If no object differs, the command changes
+/// nothing. Names are prefixed with the stack's name, like shop_web. Images of services with `build` and without
+/// `image` are built first.
 ///
 /// If a file has an error, the command shows the line and changes nothing. Keys that have no effect get a warning
 /// with their line.

@@ -1,5 +1,5 @@
-//! Checks that the external objects of a stack exist. The node checks that too, but its error cannot name the line
-//! in the file.
+//! Checks that the external objects of a stack exist. The node also checks them, but only a check here can report
+//! the line in the file.
 
 use swarm_manifest::compose::External;
 use swarm_model::kind::Kind;
@@ -8,7 +8,8 @@ use crate::client::{Client, encode};
 use crate::exit::Failure;
 use crate::output;
 
-/// Looks the objects up. A missing volume causes only a warning: as in Docker Swarm, a task creates it.
+/// Looks up the objects. A missing volume causes only a warning, because a task creates the volume on demand, as
+/// in Docker Swarm.
 ///
 /// # Errors
 /// When an object other than a volume is missing, or no node answers. The message lists all missing objects with

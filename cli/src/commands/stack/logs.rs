@@ -10,7 +10,8 @@ use crate::exit::{Exit, Failure};
 
 /// Show the output of a stack
 ///
-/// The same as `swarm service logs` for its services. With --follow, services that are added later are not shown.
+/// The same as `swarm service logs` for the stack's services. With --follow, services that are added later are not
+/// shown.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm stack logs -f shop\n  \
@@ -18,7 +19,7 @@ use crate::exit::{Exit, Failure};
 pub(crate) struct Logs {
     /// Name of the stack
     stack: Name,
-    /// Its services, with or without the stack's name in front [default: all]
+    /// Services of the stack, with or without the stack's name as a prefix [default: all]
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
     #[command(flatten)]

@@ -11,7 +11,7 @@ use crate::output::list::ListOptions;
 
 /// List the tasks of a stack
 ///
-/// The same as `swarm service ps` for all its services. Filters: id, name, node, desired-state.
+/// The same as `swarm service ps` for all services of the stack. Filters: id, name, node, desired-state.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm stack ps shop\n  \

@@ -18,8 +18,8 @@ use crate::output::list::filters_json;
 
 /// Remove stacks: their services, networks, configs and secrets
 ///
-/// Volumes are kept, because they hold the data: see `swarm volume rm`. Waits until the tasks have ended, because
-/// their networks can only be removed then.
+/// Volumes are kept, because they hold the data: see `swarm volume rm`. The command waits until the tasks have
+/// exited, because a network cannot be removed while tasks use it.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm stack rm shop")]
 pub(crate) struct Rm {
@@ -34,7 +34,7 @@ impl Rm {
     /// Removes the stacks and prints what was removed.
     ///
     /// # Errors
-    /// The first failure. The other stacks are removed.
+    /// The first failure. The other stacks are still removed.
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
         for_each(&self.stacks, async |stack| remove(client, global, &stack, &self.wait).await).await
     }

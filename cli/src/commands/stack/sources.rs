@@ -12,7 +12,7 @@ use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::output;
 
-/// The files that are read if none is given, each with its override file.
+/// The default files, which are read if the user names no file. Each is paired with its override file.
 const DEFAULTS: [(&str, &str); 4] = [
     ("compose.yaml", "compose.override.yaml"),
     ("compose.yml", "compose.override.yml"),
@@ -20,7 +20,7 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("docker-compose.yaml", "docker-compose.override.yaml"),
 ];
 
-// The options that select the files of a stack and the parts of them to use.
+// The options that select a stack's files and profiles.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Sources {
     /// Compose file; - is stdin. Further files are merged into the first. -f is the same

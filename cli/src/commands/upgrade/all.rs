@@ -1,8 +1,8 @@
 //! `swarm upgrade --all`: sends the new program over the mesh to one node after the other.
 //!
 //! Workers come first, so that a broken program does not reach a manager. The leader comes last, so that the
-//! leadership moves only once. Each node has to be ready again before the next one is upgraded, and a failure
-//! ends the upgrade.
+//! leadership moves only once. Each node has to be ready again before the next node is upgraded, and a failure
+//! aborts the upgrade.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -84,7 +84,7 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    /// Fails if there is a node that cannot run any of the programs. This is checked before anything changes.
+    /// Fails if none of the programs can run on some node. This check is made before anything changes.
     fn check_architectures(&self, nodes: &[NodeEntry]) -> Result<(), Failure> {
         let lacks = |node: &&NodeEntry| {
             Binary::choose(&self.binaries, &node.node.description.arch).is_none()

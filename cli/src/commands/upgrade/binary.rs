@@ -1,4 +1,5 @@
-//! The programs that `swarm upgrade --all` sends, and which of them a node can run.
+//! The programs that `swarm upgrade --all` sends. This module also picks the program that matches a node's
+//! architecture.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -22,9 +23,9 @@ pub(super) struct Binary {
     path: PathBuf,
     /// The file is kept open, since upgrading this machine may put another program at the same path.
     open: File,
-    /// The architecture of the nodes that can run it; `None` for a script.
+    /// The architecture of the nodes that can run the program; `None` for a script.
     arch: Option<&'static str>,
-    /// Its length and digest.
+    /// The program's length and digest.
     pub(super) file: ProgramFile,
 }
 

@@ -20,7 +20,7 @@ use crate::interrupt;
 use crate::output::line;
 use crate::output::progress::Progress;
 
-/// The message that is printed after Ctrl-C. It says what continues without this command.
+/// The message that is printed after Ctrl-C. It tells the user which work continues in the background.
 const REST: &str = "the upgrade continues without this command: `swarm version` shows how it ended";
 /// Printed after Ctrl-C with `--all`.
 const REST_OF_ALL: &str = "the current node's upgrade continues, and the remaining nodes are \
@@ -30,11 +30,11 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Replace the program of this node or of all nodes, with automatic rollback
 ///
-/// Replaces the program of the node's daemon with BINARY, and restarts the daemon. Tasks continue. The old program
-/// stays beside the new one, as PROGRAM.old.
+/// Replaces the program of the node's daemon with BINARY, and restarts the daemon. Tasks keep running. The old
+/// program is kept as PROGRAM.old in the same directory.
 ///
-/// If the node is not back in its cluster within --timeout, the old program is restored and the command fails.
-/// This is automatic: it also happens if the command is interrupted, and under systemd after a power cut.
+/// If the node is not back in its cluster within --timeout, the old program is restored and the command fails. The
+/// rollback happens even if the command is interrupted. Under systemd, it also happens after a power cut.
 ///
 /// With --all, a manager sends the program to one node after the other: workers first, the leader last. The
 /// first failure ends the upgrade. Without --all, upgrade the machines one after the other yourself. The command
@@ -54,15 +54,15 @@ pub(crate) struct Upgrade {
     /// Time that each node has to rejoin its cluster
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "60s")]
     timeout: Duration,
-    /// Complete an upgrade that was interrupted: with the new program if the node rejoins, else with
-    /// the old one
+    /// Complete an interrupted upgrade: keep the new program if the node rejoins, otherwise restore the old
+    /// program
     #[arg(long, conflicts_with_all = ["binaries", "all", "timeout"])]
     finish: bool,
 }
 
 impl Upgrade {
-    /// Whether this process performs the upgrade. Without `--finish`, the command starts such a process and waits
-    /// for it.
+    /// Whether this process performs the upgrade itself. Without `--finish`, the command starts a separate process
+    /// for the upgrade and waits for that process.
     pub(crate) fn is_worker(&self) -> bool {
         self.finish
     }
@@ -138,7 +138,7 @@ fn conclude(record: &Record) -> Result<(), Failure> {
     }
 }
 
-/// The nodes that run another version, each with its version.
+/// Lists the nodes that run a version other than `version`, together with the version that each node runs.
 fn others(nodes: &[NodeEntry], version: &str) -> String {
     let others = nodes.iter().map(|entry| &entry.node.description);
     let others = others.filter(|node| node.version != version);

@@ -14,8 +14,8 @@ use crate::output::line;
 
 /// Declare a volume
 ///
-/// The volume's directory is created on the first node that runs a task that mounts the volume. A service also
-/// declares the volumes that it mounts.
+/// The volume's directory is created when a task first mounts the volume, on that task's node. Creating a service
+/// also declares the volumes that the service mounts.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm volume create --label team=a pgdata")]
 pub(crate) struct Create {

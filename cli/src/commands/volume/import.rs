@@ -19,8 +19,8 @@ use crate::output::{self, line};
 
 /// Create a volume from a tar archive
 ///
-/// The archive may be compressed with gzip or zstd. The volume is declared if it does not exist, and must have no
-/// data on the node. The first task that mounts the volume runs on that node.
+/// The archive may be compressed with gzip or zstd. The volume is declared if it does not exist. It must not have
+/// any data on the target node yet. The first task that mounts the volume runs on that node.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm volume import pgdata pgdata.tar\n  \

@@ -41,7 +41,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The host names of its nodes.
+    /// The host names of the volume's nodes.
     pub(super) fn nodes(&self) -> Vec<String> {
         self.status.nodes.iter().map(ToString::to_string).collect()
     }

@@ -12,8 +12,8 @@ use crate::output::{line, raw};
 
 /// Remove unused volumes with their data
 ///
-/// Keeps the volumes that a service uses, or would use after a rollback, and those of Kubernetes claims. Shows
-/// what would be deleted, and asks first.
+/// Keeps volumes that a service uses or would use after a rollback, and volumes of Kubernetes claims. Shows what
+/// would be deleted, and asks for confirmation.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm volume prune\n  swarm volume prune --force")]
 pub(crate) struct Prune {
@@ -31,8 +31,8 @@ impl Prune {
     /// Removes the volumes and shows them.
     ///
     /// # Errors
-    /// When the user does not confirm, or a volume has come into use in the meantime. The other volumes are
-    /// removed.
+    /// When the user does not confirm, or a volume has come into use in the meantime. In the latter case, the
+    /// other volumes are still removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let is_unused = |Entry { status, .. }: &Entry| {
             status.services.is_empty() && status.claimed_by.is_none() && !status.removing

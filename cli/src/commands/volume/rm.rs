@@ -31,7 +31,7 @@ impl Rm {
     /// Removes the volumes and prints each reference.
     ///
     /// # Errors
-    /// The first failure, like "not found" or "a service uses it". The other volumes are removed.
+    /// The first failure, like "not found" or "a service uses it". The other volumes are still removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         remove(client, &self.volumes, self.guard).await
     }
@@ -40,7 +40,7 @@ impl Rm {
 /// Removes volumes and prints each reference. The nodes that delete data are named on standard error.
 ///
 /// # Errors
-/// The first failure. The other volumes are removed.
+/// The first failure. The other volumes are still removed.
 pub(super) async fn remove(
     client: &Client,
     references: &[String],

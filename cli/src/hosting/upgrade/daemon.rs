@@ -24,7 +24,8 @@ const RENEW_WITHIN: Duration = Duration::from_secs(10);
 /// Pause between two checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
-/// Whether an upgrade can restart this daemon, which requires that systemd or `swarm init` started it.
+/// Whether an upgrade can restart this daemon. A restart is possible only if systemd or `swarm init` started the
+/// daemon.
 pub(super) fn is_ours(data_dir: &Path, pid: u32) -> bool {
     systemd::has_unit(data_dir) || in_background(data_dir).iter().any(|it| is(*it, pid))
 }
@@ -56,8 +57,8 @@ pub(super) async fn restart(program: &Path, data_dir: &Path) -> Result<Daemon, F
     launch::start_process(program, data_dir).map(Daemon::Process)
 }
 
-/// Lets `program` write the systemd unit of its version. Errors are only logged: a program that fails here will
-/// also fail to start as a daemon.
+/// Lets `program` write the systemd unit for its own version. Errors are only logged: a program that fails here
+/// will also fail to start as a daemon, which triggers the rollback.
 async fn renew_unit(program: &Path, data_dir: &Path) {
     let mut command = Command::new(program);
     command.args(["daemon", "--renew-unit", "--data-dir"]).arg(data_dir).stdin(Stdio::null());
@@ -106,8 +107,8 @@ fn in_background(data_dir: &Path) -> Vec<Pid> {
     pids.filter_map(Pid::from_raw).filter(|pid| is_launched(&words(*pid), data_dir)).collect()
 }
 
-/// Whether this is the command line of a daemon in the background, regardless of how it spells the path of the
-/// data directory.
+/// Whether `words` is the command line of a background daemon for `data_dir`. Any spelling of the directory's path
+/// matches.
 fn is_launched(words: &[Vec<u8>], data_dir: &Path) -> bool {
     let [options @ .., _dir] = launch::arguments(data_dir).map(|word| word.as_bytes().to_vec());
     let has_options = words.split_last().is_some_and(|(_dir, before)| before.ends_with(&options));

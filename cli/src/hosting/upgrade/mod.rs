@@ -1,4 +1,5 @@
-//! Replaces the program of this machine's node, and restores the old one if the node does not rejoin its cluster.
+//! Replaces the program of this machine's node, and restores the old program if the node does not rejoin its
+//! cluster.
 //!
 //! `start` begins an upgrade, at the request of either a user or `remote`. `remote` receives the program from a
 //! manager. `probe` checks both programs, `programs` manages their files, `record` stores the progress, and

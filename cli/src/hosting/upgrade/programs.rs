@@ -1,5 +1,5 @@
-//! The files of an upgrade, all in one directory: the current program, the old program, and the new program until
-//! it replaces the current one.
+//! The files of an upgrade, which are all in one directory: the current program, the old program, and the new
+//! program that is waiting to be installed.
 //!
 //! The program's path always refers to a complete program, even after a power cut.
 
@@ -20,10 +20,10 @@ pub(crate) struct Programs {
     pub(crate) old: PathBuf,
     /// The previous `old` program, kept until the upgrade has ended. It becomes `old` again if the upgrade fails.
     older: PathBuf,
-    /// The next program, until it replaces the current one.
+    /// The new program, until it replaces the current program.
     pub(crate) new: PathBuf,
-    /// A copy of the program that performs the upgrade, needed if that program is neither the old nor the new
-    /// program.
+    /// A copy of the program that performs the upgrade. The copy is needed only if that program is neither the old
+    /// nor the new program.
     pub(crate) helper: PathBuf,
     /// A program that is being received from a manager.
     pub(crate) received: PathBuf,
@@ -55,8 +55,8 @@ impl Programs {
         copied
     }
 
-    /// Saves the program at `running` as `old`, which is where all versions of swarm look for it during a
-    /// rollback.
+    /// Saves the program at `running` as `old`. All versions of swarm look for the old program at that path during
+    /// a rollback.
     fn keep(&self, running: &Path) -> io::Result<()> {
         if is_same(running, &self.old) {
             return Ok(());
@@ -72,7 +72,7 @@ impl Programs {
         rename(&draft, &self.old)
     }
 
-    /// Replaces the program by the next one, unless that has been done already.
+    /// Replaces the current program with the new program, unless that has already been done.
     ///
     /// # Errors
     /// Disk errors. A failure leaves the program unchanged.
@@ -103,8 +103,8 @@ impl Programs {
         remove(&self.older)
     }
 
-    /// Cleans up after an upgrade that was refused or rolled back. `old` is reset to what it was before the
-    /// upgrade. [`Self::restore`] must not be called afterwards.
+    /// Cleans up after an upgrade that was refused or rolled back. `old` gets back the content that it had before
+    /// the upgrade. [`Self::restore`] must not be called afterwards.
     ///
     /// # Errors
     /// Disk errors.
@@ -215,7 +215,7 @@ mod tests {
         machine.programs.replace().unwrap();
         machine.programs.replace().unwrap();
         machine.check("two", "one");
-        // Half a copy of the old program.
+        // Simulate an interrupted copy of the old program.
         fs::write(machine.programs.old.with_extension("draft"), "o").unwrap();
         machine.programs.restore().unwrap();
         machine.programs.restore().unwrap();
@@ -260,7 +260,7 @@ mod tests {
         let machine = machine();
         let programs = &machine.programs;
         fs::write(&programs.old, "zero").unwrap();
-        // Interrupted, repeated, and then refused.
+        // The upgrade is interrupted, repeated, and then refused.
         machine.prepare();
         machine.prepare();
         programs.abandon().unwrap();

@@ -95,8 +95,8 @@ pub(crate) struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Unlock explicitly: a child process that is being started may have inherited the file, and the lock with
-        // it.
+        // Unlock explicitly, because closing the file may not release the lock. A child process that is being
+        // started may have inherited the file descriptor.
         flock(&self.0, FlockOperation::Unlock).ok();
     }
 }

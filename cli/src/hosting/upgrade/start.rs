@@ -14,8 +14,8 @@ use super::trial::{Request, begin};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 
-/// Extra time for an upgrade, in addition to the time that the node has to rejoin. It is needed because systemd
-/// may wait 90 s for a daemon to stop.
+/// Extra time for an upgrade, on top of the node's time limit for rejoining. The extra time is needed because
+/// systemd may wait 90 s for a daemon to stop.
 pub(crate) const LEEWAY: Duration = Duration::from_secs(120);
 
 /// The versions of an upgrade that has begun.

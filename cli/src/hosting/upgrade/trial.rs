@@ -1,7 +1,7 @@
 //! Performs an upgrade step by step, in a separate process.
 //!
-//! The upgrade is complete when the cluster has recorded the node's new version. From then on, data may be stored
-//! that the old program cannot read, so the old program is not restored any more.
+//! The upgrade is complete when the cluster has recorded the node's new version. From then on, the node may store
+//! data that the old program cannot read, so the old program is never restored after that point.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -34,7 +34,7 @@ pub(super) struct Request {
     pub(super) data_dir: PathBuf,
     /// The file that is replaced.
     pub(super) program: PathBuf,
-    /// A path to the program that the daemon runs, which works even if the file was replaced.
+    /// A path to the program that the daemon runs. The path works even if the program's file was replaced.
     pub(super) running: PathBuf,
     /// The new program.
     pub(super) next: PathBuf,
@@ -109,8 +109,8 @@ fn start(record: &Record, data_dir: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Continues an interrupted upgrade when the daemon starts, unless another process is already performing it. Under
-/// systemd, the upgrade's own unit continues it instead.
+/// Called when the daemon starts. Resumes an interrupted upgrade, unless another process is already performing the
+/// upgrade. Under systemd, the upgrade's own unit resumes the upgrade instead.
 pub(crate) fn resume(data_dir: &Path) {
     let Ok(Some(record)) = Record::load(data_dir) else { return };
     if record.step.is_last() || systemd::has_unit(data_dir) {
@@ -139,7 +139,8 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
     while !record.step.is_last() {
         record.step = advance(&record, data_dir, &mut daemon).await;
         tracing::info!(from = record.from, to = record.to, step = ?record.step, "upgrade");
-        // The upgrade continues even on a full disk, since each step can be repeated.
+        // The upgrade continues even if the record cannot be saved, for example on a full disk. An outdated record
+        // is harmless, because each step can be repeated.
         saved = record.save(data_dir);
         if let Err(failure) = &saved {
             tracing::warn!(error = failure.message, "cannot record the progress of the upgrade");
@@ -149,8 +150,8 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
     let cleaned = match (&record.step, saved) {
         (Step::Done, _) => files.commit(),
         (_, Ok(())) => files.abandon(),
-        // The record could not be saved, so the rollback may be repeated. A rollback restores `old`, so `old` must
-        // remain the program that is running now.
+        // The record could not be saved, so the rollback may be repeated later. A rollback installs `old`, so
+        // `old` must not be reset: it has to remain the program that is running now.
         (_, Err(_)) => programs::remove(&files.helper),
     };
     if let Err(error) = cleaned {

@@ -1,6 +1,6 @@
 //! Contacts expected peers that are not alive: at startup, after a partition, after a restart.
 //!
-//! Each round announces this node to a few of these peers; the pause between rounds doubles up to a limit.
+//! Each round announces this node to a few of the missing peers. The pause between rounds doubles up to a limit.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -69,7 +69,8 @@ impl Swim {
         }
     }
 
-    /// The expected peers that are not alive, with the identities to address them by.
+    /// The expected peers that are not alive. Each peer is returned as the identity that announcements are
+    /// addressed to.
     fn absent(&self) -> Vec<Identity> {
         let seeds = self.announcer.seeds.keys();
         let absent = |node: &NodeId| match self.known(*node) {
@@ -82,7 +83,7 @@ impl Swim {
 
     /// Runs one round. If a node is still missing, schedules the next round.
     pub(super) fn announce(&mut self, now: Instant) {
-        // The calls in this round must not schedule another one.
+        // Mark the announcer as armed, so that the calls in this round do not schedule another round.
         self.announcer.armed = true;
         let absent = self.absent();
         for peer in absent.into_iter().sample(&mut self.announcer.rng, FANOUT) {
@@ -94,7 +95,7 @@ impl Swim {
         self.arm_announcer(now);
     }
 
-    /// Schedules the next round if a node is missing and none is scheduled.
+    /// Schedules the next round if a node is missing and no round is scheduled yet.
     pub(super) fn arm_announcer(&mut self, now: Instant) {
         if self.announcer.armed || self.absent().is_empty() {
             return;

@@ -1,7 +1,7 @@
 //! Push/pull of the member list: two nodes exchange their whole lists, to make up for lost packets.
 //!
-//! A node that is reported as dead is only treated as suspected: the receiver probes that node itself, and the
-//! node may refute.
+//! If a peer's list reports a node as dead, the receiver treats that node only as suspected. The receiver probes
+//! the node itself, and the node can refute the suspicion.
 
 use std::net::SocketAddr;
 
@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use super::{Due, Identity, Swim};
 use crate::gossip::status::MAX_NODES;
 
-/// Maximum number of known nodes, including those that died in the last hour. Beyond the limit, a node is only
-/// added if it contacts this node directly, because the nodes in a peer's list might not exist. (The same limit
-/// applies to status maps.)
+/// Maximum number of known nodes, including nodes that died in the last hour. The limit is needed because the
+/// nodes in a peer's list might not exist. Beyond the limit, a node is added only if it contacts this node
+/// directly. The same limit applies to status maps.
 const MAX_MEMBERS: usize = MAX_NODES;
 
 /// One node in a push/pull.
@@ -133,7 +133,7 @@ mod tests {
         Identity { incarnation, bump: 1, ..Identity::unknown(NodeId::from_raw(raw), addr) }
     }
 
-    /// Node `from` sends node 1 records of `others`.
+    /// Node `from` sends the records of the nodes in `others` to node 1.
     fn tell(swim: &mut Swim, from: u128, others: std::ops::Range<u128>) {
         let (src, dst) = (identity(from), identity(1));
         let header = Header { src, src_incarnation: 0, dst, message: Message::Gossip };

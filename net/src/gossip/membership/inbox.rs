@@ -1,5 +1,5 @@
-//! Handles messages from other nodes: foca's packets, and notices about this node's earlier processes and its
-//! probes.
+//! Handles messages from other nodes. A message is either a foca packet, or a notice about this node's earlier
+//! processes or about this node's probes.
 //!
 //! The results are sent by `outputs`.
 
@@ -35,8 +35,8 @@ impl Swim {
             return;
         }
         if header.dst != *self.me() && header.message != Message::Announce {
-            // The packet is addressed to an earlier incarnation of this node. foca would drop it, so answer with
-            // the current identity.
+            // The packet is addressed to an earlier incarnation of this node, so foca would drop it. Reply with
+            // the current identity instead.
             return self.announce_to(now, header.src);
         }
         let mut answered = None;
@@ -70,8 +70,8 @@ impl Swim {
 
     /// Records that the current probe was answered, by its target or through a helper.
     ///
-    /// Returns the timer for the indirect probe through helpers. foca needs this timer to fire even after an
-    /// answer, and firing it now saves a later wake-up.
+    /// Returns the timer for the indirect probe through helpers. foca needs this timer to fire even after the
+    /// probe was answered. Firing the timer now saves a later wake-up.
     fn answered(&mut self, number: u8, by: Option<Identity>) -> Option<Timer<Identity>> {
         let probe = self.probe.as_mut().filter(|probe| probe.number == number)?;
         if by.is_some_and(|by| by != probe.target) {
@@ -143,7 +143,7 @@ impl Swim {
         self.settle(now, changed);
     }
 
-    /// Drops the running probe and suspicions: they concerned the previous identity.
+    /// Drops the running probe and all suspicions, because they were started under this node's previous identity.
     pub(super) fn start_over(&mut self) {
         self.probe = None;
         self.refutations = 0;

@@ -1,5 +1,5 @@
-//! Handles foca's outputs after each call: sends packets, schedules timers at their real times, and processes
-//! notifications.
+//! Handles foca's outputs after each call into foca: sends packets, schedules timers with their real durations,
+//! and processes notifications.
 //!
 //! Other modules call foca: `membership` for timers, `inbox` for packets.
 
@@ -92,7 +92,8 @@ impl Swim {
         }
     }
 
-    /// Schedules a foca timer at its real time.
+    /// Schedules a foca timer. For probes and suspicions, foca's duration `after` is only a placeholder, and the
+    /// real duration is computed here.
     fn schedule(&mut self, now: Instant, after: Duration, timer: Timer<Identity>) {
         let due = match &timer {
             Timer::SendIndirectProbe { probed_id, .. } => {
@@ -108,8 +109,8 @@ impl Swim {
                 let node = member_id.node;
                 let known = self.suspicions.get(&node);
                 if known.is_some_and(|s| s.of == *member_id && s.refutations == *incarnation) {
-                    // The suspicion began with the first failed probe, and the timer that was set then is still
-                    // running.
+                    // This suspicion is already known. It began with an earlier failed probe, and the timer from
+                    // that probe is still running.
                     return;
                 }
                 let suspicion = Suspicion { of: *member_id, refutations: *incarnation, since: now };
@@ -125,7 +126,7 @@ impl Swim {
         self.timers.push(due, Due::Foca(timer));
     }
 
-    /// Adapts foca to the size of the cluster: in a larger one, updates must be repeated more often.
+    /// Adapts foca to the size of the cluster. In a larger cluster, updates must be repeated more often.
     fn resize(&mut self) {
         let wanted = transmissions(self.foca.num_members());
         if self.foca_config.max_transmissions != wanted {
@@ -149,9 +150,9 @@ impl Swim {
         }
     }
 
-    /// Forgets foca's states of the other nodes after this node has lost all its peers. This node was probably cut
-    /// off, so it must not report those peers as down when it reconnects. The local view shows them as down until
-    /// they send messages again.
+    /// Makes foca forget the states of the other nodes, after this node has lost all its peers. The likely cause
+    /// is that this node was cut off, so it must not report the peers as down when it reconnects. The local view
+    /// still shows each peer as down until that peer sends a message again.
     fn rebuild(&mut self) {
         let Some(identity) = self.me().above(self.me().bump) else { return };
         self.seed = self.seed.wrapping_add(1);

@@ -1,4 +1,4 @@
-//! One node's status map, either the writer's own or a copy.
+//! One node's status map: either the original on the writing node, or a copy on another node.
 //!
 //! All entries take their versions from one counter. A removed entry stays as a tombstone for a while; tombstones
 //! up to version `floor` may have been dropped. Each map has one writer, so there are no conflicts to resolve.
@@ -27,8 +27,9 @@ pub(crate) struct Entry {
     pub(crate) value: Option<Bytes>,
 }
 
-/// The changes of one node's map after `base`, up to `version`. If `base` is 0, this is the whole map. Removals up
-/// to `floor` are not included, so a peer whose copy is older than `floor` must start over.
+/// The changes of one node's map after the version `base`, up to `version`. If `base` is 0, the delta is the whole
+/// map. Removals up to the version `floor` are not included, so a peer whose copy is older than `floor` must
+/// discard that copy and get the whole map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Delta {
     pub(crate) node: NodeId,
@@ -42,13 +43,13 @@ pub(crate) struct Delta {
 /// The result of applying a delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Applied {
-    /// It contained new data.
+    /// The delta contained new data.
     Fresh,
-    /// It contained nothing new.
+    /// The delta contained nothing new.
     Stale,
     /// Earlier changes are missing: ask the sender for them.
     Gap,
-    /// It is inconsistent or too large. Nothing changed.
+    /// The delta is inconsistent or too large. Nothing changed.
     Refused,
 }
 
@@ -109,7 +110,7 @@ impl Ledger {
         self.version
     }
 
-    /// The size of its values.
+    /// The total size of the map's values.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -144,7 +145,7 @@ impl Ledger {
         Ok(true)
     }
 
-    /// Raises this map's epoch above that of `other`, an earlier process of the same node.
+    /// Raises this map's epoch above the epoch of `other`, which is an earlier process of the same node.
     pub(crate) fn rise_above(&mut self, other: Life) {
         self.life.epoch = self.life.epoch.max(other.epoch) + 1;
     }
@@ -218,8 +219,8 @@ impl Ledger {
             into.version = entry.version;
             into.entries.push(entry.clone());
         }
-        // Not every version has an entry, because a later write replaces the entry of an earlier one. The last
-        // piece covers all versions up to the newest one.
+        // Not every version has an entry, because a later write to a key replaces the earlier entry. The last
+        // piece must still cover all versions up to the newest version.
         pieces.last_mut().expect("starts with one").version = whole.version;
         for delta in &mut pieces {
             delta.floor = delta.floor.min(delta.version);
@@ -238,7 +239,8 @@ impl Ledger {
         if delta.base > 0 && !(same && delta.base <= self.version) {
             return Applied::Gap;
         }
-        // A partial delta never has a floor above its base, because in that case the sender sends the whole map.
+        // A delta whose floor is above its base is always a whole map, because the sender never sends a partial
+        // delta in that case.
         let adds = same && self.version >= delta.base.max(delta.floor);
         let mut next = if adds { self.clone() } else { Self::new(delta.life) };
         if !next.merge(delta) {

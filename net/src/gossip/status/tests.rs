@@ -28,7 +28,7 @@ fn map(index: usize) -> StatusMap {
     StatusMap::new(node(index), Incarnation::from_raw(index as u128))
 }
 
-/// Both sides of one push/pull in its wire form, without losses.
+/// Runs both sides of one push/pull through the wire format, without losses.
 fn sync(maps: &mut [StatusMap], a: usize, b: usize, budget: usize) {
     for head in maps[a].digest() {
         maps[b].observe(head);

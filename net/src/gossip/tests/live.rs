@@ -1,4 +1,4 @@
-//! The driver on the simulated network: tasks, timers, syncs and readers, on a paused clock.
+//! Tests the gossip driver (tasks, timers, syncs and readers) on the simulated network, with a paused clock.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};

@@ -1,4 +1,4 @@
-//! The driver on the real mesh: sockets on loopback, the real clock.
+//! Tests the gossip driver on the real mesh, with loopback sockets and the real clock.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

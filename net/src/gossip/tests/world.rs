@@ -1,5 +1,5 @@
-//! Many gossip cores on one virtual clock: loss, delay, cuts, kills, restarts and frozen processes, all determined
-//! by a seed.
+//! Simulates many gossip cores on one virtual clock. A seed determines all faults: packet loss, delays, cut links,
+//! kills, restarts and frozen processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -94,8 +94,8 @@ impl World {
 
     /// Starts a new process of this node, which knows no peers.
     pub(super) fn start_alone(&mut self, index: usize) {
-        // Every other process gets a small incarnation, so that a later process can have a lower number than an
-        // earlier one.
+        // Every second process gets a small incarnation, so that a later process can have a lower number than an
+        // earlier process.
         self.lives += 1;
         let incarnation = Incarnation::from_raw(if self.lives.is_multiple_of(2) {
             self.lives
@@ -126,13 +126,13 @@ impl World {
         waiting.map(|(_, payload)| frame::decode(payload).expect("sound")).collect()
     }
 
-    /// The process runs again. Its timers, all late, fire before it reads its socket.
+    /// Resumes a frozen process. Its overdue timers fire before the process reads its socket.
     pub(super) fn thaw(&mut self, index: usize) {
         self.step(node(index), Core::tick);
         self.thaw_reading(index);
     }
 
-    /// The process runs again, and reads its socket before it checks its timers.
+    /// Resumes a frozen process, which reads its socket before it checks its timers.
     pub(super) fn thaw_reading(&mut self, index: usize) {
         let id = node(index);
         let waiting = self.nodes.get_mut(&id).expect("exists").frozen.take().unwrap_or_default();

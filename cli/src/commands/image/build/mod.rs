@@ -35,7 +35,7 @@ pub(crate) struct Build {
     /// The stage that becomes the image [default: the last one]
     #[arg(long, value_name = "STAGE")]
     target: Option<String>,
-    /// Value of an ARG; NAME alone takes it from the environment; may be repeated
+    /// Value of an ARG; NAME alone takes the value from the environment; may be repeated
     #[arg(long = "build-arg", value_name = "NAME[=VALUE]")]
     args: Vec<String>,
     /// Label of the image; may be repeated

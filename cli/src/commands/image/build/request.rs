@@ -13,7 +13,7 @@ use crate::commands::text_file;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, escape};
 
-/// The files that are tried if none is given.
+/// The file names that are tried if the user names no Dockerfile.
 const NAMES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
 /// Number of lines that a quiet build shows if it fails.
 const KEPT: usize = 50;

@@ -9,8 +9,8 @@ use swarm_build::{SECRET_MAX, Secret};
 use crate::commands::text_file;
 use crate::exit::Failure;
 
-/// Where a secret comes from. If only the id is given, the secret is read from the environment variable with that
-/// name or, failing that, from the file with that name.
+/// The source of a secret. If only the id is given, the secret is read from the environment variable with that
+/// name. If there is no such variable, the secret is read from the file with that name.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct SecretSource {
     id: String,

@@ -27,9 +27,9 @@ use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::output::{line, note};
 
-/// Maximum number of connections; further ones wait.
+/// Maximum number of connections. Further connections wait to be accepted.
 const CONNECTIONS_MAX: usize = 128;
-/// Time limit for the head of a request. It also ends idle connections.
+/// Time limit for reading the headers of a request. The same limit closes idle connections.
 const HEAD_PATIENCE: Duration = Duration::from_secs(20);
 /// Pause after a failed `accept`, which usually means that no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

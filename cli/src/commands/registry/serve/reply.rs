@@ -11,7 +11,7 @@ use crate::exit::{Exit, Failure};
 /// A response, whose body may come from the node.
 pub(super) type Reply = Response<Either<Full<Bytes>, Incoming>>;
 
-/// A refused request: its status, the code of the protocol, and a message.
+/// A refused request: the HTTP status, the protocol's error code, and a message.
 #[derive(Debug)]
 pub(super) struct Refusal(pub(super) StatusCode, pub(super) &'static str, pub(super) String);
 

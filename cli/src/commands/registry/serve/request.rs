@@ -1,10 +1,10 @@
-//! Reads the paths and logins in requests of the distribution protocol. Pure.
+//! Parses the paths and credentials in requests of the OCI distribution protocol. This module does no I/O.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarm_images::Digest;
 
-/// What a path names.
+/// The resource that a request path refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target<'a> {
     /// `/v2/`, which clients request to check their login.
@@ -15,8 +15,8 @@ pub(super) enum Target<'a> {
         reference: &'a str,
     },
     Blob(Digest),
-    /// An upload. Once the content is stored, the server hands out an upload path that ends with the digest. The
-    /// server therefore does not have to keep any state.
+    /// An upload. Once the content is stored, the server returns an upload path that ends with the content's
+    /// digest. The client sends that path back in its next request, so the server does not have to keep any state.
     Upload {
         repository: &'a str,
         stored: Option<Digest>,
@@ -40,7 +40,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// A digest whose colon may be encoded.
+/// Parses a digest. The colon may be percent-encoded.
 pub(super) fn digest(text: &str) -> Option<Digest> {
     text.replace("%3A", ":").replace("%3a", ":").parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Answers the requests of the distribution protocol with the blobs and names of a node.
+//! Serves the requests of the OCI distribution protocol from a node's blobs and image names.
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
@@ -123,8 +123,8 @@ impl Registry<'_> {
         Ok(reply(StatusCode::OK, &[(DIGEST, &id), ("content-type", kind)], bytes))
     }
 
-    /// Stores a manifest. If the manifest is pushed with a tag, the image gets two names: one with the registry's
-    /// address `host`, and one without it.
+    /// Stores a manifest. If the manifest is pushed with a tag, the image gets two names: one name with the
+    /// registry's address `host` as a prefix, and one name without the prefix.
     async fn push(
         &self,
         host: &str,
