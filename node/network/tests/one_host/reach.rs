@@ -97,7 +97,7 @@ fn only_nodes_reach_the_ports_of_nodes() {
         let to = (address, port);
         assert!(!arrives(&container.within(client), to, server, number), "{to:?}");
         let node = if address == OTHER { host.within(client) } else { machine.within(client) };
-        // `NODE_ADDRESS` exists only on the host itself, so another node cannot reach it.
+        // `NODE_ADDRESS` is local to each node, so another node cannot reach this host at that address.
         let is_shared = address != NODE_ADDRESS;
         assert!(!is_shared || arrives(&node, to, server, number + 100), "a node to {to:?}");
     }
