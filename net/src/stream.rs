@@ -119,8 +119,8 @@ impl MessageSender {
         }
     }
 
-    /// Waits until the peer has dropped its receiver or is gone. A sender could also learn this from a failed
-    /// [`MessageSender::send`], but not while it has nothing to send or is waiting for space.
+    /// Waits until the peer has dropped its receiver or is gone. A failed [`MessageSender::send`] reports the same
+    /// condition, but that does not help a sender that has nothing to send or is waiting for space.
     pub fn closed(&self) -> BoxFuture<'static, ()> {
         match &self.0 {
             Sending::Quic(writer) => writer.stopped(),
@@ -175,8 +175,8 @@ impl MessageReceiver {
         }
     }
 
-    /// The next message of the caller that has opened this stream. `None` if the stream has ended or is broken, or
-    /// if the caller has sent nothing on any stream of the connection for about `limit`.
+    /// Receives the next message from the peer that opened this stream. `None` if the stream has ended or is
+    /// broken, or if the peer has sent nothing on any stream of the connection for about `limit`.
     ///
     /// # Cancel safety
     /// Cancel-safe.

@@ -1,6 +1,6 @@
 //! The owner of every spawned task: it starts, cancels, awaits and finally aborts tasks.
 //!
-//! A task group does not restart tasks that have ended; restarting is up to the code that spawns a task.
+//! A task group does not restart tasks that have ended. The code that spawns a task is responsible for restarts.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,7 +1,8 @@
 //! The interface of a transport: what it offers, what it needs from the node, and how calls fail.
 //!
-//! `quic` implements it between machines, `sim` inside one test. Neither retries for the caller, with one
-//! exception: if the peer has restarted and no longer knows the connection, the call is sent once more.
+//! `quic` implements the interface between machines, and `sim` implements it inside one test. Neither transport
+//! retries calls, with one exception: if the peer has restarted and no longer knows the connection, the call is
+//! sent once more.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -38,9 +39,9 @@ pub enum Caller {
 pub struct Peer {
     /// From its certificate.
     pub node_id: NodeId,
-    /// From the member list, or from the certificate if the list does not know the node.
+    /// The peer's role according to the member list, or according to the certificate if the peer is not listed.
     pub role: Role,
-    /// The role in its certificate, which may be older or newer than the role in the member list.
+    /// The role in the peer's certificate, which may be older or newer than the role in the member list.
     pub certified: Role,
     /// The source address of its packets.
     pub addr: SocketAddr,
@@ -51,13 +52,13 @@ pub struct Peer {
 /// The status of a node in the member list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Membership {
-    /// It belongs to the cluster.
+    /// The node belongs to the cluster.
     Member(Role),
-    /// It belonged to the cluster and can never return.
+    /// The node was removed from the cluster and can never return.
     Removed,
     /// The local replica lists other members, but not the peer. The peer may have joined a moment ago, or may
-    /// never have joined. It is only allowed to take part in consensus, so that a replica that was offline can
-    /// catch up.
+    /// never have joined. The peer may only take part in consensus. That right is needed so that a local replica
+    /// that was offline can catch up from members that joined meanwhile.
     Unlisted,
     /// The same as `Unlisted`, but the local node was offline, and a majority of the managers has not accepted its
     /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen
@@ -67,7 +68,7 @@ pub enum Membership {
     Unknown,
 }
 
-/// The message for two nodes of different epochs.
+/// The error message for two nodes of different epochs.
 pub(crate) fn other_epoch(ours: Epoch, theirs: Epoch) -> String {
     format!("it belongs to epoch {theirs} of the cluster, this node to epoch {ours}")
 }
@@ -134,7 +135,7 @@ pub struct Foreign {
     pub certificate: Vec<u8>,
     /// Its epoch.
     pub epoch: Epoch,
-    /// Whether it counts this node as removed or left out.
+    /// Whether the foreign node considers the local node removed or left out.
     pub left_out: bool,
 }
 
@@ -206,7 +207,8 @@ pub trait Transport: Send + Sync + Debug + 'static {
         deadline: Duration,
     ) -> BoxFuture<'static, Result<MessageStream, CallError>>;
 
-    /// Sends a datagram on the gossip lane. It never waits and may lose the datagram, so `Ok` promises nothing.
+    /// Sends a datagram on the gossip lane. Never waits. The datagram may be lost, so `Ok` does not guarantee
+    /// delivery.
     ///
     /// # Errors
     /// When the datagram cannot be sent at all: no address, too large, or the node was removed.
@@ -221,17 +223,17 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// Closes every connection with `node`, in both directions, at once.
     fn disconnect(&self, node: NodeId);
 
-    /// Replaces every connection, in both directions, after this process was suspended. To both ends, the
-    /// suspension looks like a long round trip, so they would wait just as long before retransmitting lost
-    /// packets. A transport that does not measure round trips has nothing to do.
+    /// Replaces every connection, in both directions, after this process was suspended. Both ends of an old
+    /// connection would measure the suspension as a long round trip, and would then wait equally long before they
+    /// retransmit lost packets. A transport that does not measure round trips has nothing to do.
     fn reconnect(&self) {}
 
-    /// Calls `node` once at `addr` to tell it this node's epoch. This is meant for excluded nodes, which get no
-    /// other calls. Does not wait.
+    /// Calls `node` once at `addr` to send this node's epoch. This is meant for excluded nodes, which get no other
+    /// calls. Does not wait.
     fn tell_epoch(&self, node: NodeId, addr: SocketAddr);
 
-    /// Announces this node's address to `targets`, which may be broadcast addresses, so that members dial it.
-    /// Does not wait.
+    /// Announces this node's address to `targets`, so that members dial this node. The targets may be broadcast
+    /// addresses. Does not wait.
     fn beacon(&self, targets: &[SocketAddr]) {
         let _nobody_to_tell = targets;
     }

@@ -85,8 +85,9 @@ impl<V: ?Sized> Trust<V> {
             self.members.expired(read.node_id, read.expires_at);
         }
         // The certificate may belong to a member that was offline while the CA was replaced. Reporting the
-        // certificate as expired makes that node try to renew it. The attempt tells the node whether it is still a
-        // member. Anybody can present a member's public key here, but only the member can renew the certificate.
+        // certificate as expired makes that node request a renewal, and the response tells the node whether it is
+        // still a member. An impostor that presents a member's public key gains nothing, because a renewal
+        // requires the private key.
         if is_of_another_ca(&result) && self.was_member(&read) {
             return Err(TlsError::InvalidCertificate(CertificateError::Expired));
         }

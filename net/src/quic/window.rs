@@ -1,8 +1,8 @@
 //! The receive window of an accepted connection on the proxy lane.
 //!
-//! A program that does not read must not block other streams, so each stream needs room of its own. The window
-//! starts small, and grows only for streams that the handler has accepted, within the budget of the member. It
-//! never shrinks, because QUIC cannot take credit back.
+//! A program that does not read its stream must not block other streams, so each stream needs its own part of the
+//! window. The window starts small. It grows only for streams that the handler has accepted, and only within the
+//! calling member's budget. The window never shrinks, because QUIC cannot revoke flow control credit.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,8 +11,8 @@ use quinn::{Connection, VarInt};
 use super::budget::{Budget, Share};
 use super::limits;
 
-/// The window of one connection. Its shares are returned to the budget when the connection and its streams have
-/// ended.
+/// The receive window of one connection. The window holds shares of the budget, and returns them when the
+/// connection and its streams have ended.
 pub(crate) struct Window {
     connection: Connection,
     budget: Budget,
@@ -27,7 +27,7 @@ struct State {
     room: Vec<Share>,
 }
 
-/// An accepted stream. It counts until this value is dropped.
+/// An accepted stream. The stream counts as open until this value is dropped.
 pub(crate) struct Accepted(Arc<Window>);
 
 impl Window {
@@ -39,7 +39,7 @@ impl Window {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes room for one more stream. If the budget is used up, the stream shares the existing room.
+    /// Grows the window for one more stream. If the budget is used up, the new stream shares the existing window.
     pub(crate) fn accept(self: Arc<Self>) -> Accepted {
         let mut state = self.lock();
         state.streams += 1;

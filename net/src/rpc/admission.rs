@@ -13,15 +13,15 @@ use crate::transport::{Members, Membership};
 /// The rights of a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It has no certificate.
+    /// The caller has no certificate.
     Anonymous,
-    /// It has a certificate from a CA that may have been replaced.
+    /// The caller has a certificate from a CA that may have been replaced.
     Unconfirmed,
-    /// It has a certificate, but the member list does not contain it.
+    /// The caller has a certificate, but is not in the member list.
     Unlisted,
-    /// It has a certificate with this role, and the member list is still empty.
+    /// The caller has a certificate with this role, and the member list is still empty.
     Certified(Role),
-    /// It is a member with this role.
+    /// The caller is a member with this role.
     Member(Role),
 }
 
@@ -77,10 +77,10 @@ pub(crate) fn other_key(node: NodeId) -> String {
     )
 }
 
-/// Checks a call of `method` in shape `kind` on `lane` against its rule.
+/// Checks that the rule of `method` allows a call of this `kind` on `lane`.
 ///
 /// # Errors
-/// When the rule does not allow it.
+/// When the rule does not allow the call.
 pub(crate) fn authorise(
     method: Method,
     kind: Kind,

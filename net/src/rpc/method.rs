@@ -133,7 +133,8 @@ methods! {
     RaftAppend = 14, Raft Stream Certified;
     /// A snapshot in chunks.
     RaftSnapshot = 15, Raft Stream Certified;
-    /// For a caller that gets no log entries from the leader: new committed records, and the current leader.
+    /// Streams newly committed records and the id of the current leader to a caller that gets no log entries from
+    /// the leader.
     RaftTail = 16, Raft Stream Member;
     /// An outline of the callee's log, which the caller compares with its own.
     RaftOutline = 17, Raft Unary Certified;
@@ -153,10 +154,11 @@ methods! {
     Leave = 26, Rpc Unary Member;
     /// The callee's own status.
     NodeStatus = 27, Rpc Unary Member;
-    /// Removes a caller that lost its replica from the consensus group, so that it can start again as a learner.
+    /// The caller has lost its replica. The callee removes the caller from the consensus group, so that the caller
+    /// can start again as a learner.
     Readmit = 28, Rpc Unary Member;
-    /// The caller sends its incarnation. The callee answers with the newest other incarnation of the caller's node
-    /// that the callee knows.
+    /// The caller sends its incarnation. The callee looks up the other incarnations that it knows of the caller's
+    /// node, and returns the newest.
     Incarnation = 29, Rpc Unary Certified;
     /// The time on the callee.
     Clock = 30, Rpc Unary Member;
@@ -176,9 +178,9 @@ methods! {
     ImageBlob = 37, Bulk Stream Member;
     /// Returns the sealed form of a secret that the caller wants to store.
     Seal = 38, Rpc Unary Member;
-    /// A new key for secrets, which the callee keeps.
+    /// The caller sends a new key for sealing secrets, and the callee stores the key.
     HoldSealingKey = 39, Rpc Unary Manager;
-    /// The key of a new certificate authority, which the callee keeps.
+    /// The caller sends the key of a new certificate authority, and the callee stores the key.
     HoldCa = 45, Rpc Unary Manager;
     /// The registry login that the caller's tasks need.
     RegistryLogin = 42, Rpc Unary Member;
@@ -186,7 +188,7 @@ methods! {
     NetworkKeys = 46, Rpc Unary Member;
     /// The caller copies all files of a volume from or to the callee.
     Volume = 43, Bulk Stream Manager;
-    /// The caller sends a program that replaces the callee's daemon, or asks about the progress.
+    /// The caller sends a binary that replaces the callee's daemon, or asks for the progress of the upgrade.
     Upgrade = 44, Bulk Stream Manager;
     /// The caller runs a program in a sidecar or init container of a task, or attaches to the task's program.
     Enter = 50, Rpc Stream Manager;

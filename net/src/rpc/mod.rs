@@ -1,6 +1,6 @@
 //! Calls between nodes: the list of methods, their callers, and their binary headers.
 //!
-//! The transports carry calls, the handler answers them.
+//! The transports deliver calls, and the handler responds to them.
 
 pub(crate) mod admission;
 mod method;

@@ -1,10 +1,11 @@
-//! The answer of a node that refuses a request. Its types are sent over the wire, so they are append-only.
+//! The response of a node that refuses a request. The types in this module are sent over the wire, so they are
+//! append-only.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarm_model::epoch::Epoch;
 
-/// The reason for a refusal, for programs.
+/// The machine-readable reason for a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RefusalCode {
     /// The caller's role may not make this call.
@@ -48,11 +49,11 @@ impl RefusalCode {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// The reason, for programs.
+    /// The machine-readable reason.
     pub code: RefusalCode,
-    /// The reason, for people: lower case, no full stop.
+    /// The human-readable reason: lower case, no full stop.
     pub message: String,
-    /// More data for programs, such as the leader; may be empty.
+    /// More machine-readable data, such as the leader; may be empty.
     pub detail: Bytes,
 }
 
@@ -75,8 +76,8 @@ impl Refusal {
         Self::new(RefusalCode::Removed, message).with_detail(detail.unwrap_or_default())
     }
 
-    /// The epoch from which the caller was removed, if its removal is the reason for this refusal. Exclusion from
-    /// another epoch does not mean that a node has been removed from its own epoch.
+    /// If the refusal says that the caller was removed, returns the epoch of the removal. The epoch matters
+    /// because a removal in another epoch does not remove a node from its own epoch.
     pub fn removed_in(&self) -> Option<Epoch> {
         let detail = || <[u8; 16]>::try_from(&*self.detail).ok();
         (self.code == RefusalCode::Removed).then(detail).flatten().map(Epoch::from_bytes)

@@ -1,4 +1,4 @@
-//! Delivers one message over a connection: waits while the link is cut, then for the transit time.
+//! Delivers one message over a connection: waits while the link is cut, and then waits for the transit time.
 //!
 //! The answers, and the order of the messages in a stream, are handled elsewhere.
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-/// Wait before a lost packet is sent again; doubles each time, like QUIC's probe time-out.
+/// The delay before a lost packet is sent again. The delay doubles each time, like QUIC's probe timeout.
 const RETRANSMIT: Duration = Duration::from_millis(30);
-/// After this many losses in a row, a packet is no longer lost: it is delivered late.
+/// After this many losses in a row, the next retransmission of a packet always succeeds.
 const MAX_RETRANSMITS: u32 = 8;
 
 /// Delay and loss of one direction.
@@ -18,7 +18,8 @@ pub struct Link {
     /// The largest additional delay, chosen uniformly at random for each packet; it lets datagrams overtake each
     /// other.
     pub jitter: Duration,
-    /// The fraction of packets that are lost, 0.0 to 1.0. Datagrams vanish; calls and streams are late.
+    /// The fraction of packets that are lost, 0.0 to 1.0. A loss drops a datagram, but only delays a call or a
+    /// stream.
     pub loss: f64,
     /// The fraction of datagrams that arrive a second time, 0.0 to 1.0.
     pub replay: f64,

@@ -32,8 +32,8 @@ impl Network {
         Self(Fabric::new(seed))
     }
 
-    /// Starts node `id`, certified as `role`. If the id is already known, the node restarts: its earlier process
-    /// ends, it keeps its address, and its peers' old connections are reset.
+    /// Starts node `id`, certified as `role`. If the id is already known, the node restarts at the same address:
+    /// its earlier process exits, and its peers' old connections are reset.
     pub fn node(
         &self,
         id: NodeId,
@@ -102,7 +102,7 @@ impl Network {
         state.certificates.insert(id, (certificate, clock));
     }
 
-    /// Sets whether node `id` knows `method`. An older program may not.
+    /// Sets whether node `id` knows `method`. A node that runs an older version may not know every method.
     pub fn set_known(&self, id: NodeId, method: Method, known: bool) {
         let unknown = &mut self.0.state().unknown;
         if known {

@@ -1,4 +1,4 @@
-//! One node's end of the simulated network: the [`Transport`] it calls through.
+//! One node's end of the simulated network: the [`Transport`] that the node uses for its calls.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ use crate::transport::{
 /// The largest datagram: the size that QUIC can send before it has measured the path.
 pub(crate) const MAX_DATAGRAM: usize = 1162;
 
-/// Time limit for telling another node this node's epoch.
+/// Time limit for sending this node's epoch to another node.
 const DIAL_DEADLINE: Duration = Duration::from_secs(3);
 
 /// One node's transport.
@@ -113,9 +113,9 @@ impl Inner {
         Ok((slot.clone(), peer, standing))
     }
 
-    /// Returns the node whose certificate has expired according to its peer's clock, and the expiry time. The node
-    /// that refuses the certificate reports the expiry to its member list. If the refused node is the caller, the
-    /// caller also reports the refusal to its own member list.
+    /// If one of the two nodes considers its peer's certificate expired, returns the certificate's owner and the
+    /// expiry time. The node that refuses the certificate reports the expiry to its member list. If the refused
+    /// node is the caller, the caller also reports the refusal to its own member list.
     fn expired(
         &self,
         state: &State,

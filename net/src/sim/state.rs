@@ -31,7 +31,7 @@ const PORT: u16 = 2377;
 pub(crate) struct Slot {
     pub(crate) role: Role,
     pub(crate) addr: SocketAddr,
-    /// The addresses at which it dials other nodes.
+    /// The addresses that this process uses to dial other nodes.
     pub(crate) addresses: Arc<AddressBook>,
     pub(crate) members: Arc<dyn Members>,
     pub(crate) handler: Arc<dyn Handler>,
@@ -50,7 +50,7 @@ pub struct Certificate {
     pub role: Role,
     /// Its key.
     pub key: PublicKey,
-    /// The CA that has signed it.
+    /// The CA that has signed the certificate.
     pub ca: Vec<u8>,
     /// The certificates that link earlier CAs to `ca`. They let nodes that know only an earlier CA accept this
     /// certificate.
@@ -181,7 +181,7 @@ impl State {
         self.cuts.keys().map(|(from, to, _)| (*from, *to)).collect()
     }
 
-    /// Since when this direction has been cut.
+    /// The time since which this direction has been cut.
     pub(crate) fn cut_since(&self, way: Route) -> Option<Instant> {
         self.cuts.get(&way).copied()
     }

@@ -24,11 +24,11 @@ use crate::options::Options;
 
 /// Size limit of the line with the options.
 const OPTIONS_MAX: u64 = 16 << 20;
-/// The start of the random name that Docker's clients give to a Dockerfile from outside of the context.
+/// Docker's clients give a random name with this prefix to a Dockerfile from outside the context.
 const ADDED_DOCKERFILE: &str = ".dockerfile.";
 /// The longest padding of a file in a tar archive, and the two closing blocks.
 static ARCHIVE_END: [u8; 3 * 512] = [0; 3 * 512];
-/// The directories of running builds, and of their output.
+/// The directories for running builds and for the output of builds.
 const WORK: &str = "work";
 const LOGS: &str = "logs";
 
@@ -40,7 +40,7 @@ pub struct Builder {
     recovered: OnceCell<()>,
 }
 
-/// A build whose context has arrived. Dropping it removes the context, and blocks on the disk.
+/// A build whose context has arrived. Dropping this value removes the context, and blocks on disk I/O.
 #[derive(Debug)]
 pub struct Received {
     options: Options,
@@ -50,7 +50,7 @@ pub struct Received {
 }
 
 impl Builder {
-    /// A builder with its files in `dir`, which is created with the first build.
+    /// A builder that keeps its files in `dir`. The first build creates the directory.
     pub fn new(dir: PathBuf, images: Images, clock: Arc<dyn Clock>) -> Self {
         let logs = LogStore::at(dir.join(LOGS));
         let runtime = ProcessRuntime::new(ProcessConfig::new(&dir, logs.clone(), clock.clone()));
@@ -60,7 +60,7 @@ impl Builder {
     }
 
     /// Kills the build containers that an earlier daemon left behind, and removes their files. Only the first call
-    /// has an effect. Await it before each [`Builder::receive`].
+    /// has an effect. Await this function before each [`Builder::receive`].
     pub async fn recover(&self) {
         let recover = async || {
             if !self.dir.exists() {
@@ -168,7 +168,8 @@ fn unpack_context(archive: impl Read + Send, into: &Path, name: &str) -> Result<
 }
 
 /// Reads the Dockerfile from a context. Docker's clients always send the Dockerfile and `.dockerignore`, even if
-/// `.dockerignore` excludes them. If they are excluded, this function removes them from the context.
+/// `.dockerignore` excludes these two files. This function removes either file from the context if the file is
+/// excluded.
 fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let root = TreeNode::of_directory(context)?;
     let text = root.read(name, TEXT_MAX + 1)?;

@@ -1,7 +1,8 @@
-//! Reads the files of an existing container: lists its changes, exports it, and creates an image from it.
+//! Reads the files of an existing container, to list the container's changes, to export the container, or to
+//! create an image from it.
 //!
-//! The container may be running. Its layers are read in the same way as the layers of a build, so symlinks in them
-//! are never followed.
+//! The container may be running. The container's layers are read in the same way as the layers of a build, so
+//! symlinks are never followed.
 
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ const PATHS_MAX: usize = 64 << 20;
 /// The files that the runtime mounts in every container.
 const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
-/// The files of a container, without the files in its mounts. All functions block on the disk.
+/// The files of a container, without the files in the container's mounts. All functions block on disk I/O.
 #[derive(Debug)]
 pub struct ContainerFiles {
     /// Its image.
@@ -106,7 +107,7 @@ impl ContainerFiles {
         archive.finish()
     }
 
-    /// Stores an image that has the changes as an additional layer. Returns its digest.
+    /// Stores an image that has the changes as an additional layer. Returns the image's digest.
     ///
     /// # Errors
     /// When an instruction is invalid, or the disk fails. No image is created in that case.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A line of a build's progress. The lines of stages that run in parallel are mixed.
+/// A line of a build's progress. The lines of parallel stages are interleaved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = BuildEvent)]
 pub enum Event {
@@ -24,9 +24,9 @@ pub enum Event {
     Output {
         /// The number of the step.
         number: usize,
-        /// The line, without its end.
+        /// The line, without its line ending.
         text: String,
-        /// Whether it was written to stderr.
+        /// Whether the line was written to stderr.
         is_stderr: bool,
     },
     /// The program of a step has failed. An error with the step's line in the Dockerfile follows.

@@ -10,14 +10,14 @@ const DEPTH_MAX: usize = 32;
 /// Size limit of a result in bytes. Without the limit, a few lines could keep doubling a value until memory runs
 /// out.
 const RESULT_MAX: usize = 1 << 20;
-/// Size limit of a value to which a pattern is applied. Matching takes cubic time.
+/// Size limit of a value that is matched against a pattern. The limit is needed because matching takes cubic time.
 const MATCHED_MAX: usize = 1024;
 
 /// Expands words with the variables of one instruction.
 pub(crate) struct Expander<'a> {
     /// The value of a variable.
     pub(crate) lookup: &'a dyn Fn(&str) -> Option<&'a str>,
-    /// The character that escapes the next one.
+    /// The character that escapes the next character.
     pub(crate) escape: char,
 }
 

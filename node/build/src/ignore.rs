@@ -10,7 +10,7 @@ pub struct Ignore(Vec<Rule>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Rule {
-    /// Whether it began with `!`.
+    /// Whether the pattern began with `!`.
     is_exception: bool,
     names: Vec<String>,
 }

@@ -1,8 +1,8 @@
 //! Builds container images from Dockerfiles, with the runtime and the image store of a node.
 //!
-//! `dockerfile` parses, and `plan` decides all steps; both are pure. `files` reads layers and contexts and writes
-//! archives, and `execute` performs a plan. The crate knows nothing of the cluster. docs/design/build.md has the
-//! reasons.
+//! `dockerfile` parses, and `plan` decides all steps; both modules are pure. `files` reads layers and contexts and
+//! writes archives, and `execute` performs a plan. The crate knows nothing of the cluster. docs/design/build.md
+//! explains the design.
 
 mod builder;
 mod container;

@@ -46,7 +46,7 @@ pub struct Options {
     /// Images whose steps this build may reuse.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cache_from: Vec<String>,
-    /// Whether only the steps in `cache_from` are reused, and not those in the node's cache.
+    /// Whether only the steps in `cache_from` are reused, and the node's cache is ignored.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_cache_from: bool,
     /// Whether the layers above the base image are merged into one.
@@ -60,7 +60,7 @@ impl Options {
         if self.file.is_empty() { "Dockerfile" } else { &self.file }
     }
 
-    /// The start of a request's body. The archive of the context follows it.
+    /// The start of a request's body. The archive of the context follows this line.
     pub fn to_line(&self) -> Vec<u8> {
         let mut line = serde_json::to_vec(self).expect("texts are JSON");
         line.push(b'\n');

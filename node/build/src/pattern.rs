@@ -5,7 +5,7 @@ pub(crate) fn is_pattern(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 
-/// Whether all of `text` matches `pattern`. The running time is bounded by the product of their lengths.
+/// Whether all of `text` matches `pattern`. The running time is bounded by the product of the two lengths.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern, text);
     // The backtracking point: the pattern after the last star, and the text that the star has not consumed.
@@ -44,7 +44,8 @@ fn take(pattern: &str, next: char) -> Option<&str> {
     is_match.then_some(chars.as_str())
 }
 
-/// Whether a character class contains `next`, and the pattern after the class. `None` if the class is unclosed.
+/// Returns whether a character class contains `next`, and the rest of the pattern after the class. `None` if the
+/// class is unclosed.
 fn class(pattern: &str, next: char) -> Option<(bool, &str)> {
     let negated = pattern.strip_prefix('^');
     let mut chars = negated.unwrap_or(pattern).chars();

@@ -1,6 +1,6 @@
 //! The workload of the placement benchmark: many services on many nodes, placed by `reconcile`.
 //!
-//! It has no clock of its own: the caller passes a stopwatch and prints the figures.
+//! This module reads no clock: the caller passes a stopwatch and prints the figures.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ pub type Stopwatch<'w> = &'w mut dyn FnMut() -> Duration;
 pub struct Single {
     /// One more task that fits on one node.
     pub fits: Vec<Duration>,
-    /// The same with a constraint and two nested `spread` preferences.
+    /// Like `fits`, with a constraint and two nested `spread` preferences.
     pub choosy: Vec<Duration>,
     /// One more task that fits nowhere, including the time to format the reason.
     pub waits: Vec<Duration>,

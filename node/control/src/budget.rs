@@ -53,10 +53,11 @@ pub(crate) fn served(
     serving.map(|task| task.slot).collect()
 }
 
-/// The number of nodes that counts as 100 % if a global service's minimum is a percentage. The number includes the
-/// nodes that accept tasks. A node that is excluded by an ongoing update counts while it still has a task of the
-/// service. All drained nodes count until every drained node has stopped its task, so that the minimum does not
-/// shrink with each stopped task. After that, drained nodes no longer count, so that updates can continue.
+/// The number of nodes that counts as 100 % when a global service's minimum is a percentage. All suitable nodes
+/// that are not drained count. A node that an ongoing update excludes counts while the node still runs a task of
+/// the service. Drained nodes count until the last drained node has stopped its task, so that the minimum does not
+/// shrink with each stopped task. After that, drained nodes no longer count, because a minimum that includes them
+/// could block updates.
 fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
     let (mut open, mut drained, mut drains) = (0, 0, false);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
@@ -64,7 +65,7 @@ fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
         let mut tasks = facts.view.tasks_in(service.id, Slot::Node(node.id));
         updated && tasks.any(|task| serves(facts, task))
     };
-    // A node whose taint keeps new tasks away counts only while it has a task.
+    // A node whose taint bars new tasks counts only while the node has a task.
     let has_slot = |node: &Node| {
         crate::taints::admits(service, node)
             || facts.view.tasks_in(service.id, Slot::Node(node.id)).any(|task| task.is_active())
@@ -94,8 +95,8 @@ pub(crate) fn allows(
         || of(facts, service, ends).is_none_or(|budget| budget.available > budget.least)
 }
 
-/// Whether stopping `task` uses none of the budget: the service has no minimum, `task` does not count as
-/// available, or another available task in the same slot keeps running.
+/// Whether stopping `task` uses none of the budget. This is true in three cases: the service has no minimum,
+/// `task` does not count as available, or another available task in the same slot keeps running.
 pub(crate) fn costs_nothing(
     facts: Facts<'_>,
     service: &Service,

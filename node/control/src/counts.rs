@@ -71,7 +71,7 @@ fn eligible(view: &View, service: &Service, tasks: &[&Task]) -> u32 {
             Availability::Pause => placed.contains(&node.id),
             Availability::Drain => false,
         };
-        // Tasks stay on nodes that an update excludes until that update is complete.
+        // If an update excludes a node, the node keeps its task until the update is complete.
         let wanted = updated && placed.contains(&node.id) || meets_constraints(service, node);
         open && node.status.reachability != Reachability::Down && wanted
     };

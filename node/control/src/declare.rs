@@ -1,8 +1,8 @@
 //! Compares declared objects with the existing objects, and returns the changes. Missing objects are created, and
-//! objects that differ are updated. Objects that were created as part of a set are removed when the set no longer
-//! declares them. Services are given in their stored form: valid, with complete node ids and image digests.
-//! Changes that the cluster made to a spec do not count as differences: forced updates, an autoscaled number of
-//! tasks, versions of configs and secrets. Secrets are compared in encrypted form, since equal contents yield
+//! objects that differ are updated. An object that was created as part of a set is removed when the set no longer
+//! declares the object. The caller passes services in their stored form: valid, and with complete node ids and
+//! image digests. Some changes to a spec do not count as differences: forced updates, an autoscaled number of
+//! tasks, and versions of configs and secrets. Secrets are compared in encrypted form, since equal contents yield
 //! equal ciphertexts.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +54,8 @@ impl Set {
 pub struct Declared {
     /// Configs, secrets and volumes. Names are unique within a kind.
     pub objects: Vec<ObjectSpec>,
-    /// The ids of new secrets. They are chosen in advance, because the encrypted content of a secret is bound to
-    /// its id.
+    /// The ids of new secrets. The ids are chosen in advance, because the encrypted content of a secret is bound
+    /// to the secret's id.
     pub sealed: BTreeMap<Name, ObjectId>,
     /// Services with unique names.
     pub services: Vec<ServiceSpec>,
@@ -202,7 +202,7 @@ impl Planner<'_> {
             if let MountSource::Volume(volume) = &mut mount.source
                 && let Ok(name) = volume.name.parse()
             {
-                // A volume that does not exist yet gets its id filled in when the service is created.
+                // If the volume does not exist yet, its id is filled in when the service is created.
                 let there = self.view.object_named(Kind::Volume, &name);
                 volume.volume = there.map(|object| object.id);
             }
@@ -394,7 +394,7 @@ fn keep_set(
     Ok(())
 }
 
-/// Keeps the values that users and the cluster change outside the declaration: the count of forced updates, and an
+/// Preserves the two values that can change outside the declaration: the count of forced updates, and an
 /// autoscaled number of tasks.
 fn keep_progress(service: &Service, spec: &mut ServiceSpec) {
     let forced = service.spec.task_template.force_update;

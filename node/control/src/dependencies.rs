@@ -15,10 +15,10 @@ use swarm_model::view::View;
 
 use crate::facts::{Gate, Gates, Host};
 
-/// The time since which a service has been up, or why it is not up.
+/// The time since which a service has been up, or the reason why the service is not up.
 type State = Result<Timestamp, String>;
 
-/// The gates of `services`. Each dependency is examined once.
+/// For each of `services`, whether its dependencies allow new tasks to start. Each dependency is examined once.
 pub(crate) fn gates<'s>(view: &View, services: impl Iterator<Item = &'s Service>) -> Gates {
     let mut known: BTreeMap<(&Name, bool), State> = BTreeMap::new();
     let mut gates = Gates::new();
@@ -54,8 +54,8 @@ pub(crate) fn why_shut(view: &View, service: &Service) -> Option<Rc<str>> {
     }
 }
 
-/// The time since which the named service has been up, or why it is not up. The time is exact only if `exact` is
-/// set.
+/// The time since which the named service has been up, or the reason why the service is not up. The time is exact
+/// only if `exact` is set.
 fn state(view: &View, name: &Name, exact: bool) -> State {
     let Some(service) = view.service_named(name) else {
         return Err(format!("{name} does not exist"));

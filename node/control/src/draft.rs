@@ -1,5 +1,5 @@
-//! The plan under construction. It is bounded, and has at most one change per object. A second change would be
-//! refused, because the first one bumps the object's version.
+//! The plan under construction. A plan has a size limit, and at most one change per object. A second change to the
+//! same object would be refused, because the first change increments the object's version.
 //!
 //! This module checks no other rules.
 
@@ -18,7 +18,7 @@ use crate::budget;
 use crate::facts::Facts;
 use crate::scheduler::Fate;
 
-/// Maximum number of changes in one plan; the rest follows in the next round.
+/// Maximum number of changes in one plan. Further changes are made in the next round.
 pub const CHANGES_MAX: usize = 1000;
 
 /// A plan under construction.
@@ -105,7 +105,7 @@ impl Draft {
         }
     }
 
-    /// Whether this plan stops `task` to make room for another one.
+    /// Whether this plan stops `task` to make room for another task.
     pub(crate) fn preempts(&self, task: TaskId) -> bool {
         self.preempted.contains(&task)
     }
@@ -234,8 +234,9 @@ impl Draft {
 
     /// Stops `task`; the caller has checked the budget of `service`.
     fn end_in_turn(&mut self, service: &Service, task: &Task) {
-        // Two plans based on the same view must not each use the whole budget. `give_way` prevents that: its
-        // change is refused if the service or one of its tasks has changed in the meantime.
+        // Two plans that are based on the same view must not each use the whole budget. `give_way` prevents this
+        // double use, because a `give_way` change is refused if the service or any of the service's tasks has
+        // changed since the view.
         if service.spec.min_available.is_some() || service.is_rolling() {
             self.give_way(task);
         } else {

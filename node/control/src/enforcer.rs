@@ -1,6 +1,6 @@
 //! Decides whether a task may stay on its node: drains, constraints that no longer hold, taints, lost nodes.
 //!
-//! This module only classifies one task; the orchestrator decides what to do with it.
+//! This module only classifies one task. The orchestrator decides what to do with the task.
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Node};
@@ -21,8 +21,9 @@ use crate::volume_affinity::is_at_home;
 pub(crate) enum Stance {
     /// The task is as it should be.
     Good,
-    /// The task has an older template. This also applies if the task's node meets the old constraints but not the
-    /// new ones. Such a task keeps running until the new version has proven itself.
+    /// The task has an older template. A task is also `Outdated`, rather than `Forbidden`, if its node meets the
+    /// old constraints but not the new constraints. Such a task keeps running until the new version has proven
+    /// itself.
     Outdated,
     /// The node is being drained. The task runs until its replacement is running, but not past the deadline.
     Drained {
@@ -72,9 +73,9 @@ pub(crate) fn stance(facts: Facts<'_>, service: &Service, task: &Task) -> Stance
     }
 }
 
-/// The node that a user asked to move `task` to, if the task is running and the request is still valid. Requests
-/// are ignored during an update, because the update places the tasks. A request that cannot be met expires after a
-/// while.
+/// If a user asked to move `task`, returns the destination node. `None` unless the task is running and the request
+/// is still valid. Requests are ignored during an update, because the update places the tasks. A request that
+/// cannot be met expires after a while.
 fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
     let (at, to) = match task.eviction? {
         Eviction::Rebalanced { at, to } => (at, to),
@@ -104,8 +105,8 @@ pub(crate) fn is_left_behind(service: &Service, task: &Task, node: &Node) -> boo
     !is_current(task, service) && allows(service, &task.template, node)
 }
 
-/// Whether `node` is suitable for the service's new template. The template is read from the view, because
-/// `service` still carries the template from before the update.
+/// Whether `node` is suitable for the service's new template. The new template is read from the view, because the
+/// argument `service` may still carry the template from before the update.
 fn awaits_its_turn(facts: Facts<'_>, service: &Service, node: &Node) -> bool {
     let newest = facts.view.services.get(&service.id);
     newest.is_some_and(|newest| meets_constraints(newest, node))
@@ -116,9 +117,9 @@ fn allows(service: &Service, template: &TaskTemplate, node: &Node) -> bool {
         && taints::effect(service, template, node) != Some(Effect::NoExecute)
 }
 
-/// Whether `task` waits for its unreachable node. The task waits in three cases: its data is on that node, its
-/// slot belongs to that node, or `reschedule: never` is set both in the task's template and in the template of its
-/// replacement.
+/// Whether `task` waits for its unreachable node instead of being replaced. The task waits if its data is on that
+/// node, or if its slot belongs to that node. The task also waits if both the task's template and the service's
+/// template have `reschedule: never`.
 fn waits_for_its_node(facts: Facts<'_>, service: &Service, task: &Task) -> bool {
     if is_at_home(facts.view, service, task) {
         return true;

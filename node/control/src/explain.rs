@@ -49,7 +49,7 @@ pub fn explain_with(
     })
 }
 
-/// The higher-priority task that preempted the predecessor of `task` in its slot.
+/// The higher-priority task that preempted the previous task in the slot of `task`.
 fn usurper(facts: Facts<'_>, task: &Task) -> Option<String> {
     if !task.restart.displaced {
         return None;
@@ -75,7 +75,7 @@ fn bound(view: &View, service: &Service, task: &Task) -> Option<Waiting> {
     Some(Waiting { slot: task.slot, since: task.status.since, reason, until: None })
 }
 
-/// The output of a task's probes, if they prevent it from being running or ready.
+/// The output of a task's probes, if the probes keep the task from counting as running or ready.
 fn unready(node_names: &NodeNames<'_>, task: &Task) -> Option<Waiting> {
     let status = &task.status;
     let health = status.health.as_ref().filter(|health| task.is_active() && !health.ready)?;

@@ -1,4 +1,4 @@
-//! The facts of a round: the view, the time, and the state of a task's node that is derived from them.
+//! The facts of a round: the view, the time, and the derived state of each task's node.
 //!
 //! Only reads; decides nothing.
 
@@ -22,8 +22,8 @@ use crate::platforms::Platforms;
 pub(crate) enum Gate {
     /// All dependencies of the service are up.
     Open {
-        /// The time since which the dependencies have been up. It is exact only for services in an update, because
-        /// only updates depend on the exact time.
+        /// The time since which the dependencies have been up. The time is exact only for services in an update,
+        /// because only updates need the exact time.
         since: Timestamp,
     },
     /// The tasks must wait.
@@ -48,7 +48,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) led_since: Timestamp,
     /// Whether schedules and deadlines of jobs are ignored.
     pub(crate) still: bool,
-    /// Services in an update, each with the template for the slots that the update has not reached yet.
+    /// The services in an update, each with its previous template. Slots that the update has not reached yet use
+    /// this template.
     pub(crate) former: &'a BTreeMap<ServiceId, Service>,
     /// The versions that can still be tried on another node.
     pub(crate) untried: &'a Untried,
@@ -106,7 +107,8 @@ impl<'a> Facts<'a> {
         Self { view, now, led_since, still, former, untried, gates, platforms }
     }
 
-    /// The services that new tasks of `service` wait for, regardless of free resources.
+    /// If new tasks of `service` must wait for other services, names those services. Free resources do not affect
+    /// this result.
     pub(crate) fn shut(&self, service: &Service) -> Option<&'a Rc<str>> {
         match self.gates.get(&service.id)? {
             Gate::Shut { why } => Some(why),
@@ -120,7 +122,7 @@ impl<'a> Facts<'a> {
         self.view.nodes.get(&id).map_or(Host::Gone, |node| Host::member(node))
     }
 
-    /// Whether an unwanted `task` can be removed from the state: it has no process left.
+    /// Whether an unwanted `task` can be removed from the state, because the task has no process left.
     pub(crate) fn has_vanished(&self, task: &Task) -> bool {
         if task.status.state.is_terminal() {
             return true;
@@ -151,10 +153,10 @@ pub(crate) fn ended_by_itself(task: &Task) -> bool {
     task.status.state.is_terminal() && task.desired <= DesiredState::Running
 }
 
-/// The sort key for the tasks of one slot, newest last. Ended tasks that have been handled come first, then active
-/// tasks, then ended tasks that have not been handled yet. Within each group, tasks are sorted by their last
-/// change. Timestamps are not used, because they may jump backwards when a node with a different clock becomes the
-/// leader.
+/// The sort key for the tasks of one slot, newest last. Inactive tasks that were stopped or replaced come first.
+/// Active tasks come next, and tasks that ended by themselves and still await a replacement come last. Within each
+/// group, tasks are sorted by the revision of their last change. Timestamps are not used, because time may jump
+/// backwards when a node with a different clock becomes the leader.
 pub(crate) fn recency(task: &Task) -> impl Ord + use<> {
     (ended_by_itself(task), task.is_active(), task.meta.version, task.id)
 }

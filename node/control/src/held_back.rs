@@ -1,7 +1,7 @@
 //! The reasons shown in task lists: why a task that should be replaced is still running, and why a desired task is
 //! not running.
 //!
-//! It uses the rules of `reconcile`, but decides nothing.
+//! This module uses the rules of `reconcile`, but decides nothing.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,9 +24,9 @@ use crate::restart::{Verdict, after_end};
 use crate::scheduler::{Fate, Scheduler};
 use crate::volume_affinity;
 
-/// For the tasks of one view, explains why a task that should be replaced is still running. Results that are the
-/// same for all tasks of a service are computed once, because each result requires a pass over all of the
-/// service's tasks.
+/// Explains why a task that should be replaced is still running. One value serves all tasks of one view. Some
+/// intermediate results are the same for all tasks of a service. These results are cached, because computing them
+/// requires a pass over all of the service's tasks.
 #[derive(Debug)]
 pub(crate) struct HeldBack<'v> {
     view: &'v View,
@@ -40,7 +40,7 @@ struct Known {
     /// The services that this service's new tasks wait for.
     shut: OnceCell<Option<Rc<str>>>,
     lacks_ports: OnceCell<bool>,
-    /// Whether a task of its newest version is running.
+    /// Whether a task of the service's newest version is running.
     runs_anew: OnceCell<bool>,
     budget: OnceCell<Option<Budget>>,
     /// Whether at least one suitable node has not rejected the service's newest version.
@@ -53,11 +53,10 @@ impl<'v> HeldBack<'v> {
         Self { view, now, services: BTreeMap::new() }
     }
 
-    /// Why `task` is still running although it should be replaced. There are three possible reasons: its
-    /// replacement waits for other services, its replacement has just failed, or the service's minimum does not
-    /// allow stopping `task`. If the update order is automatic, the minimum is not reported, because it is unknown
-    /// whether `task` must stop first. In that case, the waiting replacement reports the missing resources
-    /// instead.
+    /// Why `task` is still running although it should be replaced. There are three possible reasons: the
+    /// replacement waits for other services, the replacement has just failed, or `--min-available` does not allow
+    /// stopping `task`. The last reason is not reported if the update order is automatic, because it is then
+    /// unknown whether `task` must stop first. Instead, the waiting replacement reports the missing resources.
     pub(crate) fn why(&mut self, task: &Task) -> Option<String> {
         let known = self.services.entry(task.service).or_default();
         why_held_back(self.view, task, self.now, known)

@@ -1,4 +1,4 @@
-//! Settings of a service that make its update or its runs wait.
+//! Holds: the settings of a service that make its update or its runs wait.
 //!
 //! These settings are part of the spec, so one atomic change can set a hold together with a new template.
 
@@ -28,7 +28,7 @@ pub(crate) fn holds_update(service: &Service) -> bool {
     service.is_rolling() && held_slots(service).is_some()
 }
 
-/// Whether the update of `service` waits for nodes without a time limit. A rollback never does.
+/// Whether the update of `service` waits for nodes without a time limit. Always false for a rollback.
 pub(crate) fn waits_for_nodes(service: &Service) -> bool {
     service.spec.update.wait_for_nodes
         && service.update.as_ref().is_some_and(|it| it.kind == UpdateKind::Update)
@@ -52,9 +52,9 @@ pub(crate) fn overdue_at(service: &Service, task: &Task) -> Option<Timestamp> {
     is_awaited.then(|| task.meta.created_at.after(timeout))
 }
 
-/// Whether the update of `service` has exceeded its start time-out while `task` waits for a node. The leader
-/// updates the task's status when the time-out expires, so this check can use the task's timestamp and needs no
-/// clock.
+/// Whether the update of `service` has exceeded its start time-out while `task` waits for a node. This check needs
+/// no clock: the leader rewrites the task's status when the time-out expires, so the task's timestamp shows
+/// whether the time-out has passed.
 pub fn is_overdue(service: &Service, task: &Task) -> bool {
     task.is_active() && overdue_at(service, task).is_some_and(|at| task.meta.updated_at >= at)
 }

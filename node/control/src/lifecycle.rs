@@ -32,15 +32,16 @@ pub(crate) fn remove_service(
     }
 }
 
-/// Takes the removal of an unwanted task one step further: it is stopped, then removed from the state.
+/// Takes the removal of an unwanted task one step further: first the task is stopped, and then it is removed from
+/// the state.
 pub(crate) fn remove_task(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     reaper::forget(facts, task, draft);
     draft.desire(task, DesiredState::Remove);
     give_up_lost(facts, task, draft);
 }
 
-/// Marks a task as orphaned if its node was removed, or if the task was stopped and its node has been unreachable
-/// for too long.
+/// Marks a task as orphaned if its node was removed. Also marks a stopped task whose node has been unreachable for
+/// too long.
 pub(crate) fn give_up_lost(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     if task.status.state.is_terminal() {
         return;

@@ -1,6 +1,6 @@
 //! The outlook of a task: whether it will start later or will not be retried, and why.
 //!
-//! It uses the rules of the orchestrator, but decides nothing and ignores placement.
+//! This module uses the rules of the orchestrator, but decides nothing and ignores placement.
 
 use swarm_model::restart::{RestartCondition, RestartPolicy};
 use swarm_model::service::Service;
@@ -73,7 +73,7 @@ pub fn outlook(view: &View, task: &Task, now: Timestamp) -> Outlook {
     }
 }
 
-/// Whether `task`, which its node rejected, can be tried on another node.
+/// Whether the rejected `task` can be tried on another node.
 fn moves_on(view: &View, service: &Service, task: &Task, now: Timestamp) -> bool {
     let nothing = Default::default();
     !is_bound(view, service, task.slot)

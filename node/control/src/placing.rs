@@ -53,7 +53,7 @@ struct Placing<'a> {
 /// Why a task has no node yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Wait {
-    /// No node has room for it.
+    /// No node has room for the task.
     NoRoom,
     /// The task has to wait, regardless of free resources.
     HeldUp,
@@ -65,10 +65,11 @@ fn importance(service: &Service) -> impl Ord + use<> {
 }
 
 impl<'a> Placing<'a> {
-    /// Places tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose predecessor has
-    /// just left its node, so that no waiting task takes the freed room; (2) waiting tasks, oldest first; (3)
-    /// successors of tasks for which room is being made; (4) preempted tasks, which come late so that they cannot
-    /// take the room made for other tasks; (5) all other new tasks. The reasons for waiting are recorded last.
+    /// Places tasks by priority. Tasks of equal priority are placed in five groups. (1) Tasks whose predecessor
+    /// has just left its node come first, so that no waiting task takes the freed room. (2) Waiting tasks follow,
+    /// oldest first. (3) Next come new tasks that inherit reserved room from their predecessor. (4) Preempted
+    /// tasks come late, so that they cannot take the room that was made for other tasks. (5) All other new tasks
+    /// come last. After all placements, the reasons for waiting are recorded.
     fn place(&mut self, needs: Needs<'a>, ids: &mut dyn IdSource) {
         let Needs { mut waiting, new, .. } = needs;
         waiting.sort_by_cached_key(|(task, need)| {
@@ -118,16 +119,16 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Whether the slot of `need` has no running task, but had one that was not preempted.
+    /// Whether the slot of `need` has no running task, but had a placed task that was not preempted.
     fn had_place(&self, need: &Need<'_>, displaced: bool) -> bool {
         let view = self.scheduler.facts().view;
         let mut tasks = view.tasks_in(need.service.id, need.slot);
         !displaced && need.old.is_none() && tasks.any(|task| task.node.is_some())
     }
 
-    /// Why a task is not placed, regardless of free resources. It may wait for other services or for an update
-    /// permit. A task with dependencies also waits until its `delay` is over, because the dependencies may be down
-    /// again by then.
+    /// Why a task is not placed, regardless of free resources. The task may wait for other services or for an
+    /// update permit. A task with dependencies also waits until its `delay` is over, because the dependencies may
+    /// be down again by then.
     fn held_up(&self, need: &Need<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
         let Need { service, trial, .. } = need;
         if let Some(why) = self.scheduler.facts().shut(service) {
@@ -180,7 +181,8 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// The previous task in the slot of `need`, if the plan removes that task while room is being made for it.
+    /// The previous task in the slot of `need`, if room is being made for that task but this plan removes the
+    /// task.
     fn replaced_task(&self, need: &Need<'a>) -> Option<&'a Task> {
         let view = self.scheduler.facts().view;
         if view.making_room.is_empty() {
@@ -248,9 +250,9 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Stops the old task before its replacement has a node, if this makes room for the replacement or if the old
-    /// task must not stay on its node. Returns true if the old task is stopped, or if room will be freed by
-    /// another task that is already being stopped.
+    /// Stops the old task before the replacement has a node. The old task is stopped if that makes room for the
+    /// replacement, or if the old task must not stay on its node. Returns true if the old task is stopped, or if
+    /// another stopping task will free the room.
     fn yield_place(&mut self, need: &Need<'a>, wait: Wait) -> bool {
         let helps = |old: &Old<'_>| match wait {
             Wait::NoRoom if need.trial == Trial::Retry => false,
@@ -300,9 +302,9 @@ impl<'a> Placing<'a> {
         leaving.iter().any(|task| self.scheduler.fits_in_place(service, task))
     }
 
-    /// Handles a `task` that waits to replace a running task on a drained node. If the ports of `task` are in use
-    /// on all other nodes, the running task is stopped, provided that the budget allows it. Otherwise, the running
-    /// task would never leave its node.
+    /// Handles a `task` that waits to replace an old task on a drained node. If the ports of `task` are in use on
+    /// all other nodes, `task` cannot start, and the old task would never leave the drained node. In that case,
+    /// this function stops the old task if the budget allows it.
     fn vacate(&mut self, task: &Task, need: &Need<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);

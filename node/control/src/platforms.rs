@@ -1,14 +1,15 @@
-//! The machines on which images cannot run.
+//! For each image, the machine architectures that the image does not support.
 //!
-//! The leader fills this table, and drops it at the end of its term. The scheduler excludes nodes only for images
-//! in the table. Any other image is simply tried, and a node that cannot run the image rejects the task.
+//! The leader fills this table, and drops the table at the end of the term. The scheduler excludes nodes only for
+//! images in the table. Any other image is simply tried, and a node that cannot run the image rejects the task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::service::Service;
 use swarm_model::view::View;
 
-/// Missing platforms, by the architecture of the nodes that need them: `armv7l` needs `linux/arm`.
+/// Maps the architecture of a node to the missing platform that such a node needs. For example, `armv7l` needs
+/// `linux/arm`.
 pub type Lacks<M> = BTreeMap<M, M>;
 
 /// The missing platforms of each image. The key is the image's name with its digest.
@@ -36,8 +37,9 @@ impl Platforms {
         self.0.retain(|image, _| used.contains(image.as_str()));
     }
 
-    /// The machines that cannot run tasks of `service`. If no node of the cluster can run the tasks, the result is
-    /// empty. One node then tries anyway, because its error message is the best explanation for the user.
+    /// The architectures that cannot run tasks of `service`. If no node of the cluster can run the tasks, the
+    /// result is empty, so that one node still tries. That node's error message is the best explanation for the
+    /// user.
     pub(crate) fn lacks<'a>(&'a self, view: &View, service: &Service) -> Lacks<&'a str> {
         let images = service.template.runtime.images().filter_map(|image| self.0.get(image));
         let lacks: Lacks<&str> =

@@ -1,6 +1,6 @@
-//! Removes ended tasks from the state: unwanted ones, and history beyond the limit.
+//! Removes ended tasks from the state: unwanted tasks, and history beyond the limit.
 //!
-//! It never removes a task that may still have a process.
+//! A task that may still have a process is never removed.
 
 use std::cmp::Reverse;
 
@@ -37,7 +37,8 @@ pub(crate) fn trim_history(
         .filter(|task| draft.has_ended(task) && task.desired < DesiredState::Remove)
         .collect();
     if ended.len() > keep {
-        // Tasks that this plan changes will be the newest once it is applied.
+        // Tasks that this plan changes sort as the newest, because they will have the highest version once the
+        // plan is applied.
         ended.sort_unstable_by_key(|task| {
             let orphaned =
                 !task.status.state.is_terminal() && task.desired <= DesiredState::Running;

@@ -1,4 +1,4 @@
-//! The reasons why tasks wait, as shown in their status, and how often they are updated.
+//! The reason in the status of a waiting task, and how often that reason is updated.
 //!
 //! The reasons contain figures that change constantly, and each update is a replicated write. To limit the writes,
 //! only the reasons of the first few waiting tasks of each service are updated within seconds. The more tasks are
@@ -17,13 +17,13 @@ use crate::holds;
 
 /// How often the reason of the first waiting task is updated.
 const EVERY: Duration = Duration::from_secs(5);
-/// A task's interval grows by [`EVERY`] for every `STEP` tasks ahead of it.
+/// A task's interval grows by [`EVERY`] for every `STEP` tasks that precede the task.
 const STEP: usize = 10;
-/// Caps the interval: it grows by at most [`EVERY`] for every `ALL` waiting tasks in total.
+/// Caps the interval: the interval grows by at most [`EVERY`] for every `ALL` waiting tasks in total.
 const ALL: usize = 50;
 
-/// The order in which the reasons of tasks without a node are updated: the first slot of each service, then the
-/// second slot of each service, and so on.
+/// The order for updating the reasons of waiting tasks: the first slot of each service, then the second slot of
+/// each service, and so on.
 pub(crate) fn in_turn<'a, T>(mut unplaced: Vec<(&'a Task, T)>) -> Vec<(&'a Task, T)> {
     unplaced.sort_by_key(|(task, _)| task.slot);
     let mut told: BTreeMap<ServiceId, usize> = BTreeMap::new();
@@ -44,8 +44,8 @@ fn interval(turn: usize, count: usize) -> Duration {
     EVERY.saturating_mul(u32::try_from(times).unwrap_or(u32::MAX))
 }
 
-/// Records why `task` waits, if the reason is new and its interval has passed. `turn` is the position of the task
-/// among `count` waiting tasks.
+/// Records why `task` waits, if the reason is new and the task's interval has passed. `turn` is the position of
+/// the task among `count` waiting tasks.
 pub(crate) fn tell(
     task: &Task,
     reason: &str,

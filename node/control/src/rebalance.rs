@@ -1,5 +1,5 @@
-//! Rebalancing: finds tasks that would be better placed on another node, after nodes were added, came back, or
-//! were filled unevenly.
+//! Rebalancing: finds tasks that would be better placed on another node. Such tasks exist after nodes were added,
+//! came back, or were filled unevenly.
 //!
 //! This module only proposes moves, at a user's request. Each move improves one criterion without making a more
 //! important criterion worse, so repeated calls eventually find no more moves.
@@ -20,8 +20,8 @@ use crate::facts::Facts;
 use crate::node_names::NodeNames;
 use crate::scheduler::{Balance, Gain, Pair};
 
-/// Returns up to `most` moves, the best first. Global services, jobs, and services that are in an update or use
-/// `binpack` are skipped.
+/// Returns up to `most` moves, the best first. Skips global services, jobs, services in an update, and services
+/// that use `binpack`.
 pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     // Services in an update are skipped.
     let nothing = Default::default();
@@ -71,7 +71,7 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// Makes moves, the best first, until there is none left. Returns whether it made any.
+    /// Makes moves, the best first, until no move is left. Returns whether any move was made.
     fn pass(&mut self, services: &BTreeMap<ServiceId, &'a Service>, most: usize) -> bool {
         let mut heap: BinaryHeap<(Gain, ServiceId)> = BinaryHeap::new();
         for service in services.values() {
@@ -106,7 +106,8 @@ impl<'a> Round<'a> {
         let here =
             |task: &&std::sync::Arc<Task>| task.node == Some(from) && !moved.contains(&task.id);
         let Some(task) = tasks().filter(here).max_by_key(|task| (task.slot, task.id)) else {
-            // If a task was already moved to this node, redirect that move instead of adding one.
+            // If an earlier move has this source node as its destination, redirect that move instead of adding a
+            // second move.
             let own: BTreeSet<TaskId> = tasks().map(|task| task.id).collect();
             let mut last = self.moves.iter_mut().filter(|it| own.contains(&it.task));
             let Some(last) = last.find(|it| it.to.id == from) else { return false };

@@ -1,7 +1,7 @@
 //! One round: takes a view and returns a plan.
 //!
-//! First, every service in scope determines what is stopped, what changes, and which tasks it needs. Then all
-//! needed tasks are placed.
+//! First, the orchestrator decides for every service in scope which tasks are stopped, which change, and which are
+//! needed. Then all needed tasks are placed.
 
 use std::collections::BTreeMap;
 
@@ -57,8 +57,8 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     for need in waiting.chain(needs.new.iter().map(|(_, need)| need)) {
         *demand.entry(need.service.id).or_default() += 1;
     }
-    // Room that is being made for a task becomes available to other tasks if this plan removes the task, or if the
-    // task waits for other services.
+    // If room is being made for a task, other tasks may use that room in two cases: this plan removes the task, or
+    // the task waits for other services.
     let waits = |by: TaskId| {
         let service = view.tasks.get(&by).and_then(|task| view.services.get(&task.service));
         service.is_some_and(|service| facts.shut(service).is_some())

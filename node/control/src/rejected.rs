@@ -1,6 +1,6 @@
 //! Whether a task cannot run because every suitable node has rejected its version.
 //!
-//! It only provides the reason. The restart policy still decides about further attempts.
+//! This module only provides the reason. The restart policy still decides about further attempts.
 
 use std::cell::OnceCell;
 
@@ -13,8 +13,8 @@ use crate::scheduler::{is_rejection, is_untried};
 use crate::volume_affinity::is_bound;
 
 /// The error of the first rejection in the slot of `task`, if no other node is left to try. The first error is the
-/// most helpful: nodes whose platform has no image are tried last, so later errors may only report the missing
-/// image. `known` caches the part of the result that is the same for all tasks of `service`.
+/// most helpful. Nodes with an unsupported platform are tried last, so later errors may only say that the image
+/// lacks the platform. `known` caches the part of the result that is the same for all tasks of `service`.
 pub(crate) fn everywhere(
     facts: Facts<'_>,
     service: &Service,

@@ -68,8 +68,8 @@ fn current_record(task: &Task, policy: &RestartPolicy, ended_at: Timestamp) -> R
         Some(_) => task.ran_at,
         None => Some(made_at),
     };
-    // Use the earlier of the node's and the leader's times, so that a wrong clock cannot make the task appear
-    // healthy for a long time.
+    // Use the node's time or the leader's time, whichever is earlier. A wrong clock then cannot make the task
+    // appear to have been healthy for a long time.
     let end = ended_at.min(task.status.since);
     if healthy_since.is_some_and(|since| end.since(since) >= HEALTHY_AFTER) {
         record.streak = 0;
@@ -102,8 +102,8 @@ fn longest_delay(policy: &RestartPolicy) -> Duration {
     policy.delay_ms.map_or(DELAY_MAX.saturating_mul(2), Duration::from_millis)
 }
 
-/// When the delay of `task` ends; `None` if it is over. If the end is further away than the longest possible
-/// delay, a wrong clock must have set it, so the delay counts as over.
+/// The time at which the delay of `task` ends; `None` if the delay is over. An end that is further away than the
+/// longest possible delay must come from a wrong clock, so the delay then counts as over.
 pub(crate) fn delayed_until(task: &Task, now: Timestamp) -> Option<Timestamp> {
     let until = task.not_before.filter(|until| *until > now)?;
     let believable = until.since(now) <= longest_delay(&task.template.restart_policy);

@@ -1,7 +1,7 @@
 //! Collects the objects for a round: the services in its scope, and all waiting or rejected tasks.
 //!
-//! The cost depends on the size of the scope. A service outside the scope misses no deadline, because the round
-//! that noticed the deadline requested a wake-up for the service.
+//! The cost depends on the size of the scope. A service outside the scope cannot miss a deadline: the round that
+//! noticed the deadline requested a wake-up, and the wake-up puts the service into scope.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -32,8 +32,8 @@ pub(crate) struct RoundInput<'a> {
 }
 
 impl<'a> RoundInput<'a> {
-    /// Finds the objects in `scope`, and all tasks that wait for a node. Tasks that wait for other services are
-    /// found only if those services are in `scope`.
+    /// Finds the objects in `scope`, and all tasks that wait for a node. If a task still waits for its
+    /// dependencies, the task is found only if its service or a dependency is in `scope`.
     pub(crate) fn new(view: &'a View, scope: &Scope) -> Self {
         let mut ids: BTreeSet<ServiceId> = scope.services.clone();
         for node in &scope.nodes {
@@ -41,7 +41,7 @@ impl<'a> RoundInput<'a> {
         }
         if scope.all {
             ids.extend(view.services.keys());
-            // The index is ordered by service, so most ids equal the previous one.
+            // The index is ordered by service, so most ids equal the previous id.
             ids.extend(view.service_tasks.iter().map(|(service, _, _)| *service));
         } else if !scope.nodes.is_empty() {
             let global = view.services.values().filter(|service| is_global(service));

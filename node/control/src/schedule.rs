@@ -1,9 +1,9 @@
 //! Due times of jobs: evaluates cron expressions in a time zone.
 //!
-//! The time zone database is compiled in, so that every leader uses the same one. Each period between two changes
-//! of the UTC offset is evaluated separately, because the offset is constant within it. Daylight saving is handled
-//! as in Vixie's cron: a skipped local time is due when the clock jumps, and a local time that occurs twice is due
-//! only once. An expression that matches all hours (`*`, `0-23`) follows elapsed time instead.
+//! The time zone database is compiled in, so that every leader uses the same data. Time is split into periods with
+//! a constant UTC offset, and each period is evaluated separately. Daylight saving is handled as in Vixie's cron:
+//! a skipped local time is due when the clock jumps, and a local time that occurs twice is due only once. An
+//! expression that matches all hours (`*`, `0-23`) follows elapsed time instead.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use swarm_model::units::Timestamp;
 
 /// A due time counts as missed if it is noticed later than this.
 const LATE: Duration = Duration::from_secs(60);
-/// If a schedule's cursor is further in the future than this, a wrong clock has advanced it.
+/// A schedule's cursor that is further in the future than this must have been set by a wrong clock.
 const AHEAD_MAX: Duration = Duration::from_secs(3600);
 /// How far ahead due times are searched: a leap day on a given weekday occurs every 28 or 40 years.
 const YEARS_MAX: i16 = 41;
@@ -114,8 +114,8 @@ impl<'a> Schedule<'a> {
         offset.to_timestamp(found).ok()
     }
 
-    /// The local time that the clock showed just before the last change of the UTC offset before `at`. If that
-    /// change set the clock back, the local times leading up to the result occur a second time.
+    /// Finds the last change of the UTC offset before `at`, and returns the local time just before that change. If
+    /// the change set the clock back, the local times shortly before the result occur a second time.
     fn shown_until(&self, at: Moment) -> DateTime {
         let next = at + SignedDuration::from_secs(1);
         let Some(change) = self.zone.preceding(next).next() else { return DateTime::MIN };
@@ -143,7 +143,7 @@ impl<'a> Schedule<'a> {
             CatchUp::All => self.in_turn(&mut fire, missed, busy),
         }
         if self.spec.overlap == Overlap::Skip && busy.is_none() {
-            // Only one of the due times can start a run now: the newest one.
+            // Only the newest due time can start a run now.
             drop(fire.drain(..fire.len().saturating_sub(1)));
         }
         // Do not advance the cursor to `now`. If this node's clock is ahead, advancing would skip due times that
@@ -152,21 +152,21 @@ impl<'a> Schedule<'a> {
         Due { fire, cursor, next }
     }
 
-    /// Reduces `fire` to the runs that start now, if the catch-up policy is to start a run for every missed time.
-    /// The first `missed` entries are the missed times. Their runs start one after the other, unless runs may
-    /// overlap.
+    /// Reduces `fire` to the runs that start now. Applies only to the catch-up policy that starts a run for every
+    /// missed time. The first `missed` entries are the missed times. The runs for these times start one after the
+    /// other, unless runs may overlap.
     fn in_turn(&self, fire: &mut Vec<Timestamp>, missed: usize, busy: Option<Timestamp>) {
-        // Runs that become due during an active run are skipped. Runs that were due before the active run started
-        // wait for it to end.
+        // Runs that become due during an active run are skipped. Runs that were already due when the active run
+        // started wait until the active run ends.
         let before = busy.map_or(0, |began| fire.partition_point(|due| *due <= began));
         let waiting = missed.max(before);
         match self.spec.overlap {
             Overlap::Allow => {}
             Overlap::Skip | Overlap::Replace if busy.is_none() => fire.truncate(1),
-            // A run that is due now replaces all earlier ones, whether they have started or not.
+            // A run that is due now replaces all earlier runs, whether they have started or not.
             Overlap::Replace if waiting < fire.len() => {}
             Overlap::Skip if waiting == 0 => {}
-            // Missed runs wait for the end of the active run. Later runs follow them.
+            // Missed runs wait for the end of the active run. Later runs follow the missed runs.
             Overlap::Skip | Overlap::Replace => fire.clear(),
         }
     }

@@ -73,7 +73,7 @@ fn time_that_occurs_twice_is_due_once_unless_the_schedule_has_every_hour() {
     assert_eq!(all, hourly, "all hours, in another notation");
     let even = times("30 */2 * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", 2);
     assert_eq!(even, ["2026-10-25T00:30Z", "2026-10-25T03:30Z"]);
-    // The result is the same if it is requested during the hour that occurs twice.
+    // A request during the repeated hour gives the same result.
     let again = times("30 2 * * *", "Europe/Berlin", "2026-10-25T01:10:00Z", 1);
     assert_eq!(again, ["2026-10-26T01:30Z"]);
 }

@@ -2,8 +2,8 @@
 //!
 //! A scope is an optimization. Every round considers tasks that wait for a node or were rejected, even with an
 //! empty scope. Tasks that wait for other services are considered only when those services change. When a round
-//! considers a service, it finds the delays and deadlines of the service's tasks, and requests another round for
-//! each expiry time.
+//! considers a service, the round finds the delays and deadlines of the service's tasks, and requests another
+//! round for each expiry time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,17 +20,18 @@ use crate::platforms::Platforms;
 pub struct Scope {
     /// The services to consider.
     pub services: BTreeSet<ServiceId>,
-    /// For these nodes, the round also considers the services with tasks on them, and all global services.
+    /// The round also considers all services with tasks on these nodes. If this set is not empty, the round
+    /// considers all global services too.
     pub nodes: BTreeSet<NodeId>,
     /// Whether the round considers the whole view. Set for a new leader, and after missed events.
     pub all: bool,
     /// When this leader was elected. A new leader does not yet know the reports that agents sent shortly before
     /// its election.
     pub led_since: Timestamp,
-    /// Whether schedules and deadlines of jobs are ignored. Forecasts set this, because they would never finish
-    /// otherwise.
+    /// Whether schedules and deadlines of jobs are ignored. Forecasts set this flag, because a forecast would
+    /// otherwise never finish.
     pub still: bool,
-    /// The machines on which images cannot run, as far as the leader knows.
+    /// The architectures that each image does not support, as far as the leader knows.
     pub platforms: Arc<Platforms>,
 }
 
@@ -40,7 +41,7 @@ impl Scope {
         Self { all: true, ..Self::default() }
     }
 
-    /// Adds what `event` affects.
+    /// Adds the services and nodes that `event` affects.
     pub fn extend(&mut self, event: &Event) {
         match event.subject {
             Subject::Cluster => self.all = true,
@@ -63,7 +64,7 @@ impl Scope {
         self.still |= other.still;
     }
 
-    /// Whether it is empty.
+    /// Whether the scope is empty.
     pub fn is_empty(&self) -> bool {
         !self.all && self.services.is_empty() && self.nodes.is_empty()
     }

@@ -1,6 +1,6 @@
 //! A task as users see it: its name, its node, and its outlook.
 //!
-//! It uses the rules of `reconcile`, but decides nothing.
+//! This module uses the rules of `reconcile`, but decides nothing.
 
 use swarm_model::node_name::NodeName;
 use swarm_model::task::{Eviction, Task};
@@ -33,10 +33,10 @@ pub struct TaskSummary {
     pub place: Option<NodeName>,
     /// What happens to the task next.
     pub outlook: Outlook,
-    /// An explanation: how the previous task ended, why there is no restart, or which task preempted it. May be
-    /// empty.
+    /// An explanation: how the previous task ended, why there is no restart, or which task preempted this task.
+    /// May be empty.
     pub note: String,
-    /// Whether it has the service's current template.
+    /// Whether the task has the service's current template.
     pub current: bool,
     /// Whether every suitable node has rejected this version.
     pub rejected_everywhere: bool,

@@ -1,4 +1,4 @@
-//! Taints of nodes, and the tolerations of tasks. Both are labels.
+//! Taints of nodes, and tolerations of tasks. Taints and tolerations are stored as labels.
 //!
 //! The node label `swarm.taint/KEY` holds a list of `VALUE:EFFECT`. The container label `swarm.tolerations` holds
 //! a list of `KEY[=VALUE][:EFFECT]`, in which the key `*` matches all keys. Commas separate the items of both
@@ -58,7 +58,7 @@ pub struct Taint<'a> {
 
 impl<'a> Taint<'a> {
     /// Reads one item of a label. An item without a known effect is read as a value with the effect `NoSchedule`.
-    /// This way, a typo neither opens the node to new tasks nor stops its running tasks.
+    /// A typo therefore neither opens the node to new tasks nor stops the node's running tasks.
     fn read(key: &'a str, item: &'a str) -> Self {
         let (value, effect) = item.rsplit_once(':').unwrap_or(("", item));
         match Effect::named(effect) {
@@ -112,7 +112,8 @@ pub(crate) fn untolerated<'a>(template: &TaskTemplate, node: &'a Node) -> Option
 /// The effect of the taints of `node` on a task of `service` that is created from `template`.
 ///
 /// Standalone containers ignore taints, because they belong to their node. Global jobs ignore taints too. The
-/// state machine chooses the nodes of their runs, so a run would otherwise wait forever for a tainted node.
+/// state machine chooses the nodes for a global job's run without checking taints, so the run would otherwise wait
+/// forever for a tainted node.
 pub(crate) fn effect(service: &Service, template: &TaskTemplate, node: &Node) -> Option<Effect> {
     let taint = untolerated(template, node)?;
     let is_global_job = matches!(service.spec.mode, ServiceMode::GlobalJob {});

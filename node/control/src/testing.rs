@@ -35,7 +35,7 @@ use swarm_state::machine::Machine;
 use crate::{CHANGES_MAX, Scope, reconcile};
 
 const TERM: Term = Term(1);
-/// CPU of every node; it also has two cameras and three seats.
+/// CPU of every node. Every node also has two cameras and three seats.
 pub(crate) const OFFERED_CPU: MilliCpu = MilliCpu(4000);
 /// Memory of every node.
 pub(crate) const OFFERED_MEMORY: Bytes = Bytes(1024);
@@ -55,7 +55,7 @@ pub(crate) fn port(published: u16) -> Port {
     Port { protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Host }
 }
 
-/// All resources of a node, including those that every node has without declaring them.
+/// All resources of a node, including the implicit resources that every node has.
 pub(crate) fn whole(mut offer: Resources) -> Resources {
     let ports = ["port/80/tcp", "port/80/udp", "port/81/tcp"];
     offer.generic.extend(ports.map(|kind| (kind.to_owned(), 1)));
@@ -72,7 +72,8 @@ impl IdSource for Ids {
     }
 }
 
-/// Random numbers from a seed (splitmix64). Building worlds from them is faster than using proptest's strategies.
+/// Random numbers from a seed (splitmix64). Building test clusters from these numbers is faster than using
+/// proptest's strategies.
 #[derive(Debug)]
 pub(crate) struct Chance(pub(crate) u64);
 
@@ -193,7 +194,7 @@ impl Cluster {
         self.machine.view()
     }
 
-    /// Applies one command, and adds what it affected to the scope of the next round.
+    /// Applies one command, and adds the affected objects to the scope of the next round.
     pub(crate) fn apply(&mut self, op: Op) -> Outcome {
         self.revision.0 += 1;
         let command =

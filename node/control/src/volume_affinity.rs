@@ -1,4 +1,4 @@
-//! Finds the node on which the tasks of a slot must run, because that node holds the data of their volumes.
+//! Finds the node that holds the volume data of a slot. The slot's tasks must run on that node.
 //!
 //! The state machine records the location of data; this module only derives the consequences.
 
@@ -38,7 +38,7 @@ pub(crate) enum Home {
     },
 }
 
-/// The number under which the data of `slot` is recorded; `None` if the slot is tied to a node anyway. A
+/// The number that identifies the data of `slot` in a volume; `None` if the slot is tied to a node anyway. A
 /// standalone container uses the directory on its own node, as in Docker.
 pub(crate) fn slot_number(template: &TaskTemplate, slot: Slot) -> Option<u32> {
     match slot {

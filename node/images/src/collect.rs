@@ -1,10 +1,10 @@
 //! Removes images that are not needed, and frees space before the disk is full.
 //!
-//! An image is needed if it has a tag, if a service may start it or roll back to it ([`Images::pin`]), if a task
-//! runs on it ([`Tasks`](crate::Tasks)), or if it is being started or pulled (leases). Needed images stay even if
-//! disk space is low. When space is low, unneeded images are removed earlier than usual. Blobs that can be
-//! downloaded again from a registry are then removed too. The cached steps of builds stay for a week, or until
-//! space is low.
+//! An image is needed if it has a tag, or if a service may start it or roll back to it ([`Images::pin`]). An image
+//! is also needed while a task runs on it ([`Tasks`](crate::Tasks)), and while it is being started or pulled
+//! (leases). Needed images stay even if disk space is low. When space is low, unneeded images are removed earlier
+//! than usual, and so are blobs that can be downloaded again from a registry. The cached steps of builds stay for
+//! a week, or until space is low.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -82,10 +82,10 @@ impl Images {
     }
 
     /// Removes data that has not been needed for an hour. Removes more if the free space is less than twice the
-    /// reserve. Also makes new layers durable. Call it every few minutes. Blocks on the disk.
+    /// reserve. Also makes new layers durable. Call this function every few minutes. Blocks on the disk.
     ///
     /// # Errors
-    /// When the disk fails, or a task's record is unreadable. In the latter case, nothing is removed.
+    /// When the disk fails, or a task's record is unreadable. If a record is unreadable, nothing is removed.
     pub fn collect(&self, now: SystemTime) -> Result<Freed, Error> {
         self.settle()?;
         let freed = self.sweep(Reach::Older(now - AGE_MIN))?;
@@ -178,8 +178,8 @@ impl Images {
         Ok(needs)
     }
 
-    /// Tells the user what is using the image `digest`, and how to release the image. `in_use` lists the images of
-    /// tasks.
+    /// A text for the user that says what is using the image `digest`, and how to release the image. `in_use`
+    /// lists the images of tasks.
     pub(crate) fn user_of(&self, digest: Digest, in_use: &[InUse]) -> Option<&'static str> {
         if in_use.iter().any(|task| task.image == Some(digest)) {
             return Some("a task: remove its service, or try again when the task has stopped");
@@ -264,8 +264,7 @@ impl Images {
         Ok(freed)
     }
 
-    /// Removes the compressed blobs of layers that are already unpacked, if a registry is known to have those
-    /// blobs.
+    /// Removes the compressed blob of each unpacked layer, if a registry is known to have that blob.
     fn drop_packed(&self) -> Result<Freed, Error> {
         self.layers().settle()?;
         let leased = self.leases().held();
@@ -303,7 +302,8 @@ fn free(disk: &StatVfs) -> u64 {
 fn clear(path: &Path) {
     let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {
-        // A layer left by an earlier process is listed twice, so the second removal does not find it.
+        // A layer that an earlier process left behind is listed twice, so the second attempt to remove the layer
+        // finds nothing.
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             tracing::warn!(path = %path.display(), %error, "files of an image not removed yet");
         }

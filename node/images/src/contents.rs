@@ -6,7 +6,7 @@ use crate::config::ConfigFile;
 use crate::manifest::{Descriptor, Document, Index, Manifest};
 use crate::{Digest, Error, ImageConfig, Images, Platform};
 
-/// Maximum number of layers for overlayfs: the kernel refuses 501.
+/// Maximum number of layers for overlayfs. The kernel refuses to mount more.
 const LAYERS_MAX: usize = 500;
 
 /// Pairs each layer's digest with a digest of all layers below it.
@@ -173,7 +173,7 @@ impl Images {
                 Ok(Document::Manifest(manifest)) => self.missing_of(&manifest),
                 Ok(Document::Index(_)) | Err(_) => Some(("manifest", entry.digest)),
             };
-            // Prefer a missing part of a stored manifest: it makes the most useful message.
+            // Prefer to report a missing part of a stored manifest, because that gives the most useful message.
             match (found, missing) {
                 (None, _) => return None,
                 (Some(part), None | Some(("manifest", _))) => missing = Some(part),

@@ -43,7 +43,7 @@ pub enum Error {
     OtherPlatform {
         /// Its name or digest.
         image: String,
-        /// The platforms that it supports.
+        /// The platforms that the image supports.
         offered: Vec<Platform>,
         /// The platform of this node.
         here: Platform,
@@ -121,7 +121,7 @@ pub enum Error {
     DiskFull {
         /// The path that could not be written.
         path: PathBuf,
-        /// What the disk lacks.
+        /// The resource that the disk lacks.
         lacks: Lack,
     },
     /// The disk cannot be written. Nothing was changed.
@@ -143,7 +143,7 @@ pub enum Error {
     InUse {
         /// Its name.
         image: String,
-        /// What uses the image, and how to release it.
+        /// What uses the image, and how to release the image.
         by: &'static str,
     },
     /// An error of the system.
@@ -253,10 +253,10 @@ pub enum Error {
     Names(#[from] swarm_state::store::Error),
 }
 
-/// What is missing on a full disk.
+/// The resource that a full disk lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lack {
-    /// It is not known.
+    /// The missing resource is not known.
     Unknown,
     /// The disk lacks space. Both numbers include the reserve that images leave free.
     Bytes {
@@ -336,7 +336,7 @@ impl Error {
         }
     }
 
-    /// The same for an error of a system call.
+    /// Like `io`, for an error of a system call.
     pub(crate) fn errno(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Self {
         let wrap = Self::io(what, path);
         move |error| wrap(error.into())

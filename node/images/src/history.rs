@@ -1,4 +1,4 @@
-//! The history of an image: the steps that built it, according to its configuration.
+//! The history of an image: the build steps that are listed in the image's configuration.
 
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ pub struct HistoryStep {
     pub created_by: String,
     /// A remark of its author.
     pub comment: String,
-    /// Compressed size of its layer in bytes; 0 if it has none.
+    /// Compressed size of the step's layer in bytes; 0 if the step has no layer.
     pub size: u64,
 }
 

@@ -16,7 +16,7 @@ use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
 /// Settings of a node's images.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The platform for which images are used here.
+    /// The platform of this node, which selects the variant of each image.
     pub platform: Platform,
     /// Number of bytes that must stay free on the disk when images are stored.
     pub reserve_bytes: u64,
@@ -93,8 +93,8 @@ impl Images {
         Self::open_as(dir, settings, None)
     }
 
-    /// Opens the existing folder `dir` without writing to it. Containers can start from its images. Operations
-    /// that need to write are refused with the reason `why`, until the folder is reopened for writing.
+    /// Opens the existing folder `dir` without writing to it. Containers can start from the stored images.
+    /// Operations that need to write are refused with the reason `why`, until the folder is reopened for writing.
     ///
     /// # Errors
     /// The same as for [`Images::open`].
@@ -211,16 +211,18 @@ impl Images {
         found.ok_or_else(|| Error::Unknown { image: name.familiar() })
     }
 
-    /// Whether the image came from a registry or another node, which may have a newer image under the same name.
+    /// Whether the image came from a registry or another node. That source may have a newer image under the same
+    /// name.
     pub fn is_pulled(&self, digest: Digest) -> bool {
         self.names().images().get(&digest).is_some_and(|known| known.is_pulled)
     }
 
-    /// Whether the registry decides which image `name` refers to. `digest` is its image on this node.
+    /// Whether the registry decides which image `name` refers to. `digest` is the image that `name` refers to on
+    /// this node.
     ///
-    /// A name like `app:1` is looked up at Docker Hub only if the local image came from that Docker Hub
-    /// repository. A local image also counts as pulled after a push under another name, and an unrelated public
-    /// `app:1` must not replace it then.
+    /// A bare name like `app:1` is looked up at Docker Hub only if the local image came from that Docker Hub
+    /// repository. It is not enough that the image counts as pulled, because a local image also counts as pulled
+    /// after a push under another name. An unrelated public `app:1` must not replace such an image.
     pub fn follows_registry(&self, name: &Reference, digest: Digest) -> bool {
         let Some(known) = self.names().images().remove(&digest) else { return false };
         let is_its_source = known.source.is_none_or(|source| source.shares_repository(name));
@@ -288,8 +290,8 @@ impl Images {
             if let Some((mode, uid, gid)) = layer.record.root {
                 root = Root { mode, uid, gid };
             }
-            // overlayfs refuses a directory that occurs twice. A second occurrence further down has no effect, so
-            // it is dropped from the list.
+            // overlayfs refuses a directory that occurs twice. Only the topmost occurrence has an effect, so the
+            // lower occurrence is dropped from the list.
             stack.retain(|other| other.number != layer.number);
             stack.push(layer);
         }

@@ -1,12 +1,12 @@
-//! The container images of one node: their store, their layers as directories, and importing and exporting them.
+//! The container images of one node: the image store, the unpacked layers, and the import and export of images.
 //!
 //! The crate knows nothing of the cluster and runs no programs except credential helpers. Calls block on the disk
 //! unless they are `async`. docs/design/images.md describes the folder's layout and the reasons for it.
 //!
-//! The calls, in the order in which a service needs them: [`Images::resolve`] pins a name to a digest, and
-//! [`Images::pull`] brings that image to each node. [`Images::image`] returns the directories from which a
-//! container starts. [`Tasks`] keeps those directories while the task exists, and [`Images::pin`] keeps them while
-//! the service may need them. [`Images::collect`] removes the rest.
+//! A service uses the calls in this order. [`Images::resolve`] pins a name to a digest, and [`Images::pull`]
+//! brings that image to each node. [`Images::image`] returns the layer directories for starting a container.
+//! [`Tasks`] protects those directories while the task exists, and [`Images::pin`] protects them while the service
+//! may need them. [`Images::collect`] removes all other data.
 
 mod archive;
 pub mod build;

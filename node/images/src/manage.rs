@@ -23,7 +23,7 @@ pub struct Summary {
     pub source: Option<Reference>,
     /// Its platforms.
     pub platforms: Vec<Platform>,
-    /// When it was built, according to its configuration.
+    /// When the image was built, according to its configuration.
     pub created: Option<String>,
     /// Total size of its blobs on this node in bytes.
     pub size: u64,
@@ -56,7 +56,7 @@ pub struct Removed {
     pub untagged: Vec<Reference>,
     /// Removed images.
     pub deleted: Vec<Digest>,
-    /// Blobs and layers that were removed with them.
+    /// The blobs and layers that were removed together with the images.
     pub freed: Freed,
 }
 
@@ -98,8 +98,8 @@ impl Images {
         Summary { digest, tags, source, platforms, created, size }
     }
 
-    /// Resolves `name` on this node, without asking a registry. Use it for loaded images, which may not exist in
-    /// any registry.
+    /// Resolves `name` on this node, without asking a registry. Use this function for loaded images, which may not
+    /// exist in any registry.
     ///
     /// # Errors
     /// [`Error::Unknown`].

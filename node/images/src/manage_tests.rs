@@ -344,7 +344,7 @@ const KILLED: &str = "SWARM_IMAGES_KILLED";
 /// The environment variable that names the image to pull. If it is unset, the process loads an archive.
 const PULLED: &str = "SWARM_IMAGES_PULLED";
 
-/// Not a test by itself: the next test runs it in a process, and kills that process.
+/// Not a test by itself: the next test runs this function in a child process, and kills that process.
 #[tokio::test(flavor = "multi_thread")]
 async fn loads_or_pulls_for_the_test_of_kills() {
     let Some(dir) = std::env::var_os(KILLED) else { return };
@@ -380,8 +380,8 @@ fn a_killed_process_leaves_a_complete_image_or_none() {
     }
 }
 
-/// Opens the images after a kill. The kernel closes the files of a killed process one after another, so its lock
-/// may outlive its output for a moment.
+/// Opens the images after a kill. The kernel closes the files of a killed process one after another, so the lock
+/// may still be held for a moment after the process's output has closed.
 fn open_after_kill(dir: &Path) -> Images {
     let opened = (0..10_000).find_map(|_| Images::open(dir, settings()).ok());
     opened.expect("no other process has the lock")

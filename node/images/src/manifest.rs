@@ -81,8 +81,8 @@ impl Document {
         let fields: BTreeMap<String, serde_json::Value> = serde_json::from_slice(bytes)
             .map_err(|error| format!("it is not a JSON object: {error}"))?;
         let has = |name: &str| fields.contains_key(name);
-        // Refuse a document that is both an index and a manifest: two programs could read different images from
-        // it.
+        // Refuse a document that is both an index and a manifest, because two programs could interpret such a
+        // document as different images.
         match (has("manifests"), has("layers") || has("config")) {
             (true, true) => Err("it is both an index and a manifest".to_owned()),
             (true, false) => {
@@ -100,7 +100,7 @@ impl Document {
         }
     }
 
-    /// All blobs that it references.
+    /// All blobs that the document references.
     pub(crate) fn children(&self) -> impl Iterator<Item = &Descriptor> {
         let (one, many) = match self {
             Self::Index(index) => (None, &index.manifests),
@@ -123,7 +123,7 @@ impl Index {
         suiting.into_iter().map(|(_, it)| it).collect()
     }
 
-    /// Its platforms, without entries that are not images (attestations).
+    /// The platforms of the index. Attestations are left out, because they are not images.
     pub(crate) fn platforms(&self) -> Vec<Platform> {
         let known = |platform: &&Platform| platform.os != "unknown";
         self.manifests.iter().filter_map(|it| it.platform.as_ref()).filter(known).cloned().collect()

@@ -22,8 +22,8 @@ pub struct Platform {
     pub variant: Option<String>,
 }
 
-/// Maps each kernel architecture to the platforms that a node with such a kernel can have, the usual platform
-/// first. A 64-bit kernel may run a 32-bit node.
+/// For each kernel architecture, the possible platforms of a node, the usual platform first. There can be several
+/// platforms, because a 64-bit kernel may run a 32-bit node.
 const MACHINES: [(&str, &[&str]); 9] = [
     ("x86_64", &["linux/amd64", "linux/386"]),
     ("i686", &["linux/386"]),
@@ -36,8 +36,8 @@ const MACHINES: [(&str, &[&str]); 9] = [
     ("s390x", &["linux/s390x"]),
 ];
 
-/// The kernel architectures that cannot run an image built for the platforms `offered`. The result maps each of
-/// these architectures to the platform that it would need.
+/// The kernel architectures that cannot run an image with the platforms `offered`. The result maps each such
+/// architecture to the platform that the architecture needs.
 pub fn machines_without(offered: &[Platform]) -> BTreeMap<String, String> {
     let can_run = |platform: &&str| {
         let platform: Result<Platform, _> = platform.parse();
@@ -71,7 +71,7 @@ impl Platform {
         (is_same && offered.version() <= self.version()).then(|| offered.version())
     }
 
-    /// The number of the variant. Defaults to the oldest variant for which images are still built.
+    /// The version number of the variant. The default is the oldest variant that images are still built for.
     fn version(&self) -> u32 {
         let digits = self.variant.as_deref().unwrap_or_default().trim_start_matches('v');
         let usual = match self.architecture.as_str() {

@@ -12,9 +12,9 @@ use crate::{Digest, Error, Images, Reference};
 pub type Report = Arc<dyn Fn(Progress) + Send + Sync>;
 
 impl Images {
-    /// Pushes the image `name` to its registry, under its tag. Blobs that the registry has are not sent again. If
-    /// not all platforms of an index are stored here, only the image for this node's platform is pushed. The
-    /// image then counts as pulled, so the registry decides what the name refers to.
+    /// Pushes the image `name` to its registry, under its tag. Blobs that the registry already has are not sent
+    /// again. If this node stores only some platforms of an index, only the image for this node's platform is
+    /// pushed. After the push, the image counts as pulled, so the registry decides which image the name refers to.
     ///
     /// # Errors
     /// Why the push failed.
@@ -56,8 +56,8 @@ impl Images {
     /// Records that the registry of `name` has the image. No tag is set, because the tag may have moved to another
     /// image during the push.
     fn note_pushed(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
-        // The record applies to all names of the image, but the repositories of its other names may not have the
-        // image.
+        // Marking the image as pulled affects all its names. Do not mark the image if it also has a name in
+        // another repository, because that repository may not have the image.
         let is_elsewhere = |(tag, image): (Reference, Digest)| {
             image == digest && !tag.is_bare() && !tag.shares_repository(name)
         };

@@ -1,4 +1,4 @@
-//! Images that arrive part by part, as clients push them to a registry: first the blobs, then the manifest.
+//! Receives images part by part, in the order of a push to a registry: first the blobs, then the manifest.
 
 use std::io::{self, Read};
 
@@ -12,8 +12,8 @@ impl Images {
         self.blobs().size(digest)
     }
 
-    /// Stores a blob, and returns its digest and size. The blob is removed after an hour unless an image
-    /// references it.
+    /// Stores a blob, and returns its digest and size. If no image references the blob, the blob is removed after
+    /// an hour.
     ///
     /// # Errors
     /// When `content` or the disk fails. Nothing is stored in that case.

@@ -9,7 +9,7 @@ use crate::{Digest, Error};
 
 /// The default registry.
 const DOCKER_HUB: &str = "docker.io";
-/// The folder of Docker Hub's official images, which short names omit.
+/// The namespace of Docker Hub's official images. Short names omit this namespace.
 const OFFICIAL: &str = "library/";
 /// The default tag.
 const LATEST: &str = "latest";
@@ -37,7 +37,7 @@ impl Reference {
         &self.registry
     }
 
-    /// Whether it has neither a registry nor a namespace, like `app:1`. Users cannot push such names.
+    /// Whether the name has neither a registry nor a namespace, like `app:1`. Users cannot push such names.
     pub(crate) fn is_bare(&self) -> bool {
         self.registry() == DOCKER_HUB && self.repository().starts_with("library/")
     }
@@ -68,7 +68,7 @@ impl Reference {
         Self { digest: Some(digest), ..self.clone() }
     }
 
-    /// The same name without its digest, which is the form of stored tags. `None` if it has no tag.
+    /// The same name without its digest. Tags are stored in this form. `None` if the name has no tag.
     pub fn tagged(&self) -> Option<Self> {
         self.tag.is_some().then(|| Self { digest: None, ..self.clone() })
     }
@@ -156,7 +156,7 @@ fn read(text: &str) -> Result<Reference, &'static str> {
     Ok(Reference { registry: registry.to_owned(), repository, tag, digest })
 }
 
-/// Whether the part before the first slash is a registry, and not a folder of Docker Hub.
+/// Whether the part before the first slash is a registry, and not a Docker Hub namespace.
 fn is_host(first: &str) -> bool {
     first == "localhost"
         || first.contains(['.', ':'])

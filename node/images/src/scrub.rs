@@ -1,9 +1,9 @@
 //! Scrubbing: compares the files of unpacked layers with their stored checksums. A scrub runs in small steps.
 //!
-//! The reads bypass the page cache, so they detect damage on the disk and do not evict the containers' data. This
-//! module only finds damage; [`Images::renew`] replaces the layer.
+//! The reads bypass the page cache, so they detect damage on the disk and do not evict the containers' data from
+//! the cache. This module only finds damage; [`Images::renew`] replaces the layer.
 //!
-//! A file without a checksum is assumed to be intact, and its checksum is stored now.
+//! A file without a checksum is assumed to be intact, and the scrub stores a checksum for the file.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, ReadDir};
@@ -51,7 +51,7 @@ pub enum Scrubbed {
 pub struct Damage {
     /// Its path.
     pub path: PathBuf,
-    /// What is wrong with it.
+    /// What is wrong with the file.
     pub why: String,
     /// An image that contains the layer.
     pub image: Option<Reference>,
@@ -149,7 +149,8 @@ impl Walk {
             match opened {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(Stop::Gone),
                 // A path that is short enough within the layer can become too long when the layer's directory is
-                // prepended. Such files are not verified: replacing the layer would not help.
+                // prepended. Such a file is skipped instead of being reported as damaged, because replacing the
+                // layer would not help.
                 Err(error) if Errno::from_io_error(&error) == Some(Errno::NAMETOOLONG) => {}
                 Err(error) => return Err(Stop::Damaged(dir, error.to_string())),
                 Ok(()) => {}

@@ -1,5 +1,5 @@
-//! The images of this node's tasks. They are read from the run directories, so they are known even while no daemon
-//! runs.
+//! The images of this node's tasks. The list is read from the run directories, so it is available even while no
+//! daemon runs.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -20,7 +20,7 @@ pub trait Tasks: Debug + Send + Sync {
 /// The image of one task.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct InUse {
-    /// Its digest. It is missing from records that older versions wrote.
+    /// The image's digest. Records from older versions lack the digest.
     pub image: Option<Digest>,
     /// Its layers, as listed in [`Unpacked::layers`](crate::Unpacked::layers).
     pub layers: Vec<PathBuf>,

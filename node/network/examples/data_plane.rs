@@ -1,9 +1,9 @@
 //! The smallest program with a data plane, for tests.
 //!
-//! `data_plane run DIR TASK NETWORK=ADDRESS… -- COMMAND…` runs a command like a container. It adds the task's
+//! `data_plane run DIR TASK NETWORK=ADDRESS… -- COMMAND…` runs a command like a container. `run` adds the task's
 //! addresses to the network namespace of this process, which must be a new namespace. `data_plane serve PORT TEXT`
-//! answers each connection and each datagram with the text and the address of the client. `data_plane ask
-//! ADDRESS:PORT` and `data_plane ask-udp ADDRESS:PORT` print such an answer. `ask-udp` sends a datagram for each
+//! responds to each connection and each datagram with the text and the client's address. `data_plane ask
+//! ADDRESS:PORT` and `data_plane ask-udp ADDRESS:PORT` print such a response. `ask-udp` sends a datagram for each
 //! line of its input.
 #![expect(clippy::panic, clippy::unwrap_used, reason = "it serves tests only, which see it fail")]
 

@@ -53,8 +53,8 @@ fn with(network: &Network, services: Vec<Service>) -> Network {
 }
 
 impl Change {
-    /// The change from `old` to `new`; `None` if they differ in their networks, nodes or ports, or in the number
-    /// of services.
+    /// The change from `old` to `new`; `None` if the two topologies differ in their networks, nodes or ports, or
+    /// in the number of services.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6 } = new;
         let on_host =
@@ -81,8 +81,8 @@ impl Change {
         self.services.get(&network).into_iter().flatten().map(|(at, _)| *at)
     }
 
-    /// Applies the change. Returns the affected part of the topology, both before and after the change. Each part
-    /// has all networks, but only the services, ports and tasks of this change.
+    /// Applies the change. Returns two partial topologies, one from before the change and one from after it. Each
+    /// partial topology has all networks, but only the services, ports and tasks that this change affects.
     pub(crate) fn apply(&self, topology: &mut Topology) -> [Topology; 2] {
         let mut before = self.part(topology);
         for (id, network) in &mut topology.networks {
@@ -95,8 +95,8 @@ impl Change {
             topology.tasks.extend(task.clone().map(|task| (*id, task)));
         }
         let mut after = self.part(topology);
-        // Balancing depends on where each task of a service runs, so both parts also need the nodes of unchanged
-        // tasks.
+        // Balancing depends on the node of every task of a service, so both partial topologies also need the nodes
+        // of unchanged tasks.
         let changed = self.remote.iter().map(|(address, _)| *address);
         let addresses: BTreeSet<_> =
             changed.chain(targets(&before)).chain(targets(&after)).collect();

@@ -1,4 +1,4 @@
-//! The requests to a data plane, and the client for them.
+//! The requests to a data plane, and the client that sends these requests.
 //!
 //! The client and the data plane may have different versions: unknown fields are ignored, and missing fields have
 //! defaults.
@@ -23,10 +23,10 @@ use crate::{Change, device};
 
 /// The socket in the data plane's directory.
 const SOCKET: &str = "socket";
-/// Maximum size of a message. It is enough for a topology with tens of thousands of tasks.
+/// Maximum size of a message. This size is enough for a topology with tens of thousands of tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
-/// Maximum number of pauses while a task waits for the socket. The pauses and the wait for the answer fit into the
-/// 10 s limit for a task's start.
+/// Maximum number of pauses while a task waits for the socket. Together, the pauses and the wait for the response
+/// stay within the 10 s limit for a task's start.
 const PAUSES_MAX: u32 = 150;
 /// Why a node cannot run the containers of networks with IPv6.
 pub(crate) const NO_IPV6: &str =
@@ -50,17 +50,17 @@ pub enum Request {
         /// The task's addresses by network.
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     },
-    /// Removes the interface of an ended task, whose network namespace is still in use.
+    /// Removes the interface of a task that has ended but whose network namespace is still in use.
     Detach(TaskId),
     /// Issues a ticket to a node.
     Offer(NodeId),
-    /// Accepts the ticket in a node's offer, and issues one in return.
+    /// Accepts the ticket in a node's offer, and issues a ticket in return.
     Answer(NodeId, Hello),
     /// Accepts the ticket in the answer to an offer.
     Accept(NodeId, Hello),
     /// Keeps this connection open until the process ends. See [`Client::watch`].
     Watch,
-    /// Exits the process. The network stays, so that another data plane can take it over.
+    /// Exits the process. The network stays in place, so that another data plane can take over.
     End,
     /// Removes the network and exits the process.
     Remove,
@@ -69,7 +69,7 @@ pub enum Request {
 /// The handshake message between two data planes. It contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The random number of the sender's process.
+    /// The random number that identifies the sender's process.
     pub start: Start,
     /// The ticket that allows the receiver of this message to send frames to the sender.
     pub ticket: Ticket,
@@ -96,7 +96,7 @@ pub struct Status {
     pub version: String,
     /// The UDP port for frames.
     pub port: u16,
-    /// The nodes with which it exchanges frames.
+    /// The nodes that this data plane exchanges frames with.
     pub peers: BTreeMap<NodeId, PeerStatus>,
     /// Packets without a known destination.
     pub lost_packets: u64,
@@ -195,7 +195,7 @@ impl Client {
         self.exchange(request, timeout).map(|(response, _)| response)
     }
 
-    /// Opens a connection for notifications. One byte arrives at once, and another one whenever
+    /// Opens a connection for notifications. The data plane sends one byte at once, and another byte whenever
     /// [`Status::taken_ports`] changes. The connection closes when the data plane exits.
     ///
     /// # Errors
@@ -234,8 +234,8 @@ impl Client {
         self.ask_when_up(&request, TIMEOUT, pause_before_connect).map(drop)
     }
 
-    /// Removes the interface of `task`, if it exists. Asks the data plane first. If that fails, this process
-    /// removes the interface itself.
+    /// Removes the interface of `task`, if the interface exists. Asks the data plane first. If that request fails,
+    /// this process removes the interface itself.
     ///
     /// # Errors
     /// When the kernel refuses to remove the interface.
@@ -284,7 +284,8 @@ pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T
     if length > MESSAGE_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    // Reserve at most 1 MiB: a small message needs only one read, and a wrong length cannot waste much memory.
+    // Reserve at most 1 MiB. A small message then needs only one read, and a wrong length cannot waste much
+    // memory.
     let mut body = Vec::with_capacity(usize::try_from(length.min(1 << 20)).unwrap_or_default());
     stream.take(length.into()).read_to_end(&mut body)?;
     Ok(serde_json::from_slice(&body)?)

@@ -7,7 +7,8 @@ use swarm_model::id::TaskId;
 
 use crate::kernel::{Links, Namespace, within};
 
-/// The name prefix of the containers' network namespaces, and of the host's links to them.
+/// The name prefix of the containers' network namespaces, and of the host interfaces that connect to these
+/// namespaces.
 pub(crate) const PREFIX: &str = "swarm-";
 
 /// The name of the router-side end of a container's veth pair. Interface names have at most 15 characters.

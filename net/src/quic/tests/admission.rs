@@ -253,7 +253,8 @@ async fn a_renewed_certificate_is_shown_before_the_old_one_expires() {
     assert_eq!(call().await, Ok(BODY));
     let live = caller.mesh.shared.pool.all();
     let [connection] = &live[..] else { panic!("{} connections", live.len()) };
-    // Only the callee's clock moves: the caller's old certificate has expired there, its new one has not.
+    // Only the callee's clock advances. By that clock, the caller's old certificate has expired, but the new
+    // certificate has not.
     callee.clock.set(NOW.after(DAY + Duration::from_secs(60)));
     expiry::sweep(&callee.mesh.shared);
     assert_eq!(call().await, Ok(BODY));

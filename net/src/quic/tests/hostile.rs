@@ -151,7 +151,7 @@ async fn a_flood_of_strangers_locks_no_member_out() {
         tokio::join!(timeout(LONG, call), futures::future::join_all(strangers));
     answer.expect("the member gets through");
     let open = connections.into_iter().flatten().filter(|c| c.close_reason().is_none());
-    // Callers that were turned away may not have noticed yet.
+    // Callers that were refused may not have noticed the refusal yet.
     let mut open: Vec<_> = open.collect();
     let settled = async {
         while open.len() > limits::STRANGERS {

@@ -112,7 +112,7 @@ async fn call_from_a_peer_ends_the_back_off() {
     caller.mesh.set_address(peer.node_id(), addr);
     let waiting = caller.mesh.call(peer.node_id(), Method::Propose, BODY, LONG);
     let comes_up = async {
-        // The dial's next retransmission is now most of a second away.
+        // The dial's next retransmission is now due in almost a second.
         tokio::time::sleep(Duration::from_millis(1000)).await;
         drop(held);
         let peer = node(&identity(&root, 2, Role::Manager), addr);
@@ -218,14 +218,15 @@ async fn a_closed_mesh_frees_its_port_even_during_a_dial() {
     let silent = std::net::UdpSocket::bind(any_port()).expect("a port");
     left.mesh.set_address(right.id, silent.local_addr().expect("bound"));
     let called = left.mesh.call(right.id, Method::Propose, BODY, Duration::from_millis(50)).await;
-    // The dial continues after the call has failed. The dial's round-trip estimate is long, and the dial would
-    // outlive the endpoint by three times that estimate.
+    // The dial continues after the call has failed. A closed dial normally lingers for three estimated round
+    // trips, and this dial's estimate is long. `close` must still release the port.
     called.expect_err("nobody answers there");
     left.mesh.close().await;
     std::net::UdpSocket::bind(left.addr).expect("the port is free");
 }
 
-/// Two nodes that have both moved. Each knows only the old address of the other, where nobody answers.
+/// Two nodes that have both changed their address. Each node knows only its peer's old address, which no longer
+/// responds.
 fn moved(root: &crate::ca::Root) -> (Node, Node, [std::net::UdpSocket; 2]) {
     let left = node(&identity(root, 1, Role::Manager), any_port());
     let right = node(&identity(root, 2, Role::Manager), any_port());
@@ -251,7 +252,7 @@ async fn a_peer_is_dialed_at_the_address_of_its_connections_after_a_wrong_announ
     right.mesh.set_address(left.id, left.addr);
     right.mesh.call(left.id, Method::Propose, BODY, LONG).await.expect("answered");
     left.mesh.set_address(right.id, right.addr);
-    // This is the address of an earlier process of the peer, which has ended.
+    // This address belonged to an earlier process of the peer. That process has exited.
     left.mesh.set_address(right.id, silent[1].local_addr().expect("bound"));
     assert_eq!(left.mesh.call(right.id, Method::Propose, BODY, LONG).await, Ok(BODY));
     assert_eq!(left.mesh.address(right.id), Some(right.addr));

@@ -24,7 +24,8 @@ impl Addresses {
     ) -> futures::future::BoxFuture<'n, Result<Self, Error>> {
         let is_needed = templates.into_iter().any(|it| !it.runtime.program().networks.is_empty());
         Box::pin(async move {
-            // The objects were just read through the leader, so this replica is at least as new as they are.
+            // The caller has just read its objects through the leader, so the local replica is at least as new as
+            // those objects, and a stale read is enough.
             let query = [("stale", "true")];
             Ok(Self(if is_needed { node.get("/v1/networks", &query).await? } else { Vec::new() }))
         })

@@ -46,8 +46,8 @@ struct Key {
 /// The cached responses for one view.
 #[derive(Debug, Default)]
 struct Answers {
-    /// The view that the responses were made from. Its revision would not identify it: without a quorum, a view
-    /// also contains gossip about nodes, which can change at the same revision.
+    /// The view that the responses were made from. A revision would not identify the view: without a quorum, a
+    /// view also contains gossip about nodes, and that gossip can change while the revision stays the same.
     view: Weak<View>,
     bodies: Vec<(Key, Bytes)>,
     /// Whether a background task is already scheduled to drop the responses.

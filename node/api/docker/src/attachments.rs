@@ -76,7 +76,7 @@ impl<'v> Attachments<'v> {
     }
 }
 
-/// A network as an attachment shows it.
+/// A network in the form that it has inside an attachment.
 fn network(view: &View, id: ObjectId) -> Option<Rc<RawValue>> {
     let object = view.objects.get(&id)?;
     let ObjectSpec::Network(spec) = &object.spec else { return None };

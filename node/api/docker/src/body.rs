@@ -85,9 +85,9 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, Error
     }
 }
 
-/// Capitalises the names of `fields`. Each entry of `fields` is the JSON pointer of an object and the name of a
-/// field in that object. This is needed because Docker ignores the case of field names, so some clients write
-/// `name` for `Name`. Returns whether anything has changed.
+/// Capitalises the names of `fields`, because Docker ignores the case of field names and some clients write `name`
+/// for `Name`. Each entry of `fields` has the JSON pointer of an object and the name of a field in that object.
+/// Returns whether anything has changed.
 fn capitalise(whole: &mut Value, fields: Vec<(String, String)>) -> bool {
     let mut is_changed = false;
     for (object, mut name) in fields {
@@ -122,7 +122,7 @@ fn warning(path: &str) -> String {
     format!("{path} has no effect: {reason}")
 }
 
-/// Removes null fields, which mean the same as missing ones.
+/// Removes null fields, because a null field means the same as a missing field.
 fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -71,7 +71,8 @@ pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
     Ok(reply::stream("application/json", stream::iter(warnings).chain(lines)))
 }
 
-/// Removes the build cache, or the part that was last used before the filter `until`.
+/// Removes the build cache. With the filter `until`, removes only the entries that were last used before that
+/// time.
 ///
 /// # Errors
 /// When a filter is unknown, or the node refuses.
@@ -98,9 +99,9 @@ pub(crate) fn no_buildkit() -> Error {
     Error::unsupported("BuildKit", ": set DOCKER_BUILDKIT=0, or use `swarm image build`")
 }
 
-/// Accepts the session connection that BuildKit would use to ask the client for files, and leaves it unused. The
-/// request is not refused, because clients would print no reason. They do print the error of the build request
-/// that follows.
+/// Accepts a BuildKit session connection and leaves it unused. BuildKit would use this connection to ask the
+/// client for files. If the session were refused, clients would print no reason. Instead, the build request that
+/// follows is refused, and clients do print that error.
 ///
 /// # Errors
 /// When the client does not upgrade its connection.

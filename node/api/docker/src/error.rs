@@ -43,8 +43,8 @@ impl Error {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
-    /// A feature of Docker that swarm lacks. `hint` is empty, or begins with `: `. Clients that try several kinds
-    /// of objects match on "not supported".
+    /// The request needs a feature of Docker that swarm lacks. `hint` is empty, or begins with `: `. Clients that
+    /// look up a name as several kinds of objects match on the text "not supported".
     pub(crate) fn unsupported(what: &str, hint: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by swarm{hint}"))
     }

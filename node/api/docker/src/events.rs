@@ -84,8 +84,8 @@ fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
             let (id, name) = if kind == "volume" { (name, name) } else { (&event.id, &shown) };
             vec![made(kind, if action == "remove" { "destroy" } else { action }, id, name)]
         }
-        // Docker reports neither the runs of a job nor the end of a removal. These events also lack
-        // `container_on`.
+        // Docker has no events for the runs of a job or for the end of a removal, so drop these events. They lack
+        // `container_on` even if the service is a standalone container.
         ("service", _, None) if attribute("run").or(attribute("deleted")).is_some() => Vec::new(),
         ("service" | "node" | "secret" | "config", _, None) => {
             vec![made(kind, action, &event.id, name)]

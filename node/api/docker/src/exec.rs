@@ -100,8 +100,8 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
         if detach || call.upgrade.is_some() {
             return Err(Error::conflict(message));
         }
-        // Docker reports this error in the output, not with an HTTP status. `compose watch` relies on that: it
-        // starts each instance twice.
+        // Docker reports this error in the output, not with an HTTP status. `compose watch` relies on this
+        // behaviour, because it starts each instance twice.
         return Ok(reply::with_body(StatusCode::OK, "application/vnd.docker.raw-stream", message));
     }
     let streams = Streams {

@@ -1,7 +1,8 @@
 //! The table of exec instances.
 //!
-//! This is the only state of the translator besides cached responses. Docker's API spreads one session over
-//! several requests that share an id. The ids are lost when the daemon exits, but so are the programs.
+//! The table is the translator's only state besides cached responses. The table is needed because Docker's API
+//! spreads one session over several requests that share an id. The ids need not survive a restart of the daemon,
+//! because the programs do not survive it either.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 
 use super::error::Error;
 
-/// Maximum number of exec instances. It is higher than a node's limit for sessions.
+/// Maximum number of exec instances. This limit is higher than a node's limit for sessions.
 const EXECS_MAX: usize = 1024;
 
 /// The body of `POST /containers/{id}/exec`.

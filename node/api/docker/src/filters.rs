@@ -87,7 +87,8 @@ impl Filters {
         }
     }
 
-    /// Removes the key `until`, and returns its time: a duration before `now`, Unix seconds, a date, or RFC 3339.
+    /// Removes the key `until`, and returns its value as a time. The value is a duration before `now`, Unix
+    /// seconds, a date, or RFC 3339.
     ///
     /// # Errors
     /// When the value is invalid, or there are several.

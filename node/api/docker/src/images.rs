@@ -67,7 +67,8 @@ async fn filtered(
     for image in
         node.get::<Vec<ImageEntry>>("/v1/images", &[("filters", &native.to_text())]).await?
     {
-        // An image from `swarm image import` has no date. It may be new, so `prune` must not treat it as old.
+        // An image from `swarm image import` has no date. Such an image may be new, so `prune` must not treat it
+        // as old.
         if until.is_some() && image.created_at.is_none() {
             continue;
         }

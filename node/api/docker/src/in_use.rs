@@ -1,4 +1,5 @@
-//! Says which containers use an object that cannot be removed. The native errors call them services or tasks.
+//! Names the containers that keep an object from being removed. Native errors refer to these containers as
+//! services or tasks.
 
 use swarm_model::service::Service;
 use swarm_node::api::types::{ContainerEntry, ServiceEntry};
@@ -9,7 +10,8 @@ use super::node::Node;
 /// Maximum number of names of one kind in a message.
 const NAMES_MAX: usize = 5;
 
-/// Rewords `error` if it says that `object` is in use, and a container or a service `uses` it.
+/// If `error` says that `object` is in use, rewords the error to name the containers and services for which `uses`
+/// returns true.
 pub(crate) async fn explain(
     node: &Node,
     error: Error,

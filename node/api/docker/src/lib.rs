@@ -1,8 +1,8 @@
 //! Docker's Engine API, for the `docker` client and compatible tools.
 //!
-//! This crate only translates requests into those of the native API, which enforces all rules. Features that swarm
-//! lacks cause an error or a warning. `routes` lists the supported routes, and each kind of object has its own
-//! file.
+//! This crate only translates Docker's requests into native API requests. The native API enforces all rules.
+//! Features that swarm lacks cause an error or a warning. `routes` lists the supported routes, and each kind of
+//! object has its own file.
 
 mod addresses;
 mod answers;

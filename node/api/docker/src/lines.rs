@@ -6,7 +6,8 @@ use futures::{Stream, StreamExt as _};
 use http_body_util::BodyExt as _;
 use swarm_node::api::{Body, BodyError};
 
-/// Calls `translate` for each line of `body`, and with `None` at the end. Returns what it writes, as a stream.
+/// Calls `translate` for each line of `body`, and with `None` at the end. Returns the output of `translate` as a
+/// stream.
 pub(crate) fn translated(
     body: Body,
     translate: impl FnMut(Option<&[u8]>, &mut BytesMut) + Send + 'static,

@@ -1,6 +1,6 @@
 //! `docker login`, and the logins that clients send with other requests.
 //!
-//! The client stores its login. The node uses it for one pull or push, and stores nothing.
+//! The client stores its login. The node uses the login for one pull or push, and stores nothing.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -83,8 +83,8 @@ pub(crate) async fn check(call: &mut Call) -> Result<Reply, Error> {
     reply::ok(&json!({ "Status": "Login Succeeded", "IdentityToken": "" }))
 }
 
-/// A warning if the client has sent a login for `image`, but the cluster has no stored login for that registry.
-/// The client expects its login to reach the other nodes, which does not happen.
+/// A warning if the client has sent a login for `image`, but the cluster has no stored login for the image's
+/// registry. The client expects its login to be shared with the other nodes, but swarm does not share it.
 pub(crate) async fn unshared(call: &Call, image: &str) -> Option<String> {
     let registry = sent(&call.headers, image)?.registry;
     let filters = Filters::one("label", &format!("{REGISTRY_LABEL}={registry}")).to_text();

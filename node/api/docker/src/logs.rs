@@ -33,7 +33,7 @@ pub(crate) struct Source {
     /// The native route.
     pub(crate) path: String,
     pub(crate) service: ServiceId,
-    /// Whether the tasks have a terminal. Their output has no frames.
+    /// Whether the tasks have a terminal. Terminal output has no frames.
     pub(crate) has_terminal: bool,
 }
 

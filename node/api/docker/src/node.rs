@@ -25,8 +25,8 @@ pub(crate) fn path(kind: &str, reference: &str) -> String {
 }
 
 impl Node {
-    /// Reads the cluster's state directly, with the same freshness as a GET request. This gives the same results
-    /// without the cost of JSON, and is meant for the routes that clients poll.
+    /// Reads the cluster's state directly, with the same freshness as a GET request but without the cost of JSON.
+    /// Meant for the routes that clients poll.
     pub(crate) async fn reading(&self) -> Reading {
         self.0.replica().read().await
     }

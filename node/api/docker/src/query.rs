@@ -48,7 +48,7 @@ impl Query {
     /// The version on which an update is based.
     ///
     /// # Errors
-    /// When it is missing or not a number.
+    /// When the version is missing or not a number.
     pub(crate) fn version(&self) -> Result<&str, Error> {
         let given = self.text("version").filter(|text| text.bytes().all(|it| it.is_ascii_digit()));
         given.ok_or_else(|| Error::invalid("the parameter version is missing, or is not a number"))

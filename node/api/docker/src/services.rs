@@ -159,7 +159,7 @@ async fn requested(
     Ok((spec, client.warnings))
 }
 
-/// The warning for a service that Docker would isolate.
+/// The warning for a service that shares its node's network, although Docker would isolate the service.
 const EXPOSED: &str = "the service has no network, so it shares that of its node, and other machines reach every \
     port that it listens on: isolate it with --network NAME, or confirm this with --network host";
 
@@ -171,8 +171,8 @@ fn is_exposed(spec: &service::ServiceSpec) -> bool {
         && !template.ports.iter().any(|port| port.is_ingress())
 }
 
-/// Attaches a service that sets network parameters to a network, because the service would otherwise share its
-/// node's network. Returns a warning if the service was attached.
+/// If a service sets network parameters but has no network, attaches the service to a network. Otherwise, the
+/// service would share its node's network. Returns a warning if the service was attached.
 async fn isolate(node: &Node, spec: &mut ServiceSpec) -> Result<Option<String>, Error> {
     let template = &mut spec.task_template;
     let has_network = !spec.networks.is_empty()

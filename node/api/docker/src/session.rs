@@ -105,7 +105,7 @@ impl Streams {
         out.freeze()
     }
 
-    /// Responds with `output`. If the client upgrades its connection, its input is forwarded to `input`.
+    /// Responds with `output`. If the client upgrades its connection, the client's input is forwarded to `input`.
     pub(crate) fn connect(
         self,
         call: &mut Call,

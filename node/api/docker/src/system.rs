@@ -46,7 +46,7 @@ pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
     Ok(reply)
 }
 
-/// The versions of the API, and of the program behind it.
+/// The versions of the API and of the daemon.
 pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
     let info: Info = call.node.get("/v1/info", &[]).await?;
     reply::ok(&json!({
@@ -96,7 +96,7 @@ fn swarm(info: &Info, nodes: &[NodeEntry], settings: Option<Value>) -> Value {
     })
 }
 
-/// Describes this node like an engine.
+/// Describes this node as a Docker engine.
 pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
     let info: Info = node.get("/v1/info", &[]).await?;
@@ -153,8 +153,8 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     }))
 }
 
-/// Responds without a digest. Clients ask for an image's digest before they create a service. If they get no
-/// digest, they send the plain image name, and the cluster resolves that name.
+/// Responds without a digest. Clients ask for an image's digest before they create a service. A client that gets
+/// no digest sends the plain image name, and the cluster resolves that name.
 pub(crate) fn distribution() -> Result<Reply, Error> {
     reply::ok(
         &json!({ "Descriptor": { "mediaType": "", "digest": "", "size": 0 }, "Platforms": [] }),

@@ -20,7 +20,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two checks whether the client has read the head.
 const HEAD_POLL: Duration = Duration::from_millis(2);
 
-/// Splits a connection into the client's input and its output. `None` unless it is a Unix socket.
+/// Splits a connection into a reader and a writer. `None` unless the connection is a Unix socket.
 pub(crate) fn split(client: Upgraded) -> Option<(impl AsyncRead + Unpin, Writer)> {
     let parts = client.downcast::<TokioIo<UnixStream>>().ok()?;
     let (from, to) = parts.io.into_inner().into_split();
@@ -38,7 +38,7 @@ impl Writer {
     /// Writes all of `piece`.
     ///
     /// # Errors
-    /// When the client has left.
+    /// When the client has disconnected.
     pub(crate) async fn write(&mut self, piece: &[u8]) -> io::Result<()> {
         if !self.has_begun {
             let end = Instant::now() + HEAD_TIMEOUT;

@@ -20,7 +20,7 @@ impl fmt::Display for Version {
 }
 
 impl Version {
-    /// Reads the first part of a path, like `v1.41`; `None` if it is not a version.
+    /// Parses the first segment of a path, like `v1.41`; `None` if the segment is not a version.
     pub(crate) fn of_path(part: &str) -> Option<Self> {
         let (major, minor) = part.strip_prefix('v')?.split_once('.')?;
         Some(Self(major.parse().ok()?, minor.parse().ok()?))

@@ -112,7 +112,7 @@ pub(crate) fn local_path(volume: &str) -> String {
     path("volumes", volume) + "/local"
 }
 
-/// Removes a volume from this node. With `force`, it need not exist.
+/// Removes a volume from this node. With `force`, a missing volume is not an error.
 pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
     match call.node.delete(&local_path(volume), &[]).await {
         Err(error) if !(error.is_not_found() && call.query.flag("force")) => Err(error),

@@ -1,7 +1,8 @@
-//! Keeps a Pod without a workload running when only its labels or annotations change.
+//! Keeps a bare Pod running when only its labels or annotations change. A bare Pod is a Pod that belongs to no
+//! workload.
 //!
-//! A task cannot change, so it keeps the labels that it was started with. The task is only replaced if a Service
-//! selects by a changed label.
+//! A task is immutable, so it keeps the labels that it was started with. The task is replaced only if a Service's
+//! selector depends on a changed label.
 
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;

@@ -32,8 +32,8 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
     true
 }
 
-/// Checks the name and the namespace. `is_free` allows any characters in the name, which the names of roles
-/// require.
+/// Checks the name and the namespace. `is_free` allows any characters in the name, as needed for the names of
+/// roles.
 fn names(root: &Cursor<'_>, is_free: bool) {
     const RULE: &str = "lower-case letters, digits and '-'";
     let (key, name) = (root.key(), root.get("metadata.name"));

@@ -43,8 +43,8 @@ pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
 }
 
 /// Handles a claim or a StatefulSet whose volume is being deleted. A new claim or StatefulSet is refused, because
-/// it must not get the old data. An existing claim that is applied again keeps its data, because its volume is
-/// then declared without the label that marks it as released.
+/// it must not get the old data. Applying an existing claim again cancels the deletion: the volume is declared
+/// again without the released label, so the claim keeps its data.
 pub(crate) fn check_released(world: &World<'_>, root: &Cursor<'_>, volume: &Name) {
     let find = |kind, name: &Name| {
         world.state.objects.iter().find(|it| it.kind() == kind && it.name() == name)
@@ -85,8 +85,8 @@ pub(crate) fn has_lost_volume(world: &World<'_>, natives: &[Native]) -> bool {
     !world.state.objects.iter().any(|it| it.kind() == Kind::Volume && it.name() == volume.name())
 }
 
-/// The PersistentVolume of a claim: the volume that the claim names, or else the only volume of the claim's class
-/// that fits.
+/// The PersistentVolume of a claim: the volume that the claim names, or else the only suitable volume in the
+/// claim's storage class.
 pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
     let (spec, key) = (claim.get("spec"), claim.key());
     let mut volumes = world.all(&["PersistentVolume"], "");
@@ -121,8 +121,8 @@ pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Curs
             && size(it) >= quantity::units(wanted.str())
             && (selector.node.is_none() || selects(&selector, &it.get("metadata.labels").map()))
     });
-    // Refuse instead of picking a volume: a later translation could pick another, and the pods would get different
-    // data.
+    // Refuse the claim instead of picking one of the volumes. A later translation could pick a different volume,
+    // and the pods would then get different data.
     if let [one, other, ..] = &volumes[..] {
         let (one, other) = (one.key().title(), other.key().title());
         spec.get("volumeName").refuse(format!("is required: both {one} and {other} fit"));

@@ -3,7 +3,7 @@
 use crate::cursor::Cursor;
 use crate::names::Key;
 
-/// The CronJob that the object belongs to; `None` unless it is a Job with exactly this owner.
+/// The CronJob that the object belongs to; `None` unless the object is a Job whose only owner is a CronJob.
 pub(crate) fn owner(root: &Cursor<'_>) -> Option<Key> {
     let (key, references) = (root.key(), root.get("metadata.ownerReferences").items());
     let [reference] = &references[..] else { return None };
@@ -12,7 +12,7 @@ pub(crate) fn owner(root: &Cursor<'_>) -> Option<Key> {
     Some(Key { kind: kind.to_owned(), namespace: key.namespace.clone(), name })
 }
 
-/// Warns about all other owner references.
+/// Warns about each owner reference, except for a Job's reference to its CronJob.
 pub(crate) fn check(root: &Cursor<'_>) {
     let references = root.get("metadata.ownerReferences");
     if !references.is_empty() && owner(root).is_none() {

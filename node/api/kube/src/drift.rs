@@ -46,7 +46,7 @@ fn translated(workload: &Json, objects: &[ObjectSpec]) -> Option<Settings> {
     Some(Settings::of(&task))
 }
 
-/// Writes the settings in which `live` differs from `declared`.
+/// Writes to `template` each setting that differs between `live` and `declared`.
 pub(crate) fn write(template: &mut Json, declared: &Settings, live: &Settings) {
     let containers = template.pointer_mut("/spec/containers").and_then(Json::as_array_mut);
     let Some((first, others)) = containers.and_then(|it| it.split_first_mut()) else { return };

@@ -1,5 +1,6 @@
-//! Fingerprints: a label on each task template. The label tells which pod template the task template was
-//! translated from, and whether `swarm service update` has changed the task template since.
+//! Fingerprints: a label on each task template. The label identifies the pod template that was the source of the
+//! task template. The label also shows whether `swarm service update` has changed the task template since the
+//! translation.
 
 use std::collections::BTreeMap;
 
@@ -97,8 +98,8 @@ pub fn set_template(workload: &mut Json, template: &Json) {
     }
 }
 
-/// The hash of a pod template. It ignores empty fields and the notation of quantities, which clients change when
-/// they send a template back.
+/// The hash of a pod template. The hash ignores empty fields and the notation of quantities, because clients
+/// change these details when they send a template back.
 pub(crate) fn template_hash(template: &Json) -> String {
     short(&canonical(template, false))
 }

@@ -1,7 +1,8 @@
 //! The revisions of a workload: its pod templates, numbered as `kubectl rollout history` shows them.
 //!
 //! The record has the newest template from a manifest. Once the template has changed, a second config holds the
-//! earlier templates. If `swarm service` has changed the newest template, the result counts as one more revision.
+//! earlier templates. If a `swarm service` command has modified the newest template, the modified template counts
+//! as one more revision.
 
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;
@@ -23,7 +24,7 @@ const CAUSE: &str = "kubernetes.io/change-cause";
 /// One pod template of a workload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Revision {
-    /// Its number, from 1; 0 if it is not in the history.
+    /// The revision's number, from 1; 0 if the revision is not in the history.
     pub number: u64,
     /// The value of the label `pod-template-hash`.
     pub hash: String,
@@ -109,8 +110,8 @@ impl<'a> History<'a> {
     }
 }
 
-/// The config with the earlier templates of a workload that is applied again; `None` if there are none. `natives`
-/// is the translation of the new object.
+/// Builds the history config for a workload that is applied again. `None` if the workload has no earlier
+/// templates. `natives` is the translation of the new object.
 pub(crate) fn config(
     before: &World<'_>,
     root: &Cursor<'_>,

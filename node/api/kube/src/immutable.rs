@@ -8,7 +8,8 @@ use crate::{data, record};
 
 const REASON: &str = "field is immutable: delete the object, and create it again";
 
-/// The immutable fields of a kind. An empty field can still be set, unless it is the selector.
+/// The immutable fields of a kind. An immutable field that is still empty may be set later, except for the
+/// selector.
 fn fields(kind: &str) -> &'static [&'static str] {
     match kind {
         "Deployment" | "ReplicaSet" | "DaemonSet" | "Job" => &["selector"],
@@ -18,7 +19,7 @@ fn fields(kind: &str) -> &'static [&'static str] {
     }
 }
 
-/// Refuses each immutable field in which `new` differs from `old`.
+/// Refuses each immutable field that differs between `old` and `new`.
 pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
     let kind = new.key().kind.as_str();
     for field in fields(kind) {
@@ -45,7 +46,7 @@ pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
     }
 }
 
-/// The value of a field of the spec, or its default. The returned form ignores order and empty parts.
+/// The value of a spec field, or the field's default. The value is normalised: order and empty parts are ignored.
 fn value(root: &Cursor<'_>, field: &str) -> String {
     let (key, at) = (root.key(), root.get("spec").get(field));
     let json: Json = match (key.kind.as_str(), field) {

@@ -81,13 +81,13 @@ pub fn refused_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
     kinds.filter_map(|kind| Some((kind.name, kind.versions.split(' ').next()?)))
 }
 
-/// Why objects of a kind cannot be applied; `None` if they can, or the kind is unknown.
+/// The reason why objects of a kind cannot be applied; `None` if the kind is supported or unknown.
 pub fn why_refused(kind: &str) -> Option<&'static str> {
     let Refused(reason) = KINDS.iter().find(|it| it.name == kind)?.effect else { return None };
     Some(reason)
 }
 
-/// Why a kind does not exist in an API version; `None` if it does.
+/// The reason why a kind does not exist in an API version; `None` if the kind exists in that version.
 pub fn why_unknown(kind: &str, version: &str) -> Option<String> {
     let (field, reason) = find(kind, version).err()?;
     Some(format!("{field}: {reason}"))

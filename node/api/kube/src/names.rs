@@ -4,13 +4,13 @@ use serde_json::Value as Json;
 use swarm_model::fnv;
 use swarm_model::name::{NAME_MAX, Name};
 
-/// The label that names the Kubernetes object behind a native one, like `Deployment/default/web`.
+/// The label that names the Kubernetes object that a native object was made from, like `Deployment/default/web`.
 pub const OWNER_LABEL: &str = "kubernetes.io/object";
 /// Marks a config as the record of an object. The value is like `Deployment/web`.
 pub const RECORD_LABEL: &str = "kubernetes.io/record";
-/// Marks the record of a workload that waits for missing objects. Its service may not exist yet.
+/// Marks the record of a workload that waits for missing objects. The workload's service may not exist yet.
 pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
-/// Marks a volume whose claim was deleted. The cluster removes it when its last user is gone.
+/// Marks a volume whose claim was deleted. The cluster removes the volume when nothing uses it any more.
 pub const RELEASED_LABEL: &str = "kubernetes.io/released";
 /// The label with the name of the claim template that a volume was made from.
 pub const CLAIM_TEMPLATE_LABEL: &str = "kubernetes.io/claim-template";
@@ -102,7 +102,8 @@ pub fn pod_name(kind: &str, name: &str) -> String {
     }
 }
 
-/// The name of the secret that holds a key of a Secret, and the value of its [`OWNER_LABEL`].
+/// For one key of a Kubernetes Secret: the name of the native secret that holds the key's value, and the
+/// [`OWNER_LABEL`] value of that native secret.
 pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, String) {
     let secret =
         Key { kind: "Secret".to_owned(), namespace: namespace.to_owned(), name: name.to_owned() };

@@ -26,7 +26,7 @@ impl std::fmt::Debug for Object {
 }
 
 impl Object {
-    /// The mistake if the object is in another namespace than `namespace`.
+    /// The error to report if the object is not in `namespace`.
     pub fn outside_of(&self, namespace: &str) -> Option<Finding> {
         let own = &self.key.namespace;
         (!own.is_empty() && own != namespace).then(|| {

@@ -1,4 +1,4 @@
-//! Ownership: which Kubernetes object each object of the cluster was created from.
+//! Ownership: tracks the Kubernetes object that each native object was created from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,8 +82,8 @@ impl<'a> Ownership<'a> {
             .collect();
         let owners = |keys: &[&Key]| keys.iter().map(|key| key.owner()).collect::<BTreeSet<_>>();
         let (staying, changed) = (owners(staying), owners(changed));
-        // If a Secret was deleted while in use, its native secrets are removed when the services that use them
-        // change.
+        // A Secret that was deleted while in use leaves its native secrets behind. These native secrets are
+        // removed at the next change of a service that uses them.
         let users = state
             .services
             .iter()
@@ -104,8 +104,8 @@ impl<'a> Ownership<'a> {
         made.filter(|(id, owner)| goes(id, owner)).map(|(id, _)| id.clone()).collect()
     }
 
-    /// Declares the pod network if it is needed. All sets share this network, so it stays in the set that created
-    /// it.
+    /// Declares the pod network if it is needed. All sets share this network, so the network remains a member of
+    /// the set that first created it.
     pub(crate) fn add_network(&self, changes: &mut Changes) {
         let mut programs = changes.services.iter().map(|it| it.task_template.runtime.program());
         let is_needed = changes.objects.iter().any(|it| it.kind() == Kind::Balancer)

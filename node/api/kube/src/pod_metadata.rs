@@ -1,7 +1,7 @@
 //! The labels and annotations that clients add to single pods of a workload.
 //!
-//! A task cannot change, so a config of the workload holds the added labels and annotations, by task id. Only
-//! clients of the API see them. Services and budgets select by the labels of the template.
+//! A task is immutable, so the added labels and annotations are stored in a config of the workload, by task id.
+//! Only clients of the API see the added metadata. Services and budgets select by the labels of the template.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ impl PodMetadata {
     }
 
     /// A Service or budget that would be affected if a pod's labels changed from `old` to `new`, like
-    /// `Service/web`. It is affected if it selects only one of the two sets of labels.
+    /// `Service/web`. An object is affected if its selector matches exactly one of `old` and `new`.
     pub fn affected(&self, objects: &[ObjectSpec], old: &Labels, new: &Labels) -> Option<String> {
         let has_selector = |config: &&ConfigSpec| {
             let title = config.labels.get(RECORD_LABEL).and_then(|it| it.split_once('/'));

@@ -4,7 +4,7 @@ const BINARY: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 /// The suffixes for 10^-9, 10^-6 and so on.
 const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
 
-/// A quantity in thousandths, rounded up; `None` if it is negative, too large or no quantity.
+/// A quantity in thousandths, rounded up; `None` if `text` is negative, too large or not a quantity.
 pub(crate) fn thousandths(text: &str) -> Option<u128> {
     let text = text.strip_prefix('+').unwrap_or(text);
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());

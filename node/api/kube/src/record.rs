@@ -1,5 +1,5 @@
-//! Records: configs that keep the applied objects as JSON, with the types that Kubernetes gives their fields. The
-//! record of a Secret has its keys, but no values.
+//! Records: configs that store the applied objects as JSON. Each field has the JSON type that Kubernetes defines
+//! for it. The record of a Secret has the Secret's keys, but no values.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// The object in a config; `None` if it is not a record.
+    /// The object that a config stores; `None` if the config is not a record.
     pub fn of(config: &ConfigSpec) -> Option<Self> {
         let native = read(config)?.key.native();
         let waits = config.labels.contains_key(WAITING_LABEL);
@@ -40,8 +40,8 @@ impl Recorded {
     }
 }
 
-/// An object as JSON, with the types that Kubernetes gives its fields. A Secret keeps its values, but annotations
-/// that hold copies of the values are removed.
+/// Converts an object to JSON, with the field types that Kubernetes defines. A Secret keeps its values, but
+/// annotations that hold copies of the values are removed.
 pub fn typed(object: &Object) -> Json {
     let findings = Default::default();
     let root = Cursor::root(object, &findings);
@@ -79,8 +79,8 @@ pub(crate) fn of(object: &Object) -> ConfigSpec {
     ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
 }
 
-/// The records that wait for missing objects, by name. Each record is returned without its waiting label, as it
-/// will be stored once the wait is over.
+/// The records that wait for missing objects, by name. Each record is returned without its waiting label, which is
+/// the form to store once the wait is over.
 pub(crate) fn after_wait(objects: &[ObjectSpec]) -> BTreeMap<Name, ConfigSpec> {
     let configs = objects.iter().filter_map(ConfigSpec::of);
     let mut records = BTreeMap::new();
@@ -103,8 +103,8 @@ fn forget_revision(object: &mut Json) {
     }
 }
 
-/// Substrings of annotation names. Tools use such annotations for a copy of the object, or for the command that
-/// changed it.
+/// Substrings of annotation names. Tools use such annotations to store a copy of the object, or the command that
+/// changed the object.
 const COPIES: [&str; 3] = ["original", "applied", "change-cause"];
 
 /// The fields of a Secret that have values.
@@ -125,7 +125,7 @@ fn hide(secret: &mut Json) {
     fields.insert("data".to_owned(), keys.into());
 }
 
-/// Reduces kubectl's copy of a Secret to its keys and labels, and removes the copies of other tools.
+/// Reduces kubectl's copy of a Secret to the keys and labels, and removes the copies that other tools have stored.
 fn hide_copies(secret: &mut Json) {
     let Some(Json::Object(annotations)) = secret.pointer_mut("/metadata/annotations") else {
         return;
@@ -144,7 +144,7 @@ fn hide_copies(secret: &mut Json) {
     *copy = reduced.to_string().into();
 }
 
-/// The object in a config; `None` if it is not a record.
+/// The object that a config stores; `None` if the config is not a record.
 pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
     config.labels.get(RECORD_LABEL)?;
     let text = str::from_utf8(config.data.as_slice()).ok()?;

@@ -1,4 +1,4 @@
-//! HorizontalPodAutoscalers and PodDisruptionBudgets: settings of the services that they refer to.
+//! Translates HorizontalPodAutoscalers and PodDisruptionBudgets into settings of the targeted services.
 
 use swarm_model::autoscale::{Autoscale, DEFAULT_WINDOW_MS};
 use swarm_model::service::{ServiceMode, ServiceSpec};
@@ -21,7 +21,7 @@ fn is_for(rule: &Cursor<'_>, workload: &Cursor<'_>) -> bool {
     }
 }
 
-/// The spec of the only autoscaler or budget of a workload.
+/// The spec of a workload's autoscaler or budget. A second autoscaler or budget for the same workload is refused.
 fn only<'a>(world: &'a World<'_>, kind: &str, workload: &Cursor<'_>) -> Option<Cursor<'a>> {
     let mut rules = world.all(&[kind], &workload.key().namespace);
     rules.retain(|rule| is_for(rule, workload));

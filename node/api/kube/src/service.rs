@@ -20,7 +20,8 @@ use crate::world::{WORKLOADS, World, pod_labels, template};
 /// The range from which node ports are allocated.
 const NODE_PORTS: Range<u16> = 30000..32768;
 
-/// The label that a Service without a selector selects. This label is invalid in Kubernetes, so no pod has it.
+/// The balancer of a Service without a selector selects this label. The label is invalid in Kubernetes, so no pod
+/// has it.
 const NO_PODS: &str = "io.kubernetes.service:no-selector";
 
 /// The labels with the hash of a pod's template. Tasks have this hash in their fingerprint instead.
@@ -126,7 +127,7 @@ fn members<'a>(
     }
 }
 
-/// The name in a `targetPort`; `None` if it is a number or missing.
+/// The name in a `targetPort`; `None` if the `targetPort` is a number or missing.
 fn port_name<'a>(target: &Cursor<'a>) -> Option<&'a str> {
     target.non_empty().filter(|_| target.port().is_none())
 }

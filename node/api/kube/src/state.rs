@@ -49,7 +49,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Keeps only the changes of the record and the history of `object`. Nothing that runs is changed.
+    /// Drops all changes except those to the record and the history of `object`, so that running workloads are not
+    /// affected.
     pub fn keep_record_of(&mut self, object: &Object) {
         let own = [object.key.record(), object.key.history()];
         self.objects.retain(|it| it.kind() == Kind::Config && own.contains(it.name()));

@@ -34,7 +34,7 @@ fn request(text: &str) -> Result<Request, String> {
     Ok(Request { objects, ..Request::default() })
 }
 
-/// Makes the changes in `state`. The error has a line for each mistake.
+/// Applies the changes to `state`. The error has a line for each refusal.
 fn change(state: &mut State, request: &Request) -> Result<Changes, String> {
     let lines =
         |all: Vec<_>| all.iter().map(ToString::to_string).collect::<Vec<String>>().join("\n");

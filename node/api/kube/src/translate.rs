@@ -128,8 +128,8 @@ fn staying<'a>(
     objects
 }
 
-/// Whether a job that is not in the request is left unchanged. Declaring the job again with a new value of a
-/// ConfigMap or Secret would run it again. The exception is a Pod when the request contains a Service, since the
+/// Whether a job outside the request must be left unchanged. Declaring the job again with a new value of a
+/// ConfigMap or Secret would rerun the job. A Pod is an exception if the request contains a Service, because the
 /// Service may need new labels on the Pod.
 fn keeps_its_run(key: &Key, live: &ServiceSpec, given: &BTreeMap<&Key, &Object>) -> bool {
     let may_be_selected = key.kind == "Pod" && given.keys().any(|it| it.kind == "Service");
@@ -145,7 +145,7 @@ fn is_created_paused(root: &Cursor<'_>, live: Option<&ServiceSpec>) -> bool {
     waits
 }
 
-/// The objects to apply whose kinds are supported. Reports the errors of all objects to `world`.
+/// The objects to apply, without the objects of unsupported kinds. Reports the errors of all objects to `world`.
 fn checked<'a>(request: &'a Request, world: &World<'_>) -> BTreeMap<&'a Key, &'a Object> {
     let mut given: BTreeMap<&Key, &Object> = BTreeMap::new();
     for object in &request.objects {
@@ -200,7 +200,8 @@ fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool 
     secrets.any(|secret| used.iter().any(|it| it.name == secret.id().1.as_str()))
 }
 
-/// The refusals and warnings about the files, and any new findings that the request causes for recorded objects.
+/// The refusals and warnings about the request's files, plus any new findings that the request causes in recorded
+/// objects.
 fn new_findings(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
     let (known, mut found): (BTreeSet<_>, BTreeSet<_>) =
         before.into_iter().partition(|it| it.file.is_empty());

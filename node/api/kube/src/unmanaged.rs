@@ -1,4 +1,5 @@
-//! Shows services that do not come from manifests as Deployments, DaemonSets, Jobs and CronJobs.
+//! Presents native services as Deployments, DaemonSets, Jobs and CronJobs, if the services were not created from
+//! manifests.
 //!
 //! The objects only describe the services. They lack mounts, probes and placement, so they cannot be applied.
 

@@ -70,7 +70,7 @@ pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
     natives
 }
 
-/// The number of replicas. If the object does not set it, an existing service keeps its current number.
+/// The number of replicas. If the object does not set a number, an existing service keeps its current number.
 fn replicas(world: &World<'_>, root: &Cursor<'_>) -> u32 {
     let live = match world.live(root.key()).map(|service| service.mode) {
         Some(ServiceMode::Replicated { replicas }) => replicas,
@@ -112,7 +112,7 @@ fn limits(job: &Cursor<'_>, service: &mut ServiceSpec) {
     let policy = &mut service.task_template.restart_policy;
     match attempts.unwrap_or(6) {
         0 => policy.condition = RestartCondition::None,
-        // Kubernetes waits this long before the first new attempt.
+        // The delay is the time that Kubernetes waits before the first retry.
         attempts => (policy.max_attempts, policy.delay_ms) = (Some(attempts), Some(10_000)),
     }
     let deadlines = [job.get("activeDeadlineSeconds").millis(), service.job.deadline_ms];

@@ -42,7 +42,7 @@ impl<'a> Sent<'a> {
         })
     }
 
-    /// The text or number in a field, or the first one in a list; empty if there is none.
+    /// The text or number in a field, or the first item if the field is a list. Empty if the field is missing.
     ///
     /// # Errors
     /// When the body is damaged.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::node::Node;
 
-/// An unused value is kept for at least this long, and at most twice as long. This bridges the time between a list
-/// and its watch.
+/// An unused value is kept for at least this long, and at most twice as long. The value therefore survives the gap
+/// between a client's list request and its watch request.
 const LINGER: Duration = Duration::from_secs(30);
 
 /// One value.

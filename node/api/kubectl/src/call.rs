@@ -29,7 +29,7 @@ pub(crate) struct Call {
     /// Whether the client asks for the columns of `kubectl get`.
     pub(crate) wants_table: bool,
     pub(crate) body: Bytes,
-    /// The head as it was sent.
+    /// The request head, exactly as the client sent it.
     pub(crate) head: http::request::Parts,
 }
 

@@ -1,7 +1,8 @@
 //! Frees the data of deleted claims and namespaces, but never while a pod uses the data.
 //!
-//! To delete a whole volume, the volume is marked as released, and the leader removes it when its last user is
-//! gone. If the volume itself has to stay, its nodes delete the data during the request.
+//! To delete a whole volume, this module marks the volume as released. The leader then removes the volume when
+//! nothing uses it any more. If the volume itself has to stay, the nodes that hold its data delete the data during
+//! the request.
 
 use std::time::Duration;
 
@@ -41,8 +42,8 @@ pub(crate) struct Release {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Waits for stopping pods that still use the claim that a DELETE request names. Such pods exist just after a
-/// scale-down. Call this without holding the write lock.
+/// If a DELETE request names a claim, waits for the stopping pods that still use the claim. Such pods exist just
+/// after a scale-down. Call this without holding the write lock.
 pub(crate) async fn await_stops(node: &Node, target: &Target) {
     if target.resource.kind != CLAIM {
         return;
@@ -82,7 +83,7 @@ fn is_idle(snapshot: &Snapshot, volume: &Object) -> bool {
         && users.all(|it| it.spec.mode == ServiceMode::Replicated { replicas: 0 })
 }
 
-/// Frees the data of the object that a DELETE request names, or returns the changes that do so.
+/// Frees the data of the object that a DELETE request names, or returns the changes that will free the data.
 ///
 /// # Errors
 /// When a pod uses data that would have to be deleted now, or the node that holds the data is down.
@@ -152,8 +153,8 @@ async fn of_claim(
         });
     };
     if is_idle(snapshot, volume) {
-        // The services still refer to the volume, so the volume stays. Its data is deleted, and it is not marked
-        // as released.
+        // The services still refer to the volume, so the volume stays and is not marked as released. Only the data
+        // is deleted.
         check_unused(target, snapshot, volume, None)?;
         let data = snapshot.view.volume_data.get(&volume.id);
         for home in data.into_iter().flat_map(|it| it.nodes.keys()) {
@@ -202,7 +203,7 @@ async fn of_member(
     if after.view.volume_data.contains_key(&volume.id) {
         return Ok(vec![stay(volume, "it has files that belong to no claim")]);
     }
-    // If this fails, only an empty volume stays, which `swarm volume prune` removes.
+    // If this request fails, only an empty volume is left behind, and `swarm volume prune` can remove it.
     let path = format!("/v1/volumes/{}?if-revision={}", volume.id, after.revision);
     node.send(Method::DELETE, &path, Bytes::new()).await.ok();
     Ok(Vec::new())

@@ -1,5 +1,5 @@
-//! Relates claims to volumes. A declared claim has a volume. The claims of a StatefulSet are directories in the
-//! volume of their template, and exist while they have data or a pod.
+//! Relates claims to volumes. A declared claim has its own volume. Each claim of a StatefulSet is a directory in
+//! the volume of the claim template. Such a claim exists while it has data or a pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ pub(crate) fn volume_of<'a>(snapshot: &'a Snapshot, claim: &Record) -> Option<&'
     (owner(volume.spec.labels())? == [CLAIM, claim.namespace(), claim.name()]).then_some(&**volume)
 }
 
-/// The time at which the claim of a volume was deleted, if the volume waits for its last user.
+/// The time at which a volume's claim was deleted. `None` unless the volume is released and waits to be removed.
 pub(crate) fn released_at(volume: &Object) -> Option<&str> {
     volume.spec.labels().get(RELEASED_LABEL).map(String::as_str)
 }
@@ -66,8 +66,8 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
     for (volume, [_kind, namespace, set]) in
         volumes(snapshot).filter(|(_, [kind, ..])| *kind == "StatefulSet")
     {
-        // Volumes that earlier versions created have no label. The name of such a volume ends with the name of the
-        // claim template.
+        // Volumes from earlier versions have no label. The name of such a volume ends with the name of the claim
+        // template.
         let label = volume.spec.labels().get(CLAIM_TEMPLATE_LABEL).map(String::as_str);
         let template =
             label.or_else(|| volume.spec.name().as_str().rsplit('.').next()).unwrap_or_default();
@@ -90,7 +90,7 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
     all
 }
 
-/// The claim of a StatefulSet that a path names.
+/// The StatefulSet claim that a path refers to.
 pub(crate) fn member<'a>(snapshot: &'a Snapshot, target: &Target) -> Option<Member<'a>> {
     if target.resource.kind != CLAIM {
         return None;

@@ -10,7 +10,8 @@ use tokio::sync::mpsc;
 pub(crate) struct Lease(mpsc::Sender<Infallible>);
 
 impl Lease {
-    /// A lease, and a future that ends when all its clones are dropped. Dropping the future revokes the lease.
+    /// A lease, and a future that completes when all clones of the lease are dropped. Dropping the future revokes
+    /// the lease.
     pub(crate) fn new() -> (Self, impl Future<Output = ()>) {
         let (sender, mut receiver) = mpsc::channel(1);
         (Self(sender), async move {

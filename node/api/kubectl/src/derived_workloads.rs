@@ -14,7 +14,7 @@ use crate::resource::Target;
 use crate::show;
 use crate::snapshot::{Record, Snapshot};
 
-/// Answers a request that changes such an object; `None` for all other objects.
+/// Handles a request that changes a workload without a record; `None` for all other objects.
 ///
 /// # Errors
 /// When the change is not possible. The message names the command to use.

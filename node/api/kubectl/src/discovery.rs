@@ -9,7 +9,7 @@ use swarm_kube::{add_schemas, has_namespace, why_unknown};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Resource;
 
-/// The version of Kubernetes whose kubectl is tested.
+/// The minor version of Kubernetes. The tests use kubectl of this version.
 const MINOR: &str = "34";
 const SHORT_NAMES: [(&str, &str); 23] = [
     ("ConfigMap", "cm"),
@@ -36,7 +36,7 @@ const SHORT_NAMES: [(&str, &str); 23] = [
     ("StatefulSet", "sts"),
     ("StorageClass", "sc"),
 ];
-/// The kinds of `kubectl get all`, besides those that have replicas.
+/// The kinds that `kubectl get all` lists in addition to the kinds with replicas.
 const IN_ALL: [&str; 6] =
     ["Pod", "Service", "DaemonSet", "Job", "CronJob", "HorizontalPodAutoscaler"];
 

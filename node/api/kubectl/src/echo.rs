@@ -1,5 +1,5 @@
-//! Echoes: objects that a client sends back exactly as it has read them. An echo must not change any running
-//! workload. Pure.
+//! Echoes: objects that a client has read and sends back unchanged. An echo must not change any running workload.
+//! Pure.
 
 use serde_json::Value;
 use swarm_kube::{LAST_APPLIED, is_equivalent};
@@ -7,8 +7,9 @@ use swarm_kube::{LAST_APPLIED, is_equivalent};
 use crate::edit::Existing;
 use crate::{fields, versions};
 
-/// Whether `new`, the object to store, differs from `old` only in defaults and in the clients' own bookkeeping.
-/// For a Job, all metadata is ignored: storing a new label would run the Job again if its ConfigMap has changed.
+/// Whether `new` differs from `old` only in defaults and in the clients' own bookkeeping. `new` is the object to
+/// store. For a Job, all metadata is ignored, because storing a new label would declare the Job again. If the
+/// Job's ConfigMap has changed meanwhile, that declaration would rerun the Job.
 pub(crate) fn is_echo(new: &Value, old: &Existing) -> bool {
     let [declared, shown] =
         [&old.declared, &old.shown].map(|it| essence(versions::stored(it.clone())));

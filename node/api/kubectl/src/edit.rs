@@ -23,7 +23,7 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// The verb of a method and the media type of its body.
+    /// The verb for an HTTP method and the media type of the request body.
     ///
     /// # Errors
     /// For other methods, unknown kinds of patches, and `force` without server-side apply.
@@ -85,7 +85,7 @@ pub(crate) fn decode(media: &str, body: &[u8]) -> Result<Value, Error> {
 /// The only object in a text.
 ///
 /// # Errors
-/// When the text is invalid, or has more objects or none.
+/// When the text is invalid, or does not contain exactly one object.
 pub(crate) fn only(text: &str, namespace: &str) -> Result<Object, Error> {
     let objects = swarm_kube::read("request", text, namespace).map_err(|it| {
         Error::bad(format!("the body cannot be read: line {}: {}", it.line, it.reason))
@@ -214,7 +214,7 @@ impl Edit {
         Ok(new)
     }
 
-    /// Checks that an object matches the path, and converts its fields to the types that they are stored with.
+    /// Checks that an object matches the path, and converts the object's fields to their stored types.
     fn checked(&self, target: &Target, mut object: Value) -> Result<Value, Error> {
         let (kind, version) = (target.resource.kind, target.resource.version);
         if let Some(items) = object["items"].as_array().filter(|_| object["kind"] != kind) {

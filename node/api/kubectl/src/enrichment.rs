@@ -64,8 +64,8 @@ async fn object(
 ) -> Result<Option<String>, Error> {
     *object = versions::convert(object.take(), resource.version);
     match secret::reveal(node, object).await? {
-        // Fail instead of warning: helm skips releases that it cannot decode, and would act as if they did not
-        // exist.
+        // Fail instead of warning. With only a warning, helm would skip the release that it cannot decode, and
+        // would act as if the release did not exist.
         Some(reason) if object["type"] == RELEASE => Err(Error::new(
             StatusCode::FORBIDDEN,
             format!(

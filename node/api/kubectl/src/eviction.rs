@@ -42,7 +42,7 @@ impl Options {
     }
 }
 
-/// Deletes a pod of a workload, regardless of its budget; `None` if the path names no such pod.
+/// Deletes a pod of a workload, regardless of any disruption budget; `None` if the path names no such pod.
 ///
 /// # Errors
 /// When the pod has ended and does not belong to a job, or the node refuses.
@@ -73,14 +73,14 @@ pub(crate) async fn evict(
     target: Target,
     write_lock: &Semaphore,
 ) -> Result<Reply, Error> {
-    // A drain sends all its evictions at once. Serialize them, because concurrent evictions for the same workload
-    // would conflict.
+    // `kubectl drain` sends all its evictions at once. Handle one eviction at a time, because concurrent evictions
+    // for the same workload would conflict.
     let _permit = write_lock.acquire().await.map_err(Error::internal)?;
     let pod = Located::read(&call.node, &target).await?.ok_or_else(|| target.not_found())?;
     let options = Options::of(&call, &Sent::of(&call)?.part("deleteOptions", 2)?, &target, &pod)?;
     if pod.task.status.state.is_terminal() && !pod.is_bare() {
-        // Respond with 404. After any other response, a drain would wait for the pod to disappear from the history
-        // of its workload.
+        // Respond with 404. After any other response, `kubectl drain` would wait for the pod to disappear, but the
+        // pod stays in the history of its workload.
         return Err(target.error(StatusCode::NOT_FOUND, "has ended: there is nothing to evict"));
     }
     check_budgets(&Snapshot::read(&call.node).await?, &pod)?;
@@ -99,7 +99,8 @@ pub(crate) async fn evict(
     Ok(reply::warned(reply::json(StatusCode::CREATED, &status), &options.warnings))
 }
 
-/// Checks the declared budgets. The node only checks `MinAvailable`, but does so atomically with the change.
+/// Checks the declared disruption budgets. The native API checks only `MinAvailable`, but that check is atomic
+/// with the change.
 fn check_budgets(snapshot: &Snapshot, pod: &Located) -> Result<(), Error> {
     let is_owner =
         |it: &&Record| snapshot.service(it).is_some_and(|it| it.service.id == pod.task.service);

@@ -1,5 +1,5 @@
-//! Feeds: the objects of one kind as JSON text, and their recent changes. All lists and watches of the kind share
-//! one feed, so each version of an object is rendered once.
+//! Feeds: the objects of one kind as JSON text, and the recent changes to these objects. All lists and watches of
+//! the kind share one feed, so each version of an object is rendered once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -31,7 +31,7 @@ pub(crate) struct Item {
 pub(crate) struct Change {
     pub(crate) old: Option<Arc<Item>>,
     pub(crate) new: Option<Arc<Item>>,
-    /// The `resourceVersion` for clients. It is above the revision of the previous step.
+    /// The `resourceVersion` for clients. The value is greater than the revision of the previous step.
     pub(crate) version: u64,
     /// The revisions of the feed before and after the step that contains this change.
     previous: u64,
@@ -99,15 +99,15 @@ impl Feed {
         self.items.clone()
     }
 
-    /// The changes after a revision; `None` if they are not known. If the revision is inside a step, the result
-    /// has the whole step: a client may see a change twice, but never misses one.
+    /// The changes after a revision; `None` if the feed no longer has these changes. If the revision is inside a
+    /// step, the result has the whole step, so a client may see a change twice but never misses a change.
     pub(crate) fn since(&self, revision: u64) -> Option<impl Iterator<Item = &Change>> {
         let first = self.changes.partition_point(|it| it.revision <= revision);
         (self.oldest..=self.revision()).contains(&revision).then(|| self.changes.range(first..))
     }
 
-    /// The objects as they were at a revision, in the order of their keys; `None` if that is not known. The list
-    /// is rebuilt by undoing the later changes, so no copies of earlier lists are kept.
+    /// The objects as they were at a revision, in the order of their keys; `None` if the feed cannot reconstruct
+    /// that revision. The list is rebuilt by undoing the later changes, so no copies of earlier lists are kept.
     pub(crate) fn items_at(&self, revision: u64) -> Option<Vec<Arc<Item>>> {
         let later: Vec<&Change> = self.since(revision)?.collect();
         if later.first().is_some_and(|it| it.previous < revision) {
@@ -125,7 +125,8 @@ impl Feed {
 
     /// Advances the feed to a snapshot, unless the feed is already at that snapshot or at a newer one.
     pub(crate) fn advance(&mut self, snapshot: &Snapshot, kind: &str) {
-        // Without a quorum, views of the same revision can differ in the reachability of nodes.
+        // Compare the views, not only their revisions. Without a quorum, views of the same revision can differ in
+        // the reachability of nodes.
         let view = Arc::downgrade(&snapshot.view);
         if snapshot.revision >= self.revision() && !self.view.ptr_eq(&view) {
             self.view = view;
@@ -172,9 +173,9 @@ fn changes(before: &[Arc<Item>], after: &[Arc<Item>], previous: u64, revision: u
     let mut all = Vec::new();
     for new in after {
         let old = gone.remove(&*new.uid);
-        // The version of a derived object is the highest version among its parts, so it does not rise when a part
-        // is removed. Clients ignore a change without a new version, so such a change gets the step's revision
-        // instead.
+        // The version of a derived object is the highest version among its parts, so removing a part does not
+        // increase the version. Clients ignore a change without a new version, so such a change gets the step's
+        // revision as its version.
         let has_risen = new.version > previous;
         let is_same = |old: &Arc<Item>| {
             old.json == new.json || !has_risen && old.value_at(0) == new.value_at(0)
@@ -204,7 +205,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes a step to objects with these names, uids, versions and contents.
+    /// Advances the feed by one step, to objects with these names, uids, versions and contents.
     fn step(feed: &mut Feed, revision: u64, objects: &[(&str, &str, u64, &str)]) {
         let draft = |(name, uid, version, data): &(&str, &str, u64, &str)| {
             let metadata =

@@ -7,15 +7,15 @@ use swarm_kube::{HIDDEN, LAST_APPLIED};
 use crate::fields::{self, Fields, Path, Set};
 use crate::reply::Error;
 
-/// The manager that is given all fields of an object without managers. An object has no managers if `swarm apply`
-/// has written it.
+/// If an object has no managers, the first apply assigns all existing fields to this manager. An object has no
+/// managers if `swarm apply` has written it.
 const FIRST: &str = "before-first-apply";
 
 /// The identity of a manager.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Manager {
     pub(crate) name: String,
-    /// Whether it uses server-side apply.
+    /// Whether the manager uses server-side apply.
     pub(crate) applies: bool,
     /// Like `scale`; empty for the object itself.
     pub(crate) subresource: String,
@@ -76,8 +76,8 @@ fn take(entries: &mut Vec<Entry>, manager: &Manager) -> (usize, Entry) {
     }
 }
 
-/// Records a creation, replacement or patch: the manager takes over the fields that it has changed. `old` is null
-/// for a new object.
+/// Records a creation, replacement or patch: the manager becomes the owner of the fields that the request has
+/// changed. `old` is null for a new object.
 pub(crate) fn update(old: &Value, new: Value, manager: &Manager, now: &str) -> Value {
     // A client may edit `managedFields`. An empty list does not count as an edit, since old clients drop the
     // field.
@@ -100,8 +100,8 @@ pub(crate) fn update(old: &Value, new: Value, manager: &Manager, now: &str) -> V
     store(new, entries)
 }
 
-/// Server-side apply: merges the configuration into the object. A field is removed if `manager` no longer sends it
-/// and no other manager owns it. `old` is null for a new object.
+/// Server-side apply: merges the configuration into the object. A field is removed if `manager` no longer sends
+/// the field and no other manager owns the field. `old` is null for a new object.
 ///
 /// # Errors
 /// When a field of another manager would change and `force` is not set, or two items of a list have the same key.
@@ -159,8 +159,8 @@ pub(crate) fn apply(
 /// The fields that still have the values of kubectl's last client-side apply.
 fn set_by_copy(copy: &str, old: &Value, before: &Fields<'_>) -> Set {
     let Ok(Value::Object(mut copy)) = serde_json::from_str(copy) else { return Set::new() };
-    // The copy can differ from the object in form: a Secret's copy has only the keys, and other copies may have
-    // quantities as numbers instead of strings.
+    // kubectl's copy can differ from the object in form. A Secret's copy has only the keys, and other copies may
+    // have quantities as numbers instead of strings.
     copy.extend(["apiVersion", "kind"].map(|name| (name.to_owned(), old[name].clone())));
     let mut copy = Value::from(copy);
     if old["kind"] == "Secret" && copy["stringData"].is_object() {
@@ -176,7 +176,7 @@ fn set_by_copy(copy: &str, old: &Value, before: &Fields<'_>) -> Set {
     values.filter(|(path, it)| it.is_some_and(|it| is_same(path, it))).map(|it| it.0).collect()
 }
 
-/// The refusal of an apply, in the words of Kubernetes.
+/// The error for an apply that conflicts with other managers, with the same text as in Kubernetes.
 fn conflict(mut conflicts: Vec<(&Manager, &Path)>, version: &str) -> Error {
     conflicts.sort();
     let who = |manager: &Manager| {

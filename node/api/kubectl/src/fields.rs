@@ -1,4 +1,5 @@
-//! The fields of objects as server-side apply sees them: paths, sets of paths, and the merging of objects. Pure.
+//! The fields of objects in the model of server-side apply: paths, sets of paths, and the merging of objects.
+//! Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,7 @@ impl Shape {
         }
     }
 
-    /// The parts of a value with their steps; `None` if it is indivisible.
+    /// The parts of a value, each with its path step; `None` if the value is indivisible.
     fn parts(self, value: &Value) -> Option<Vec<(String, Self, &Value)>> {
         match (self, value) {
             (Self::Message(_) | Self::Map, Value::Object(fields)) => Some(
@@ -123,7 +124,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The fields that are new or have another value than in `old`.
+    /// The fields that are new, or whose value differs from the value in `old`.
     pub(crate) fn changed_since(&self, old: &Fields<'_>) -> Set {
         let differs = |path: &&Path| self.values.get(*path) != old.values.get(*path);
         self.sent.iter().filter(differs).cloned().collect()
@@ -151,7 +152,8 @@ fn merged(shape: Shape, old: &Value, applied: &Value) -> Value {
             }
         }
         (Shape::List(list), Value::Array(items), Value::Array(old)) => {
-            // The applied items get the applied order. Every other item stays after the item that preceded it.
+            // The applied items appear in the order of the applied list. Every other item stays after the item
+            // that preceded it before the merge.
             let mut followers: BTreeMap<String, Vec<Value>> =
                 items.iter().map(|it| (key(list, it), Vec::new())).collect();
             let mut predecessor = String::new();
@@ -189,8 +191,8 @@ fn pruned(shape: Shape, value: &Value, path: &[String], gone: &Set, kept: &Set) 
     (!is_emptied || kept.contains(path)).then_some(new)
 }
 
-/// Removes the defaults that a client has only echoed. Each part of `new` that equals the same part of `shown` is
-/// replaced by that part of `declared`.
+/// Removes the defaults that a client has only echoed. If a part of `new` equals the corresponding part of
+/// `shown`, the client has not changed that part, so the part is taken from `declared` instead.
 pub(crate) fn without_defaults(new: &Value, shown: &Value, declared: &Value) -> Value {
     restored(Shape::of(new), new, shown, Some(declared)).unwrap_or_default()
 }
@@ -228,7 +230,7 @@ pub(crate) fn encode(set: &Set) -> Value {
     tree
 }
 
-/// The set in a value of the format `FieldsV1`.
+/// Decodes a set from the format `FieldsV1`.
 pub(crate) fn decode(tree: &Value) -> Set {
     let mut set = Set::new();
     for (step, below) in tree.as_object().into_iter().flatten().filter(|(step, _)| *step != ".") {

@@ -84,7 +84,8 @@ impl Filter {
             })
     }
 
-    /// The same as [`Self::allows`], but only calls `object` if the namespace and the name do not decide.
+    /// The same as [`Self::allows`], but calls `object` only if the result depends on more than the namespace and
+    /// the name.
     pub(crate) fn allows_named(
         &self,
         namespace: &str,

@@ -1,4 +1,4 @@
-//! The API of Kubernetes, as far as the everyday commands of kubectl need it.
+//! The subset of the Kubernetes API that the everyday commands of kubectl need.
 //!
 //! This crate only translates: `swarm_kube` turns objects into changes, and the native API applies the changes.
 //! The Kubernetes API is served on a socket beside the native socket. kubectl needs a TCP port, which `listener`
@@ -68,7 +68,7 @@ pub const SOCKET_NAME: &str = "kube.sock";
 #[derive(Debug, Clone)]
 pub struct Kubernetes {
     listener: Arc<listener::ListenerHandle>,
-    /// Serializes the changes through this node, because each one is a read-modify-write.
+    /// Allows only one change at a time through this node, because each change is a read-modify-write.
     write_lock: Arc<Semaphore>,
 }
 

@@ -64,7 +64,7 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
     Ok(reply::warned(reply::ok(&answer), warning.as_slice()))
 }
 
-/// One name for all containers of a pod, like `web+proxy`, because they are measured together.
+/// One name for all containers of a pod, like `web+proxy`, because the containers are measured together.
 fn containers(pod: &Value) -> String {
     let list = |name: &str| pod["spec"][name].as_array().into_iter().flatten();
     let sidecars = list("initContainers").filter(|it| it["restartPolicy"] == "Always");

@@ -30,8 +30,8 @@ impl Node {
         let answer = self.0.call(request.map_err(Error::internal)?).await;
         let code = match answer.status() {
             code if code.is_success() => return Ok(answer),
-            // kubectl would take a 404 to mean that its own object is missing, but the missing object may be an
-            // image.
+            // kubectl would take a 404 to mean that the requested object is missing, but the 404 may be about
+            // another object, such as an image.
             StatusCode::NOT_FOUND => StatusCode::BAD_REQUEST,
             code => code,
         };

@@ -20,7 +20,7 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// Reads the parameters. `parameter` returns an empty text for a missing one.
+    /// Reads the parameters. `parameter` returns an empty string for a missing parameter.
     ///
     /// # Errors
     /// When a parameter is invalid, or the parameters contradict each other.

@@ -23,7 +23,7 @@ const WEIGHT_MAX: usize = 3 << 20;
 /// Maximum depth of the result of a JSON patch.
 const DEPTH_MAX: usize = 64;
 
-/// Merges `patch` into `value`. Only a strategic patch merges lists; others replace them.
+/// Merges `patch` into `value`. A strategic merge patch merges lists, and a plain merge patch replaces lists.
 pub(crate) fn merge(value: &mut Value, patch: &Value, is_strategic: bool) {
     let Value::Object(changes) = patch else { return value.clone_from(patch) };
     let directive = |name| changes.get(name).filter(|_| is_strategic);
@@ -69,8 +69,8 @@ fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
         Value::Array(items) if !changes.iter().any(replaces) => items,
         _ => Vec::new(),
     };
-    // The same port with two protocols gives two items with the same key. To keep both, merge only into items that
-    // existed before the patch.
+    // A port that is listed with two protocols appears as two items with the same key. To keep both items, merge
+    // only into items that existed before the patch.
     let mut added = Vec::new();
     for change in changes.iter().filter(|it| !replaces(it)) {
         let protocol =

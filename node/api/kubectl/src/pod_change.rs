@@ -78,8 +78,8 @@ pub(crate) fn plan(
              `-l swarm.service={name}`"
         )));
     }
-    // The revision of the change is not known yet, so use its lower bound: the next revision. No object has had
-    // that version so far.
+    // The revision of the change is not known yet, so use the lowest possible value: the next revision. No object
+    // has had that version so far, so clients see a new version.
     entry["version"] = (snapshot.revision + 1).into();
     Ok((store(snapshot, pod, entry)?, shown))
 }

@@ -1,4 +1,4 @@
-//! Finds the task and the containers behind the name of a pod.
+//! Maps the name of a pod to the pod's task and containers.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ pub(crate) fn tasks(snapshot: &Snapshot) -> BTreeMap<(String, String), TaskId> {
 }
 
 impl Located {
-    /// Finds the pod of a path; `None` if it does not exist, or has no task.
+    /// Finds the pod that a path names; `None` if the pod does not exist, or has no task.
     ///
     /// # Errors
     /// When the node refuses.

@@ -187,7 +187,7 @@ fn add_field(
     Ok(())
 }
 
-/// Whether a value is the one that Go sends for a field that is not set.
+/// Whether a value is Go's zero value, which clients send for a field that is not set.
 fn is_zero(member: &Member, value: &Value) -> bool {
     match value {
         Value::Object(fields) => fields.is_empty(),

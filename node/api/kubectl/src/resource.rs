@@ -24,14 +24,15 @@ pub(crate) struct Resource {
 
 impl Resource {
     /// All resources; the preferred version of a kind comes first. Refused kinds are listed as resources without
-    /// objects. Clients then send their requests for these kinds, and can show the reason for the refusal.
+    /// objects. Because these kinds are listed, clients send their requests to the server, and the response can
+    /// give the reason for the refusal.
     pub(crate) fn all() -> Vec<Self> {
         let refused = refused_kinds().filter(|it| !DERIVED.contains(it));
         let all = recorded_kinds().chain(DERIVED).chain(refused);
         all.map(|(kind, version)| Self { kind, version }).collect()
     }
 
-    /// Its name in paths.
+    /// The resource's name in paths.
     pub(crate) fn plural(self) -> String {
         let name = self.kind.to_lowercase();
         match self.kind {
@@ -42,7 +43,7 @@ impl Resource {
         }
     }
 
-    /// Its group and the version in it.
+    /// The resource's API group, and the version within that group.
     pub(crate) fn group(self) -> (&'static str, &'static str) {
         self.version.split_once('/').unwrap_or(("", self.version))
     }
@@ -57,7 +58,7 @@ impl Resource {
         !self.is_derived() && self.kind != "Namespace"
     }
 
-    /// Whether its objects can also be read at `NAME/status`.
+    /// Whether the resource's objects can also be read at `NAME/status`.
     pub(crate) fn has_status(self) -> bool {
         let others = [
             "CronJob",

@@ -1,4 +1,5 @@
-//! `kubectl auth can-i` and `whoami`. There are no roles: a client has the rights of the node that answers.
+//! `kubectl auth can-i` and `whoami`. There are no roles: a client has the rights of the node that serves the
+//! request.
 
 use http::StatusCode;
 use serde::Deserialize;
@@ -20,7 +21,7 @@ pub(crate) const AUTHORIZATION: &str = "authorization.k8s.io/v1";
 pub(crate) const ADMIN: &str = "admin";
 const READING: [&str; 3] = ["get", "list", "watch"];
 
-/// What the users of a node may change. All of them may read.
+/// The changes that the users of a node may make. Reading is always allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rights {
     Everything,
@@ -60,7 +61,7 @@ fn review(version: &str, kind: &str, status: &Value) -> Reply {
     reply::json(StatusCode::CREATED, &review)
 }
 
-/// Tells the client its name. A client of the Unix socket has no certificate.
+/// Tells the client its user name. A client of the Unix socket has no certificate.
 pub(crate) fn user(call: &Call) -> Reply {
     let name = if call.head.extensions.get::<Lease>().is_some() { ADMIN } else { "local" };
     let status = json!({"userInfo": {"username": name, "groups": ["system:authenticated"]}});

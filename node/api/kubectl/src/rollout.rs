@@ -23,7 +23,8 @@ pub(crate) struct Rollout {
 }
 
 impl Rollout {
-    /// The revisions of a workload from a manifest. With `is_behind`, its service is older than its record.
+    /// The revisions of a workload from a manifest. `is_behind` means that the workload's service is older than
+    /// the workload's record.
     pub(crate) fn recorded(
         history: &History<'_>,
         view: &View,

@@ -66,8 +66,8 @@ pub(crate) fn encode_strings(object: &mut Value) {
     }
 }
 
-/// If a merge patch removes keys from `stringData`, removes those keys from `data`. A stored Secret has all its
-/// keys in `data`.
+/// If a merge patch removes keys from `stringData`, removes those keys from `data`, because a stored Secret has
+/// all its keys in `data`.
 pub(crate) fn remove_strings(object: &mut Value, patch: &Value) {
     if object["kind"] == "Secret"
         && let Some(Value::Object(data)) = object.get_mut("data")

@@ -1,5 +1,5 @@
-//! Snapshots: the state of the cluster at one revision, with its records parsed. They never change,
-//! and all requests at a revision share one.
+//! Snapshots: the state of the cluster at one revision, with parsed records. A snapshot is immutable, and all
+//! requests at the same revision share one snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -32,7 +32,7 @@ pub(crate) struct Record {
     pub(crate) object: Arc<Recorded>,
     pub(crate) id: ObjectId,
     pub(crate) meta: Meta,
-    /// The position of a workload's service in its snapshot.
+    /// The index of a workload's service in the snapshot's list of services.
     service: Option<usize>,
     origin: Origin,
     rollout: OnceLock<Rollout>,
@@ -90,7 +90,7 @@ impl Snapshot {
         Ok(Self::shared(node, &reading))
     }
 
-    /// The state as this node has it now.
+    /// The current state of this node's replica.
     pub(crate) async fn local(node: &Node) -> Self {
         Self::shared(node, &node.0.replica().read_local().await)
     }
@@ -216,7 +216,8 @@ impl Snapshot {
         &rest[..rest.partition_point(|it| it.task.service == id)]
     }
 
-    /// Whether the service of a workload is older than its record, because the workload waits for missing objects.
+    /// Whether a workload's service lags behind the workload's record. This happens while the workload waits for
+    /// missing objects.
     pub(crate) fn is_behind(&self, record: &Record) -> bool {
         let service = self.service(record).map(|it| &it.service);
         record.object.waits && service.is_none_or(|it| it.meta.version < record.meta.version)
@@ -298,7 +299,7 @@ impl Record {
     }
 }
 
-/// An object as [`State`] has it; `None` for a config that does not come from a manifest.
+/// An object in the form that [`State`] expects; `None` for a config that does not come from a manifest.
 fn for_translation(spec: &ObjectSpec) -> Option<ObjectSpec> {
     if let Some(secret) = SecretSpec::of(spec) {
         return Some(SecretSpec { data: Data::default(), ..secret.clone() }.into());

@@ -22,7 +22,8 @@ pub(crate) fn labels(old: &Value, new: &Value) -> Result<[BTreeMap<String, Strin
     let (before, after) = (read(old)?, read(new)?);
     let is_plain =
         |text: &str| text.chars().all(|it| it.is_ascii_alphanumeric() || "-_./".contains(it));
-    // Labels from `swarm node update` may have any text, and must not block other changes.
+    // Check only the new taints. Labels from `swarm node update` may have any text, and must not block other
+    // changes.
     for taint in after.iter().filter(|it| !before.contains(it)) {
         if taint.key.is_empty() || !is_plain(taint.key) || !is_plain(taint.value) {
             return Err(format!(

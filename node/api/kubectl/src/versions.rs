@@ -43,8 +43,8 @@ pub(crate) fn stored(object: Value) -> Value {
     convert(object, SECOND)
 }
 
-/// The stored form of `new`, which replaces the stored object `old`. Fields of `old` are kept if the API version
-/// of `new` does not have them.
+/// The stored form of `new`, which replaces the stored object `old`. A field of `old` is kept if the field does
+/// not exist in the API version of `new`.
 pub(crate) fn replacing(old: &Value, new: Value) -> Value {
     if new["apiVersion"] != FIRST || !new["spec"].is_object() {
         return new;

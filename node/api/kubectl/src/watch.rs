@@ -1,4 +1,4 @@
-//! Watches. A watch only keeps its position in the feed of its kind, and the changes that it has not sent yet.
+//! Watches. The only state of a watch is its position in the feed and its unsent changes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -143,7 +143,7 @@ impl Watch {
         Some(())
     }
 
-    /// Takes the new changes from the feed. If the feed no longer has them, the client has to list again.
+    /// Takes the new changes from the feed. If the feed no longer has these changes, the client has to list again.
     fn catch_up(&mut self) {
         let (feed, since) = (self.feed.lock(), self.revision);
         if let Some(changes) = feed.since(since) {

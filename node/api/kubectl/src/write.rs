@@ -24,7 +24,7 @@ const TRIES: usize = 8;
 /// Why an attempt has changed nothing.
 enum Failure {
     Refused(Error),
-    /// The node has answered with a conflict. The cause may be a change since the snapshot.
+    /// The native API has responded with a conflict. The cause may be a change since the snapshot.
     Conflict(Error),
 }
 
@@ -66,8 +66,9 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
         };
         match done {
             Ok(reply) => return Ok(reply),
-            // Retry unless the same message comes twice. The error for an outdated snapshot names the snapshot's
-            // revision, which differs on each attempt. A repeated message must therefore have another cause.
+            // Retry unless the same error message occurs twice. The error for an outdated snapshot names the
+            // snapshot's revision, so that message differs on each attempt. A repeated message must therefore have
+            // a cause that a retry cannot fix.
             Err(Failure::Conflict(error)) if conflict.as_ref() != Some(&error.message) => {
                 conflict = Some(error.message);
             }
@@ -93,7 +94,8 @@ fn edit(call: &Call) -> Result<Edit, Error> {
     })
 }
 
-/// The object of the path as clients see it, and its record. An implied namespace has no record.
+/// The object that the path names, in the form that clients see, and the object's record. An implied namespace has
+/// no record.
 fn find<'a>(
     snapshot: &'a Snapshot,
     target: &Target,
@@ -185,8 +187,8 @@ async fn change(
     let mut result = result.ok_or_else(|| target.not_found())?;
     if target.resource.kind == "Secret" {
         secret::reveal(&call.node, &mut result).await?;
-        // Return the values that the client has sent. The client already knows them, so this is safe even in a dry
-        // run or on a worker.
+        // Return the values that the client has sent. The client already knows these values, so returning them is
+        // safe even in a dry run or on a worker.
         result["data"] = new.get("data").cloned().unwrap_or_else(|| json!({}));
     }
     let result = versions::convert(result, target.resource.version);
@@ -245,8 +247,8 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
     changes.warnings.retain(|it| it.path != "spec.selector");
     changes.objects.extend(release.volumes);
     let mut warnings = apply(call, changes, snapshot, is_dry).await?;
-    // Drop warnings about keys of a Secret that are still in use. Those keys are removed with the last workload
-    // that uses them.
+    // Drop the warnings that keys of a Secret are still in use. Such a key is removed together with the last
+    // workload that uses it.
     warnings.retain(|it| !it.contains(" is not removed: service "));
     warnings.extend(release.warnings);
     // kubectl waits until the object with this UID is gone. The UID of a namespace without a record is its name.
@@ -299,8 +301,8 @@ fn describe(finding: &Finding) -> String {
     format!("{}: {}", field_path(finding), finding.reason)
 }
 
-/// Makes the changes, and returns the warnings. The cluster refuses them if a declaration has changed since the
-/// snapshot, so a change through another node is never overwritten.
+/// Applies the changes, and returns the warnings. The cluster refuses the changes if a declaration has changed
+/// since the snapshot, so a change through another node is never overwritten.
 async fn apply(
     call: &Call,
     changes: Changes,

@@ -64,9 +64,9 @@ pub(crate) struct Heredoc {
     pub(crate) name: String,
     /// Whether variables are expanded, which is the case if the name is unquoted.
     pub(crate) expands: bool,
-    /// Whether tabs at the start of its lines are removed: `<<-`.
+    /// Whether leading tabs are removed from each line, as with `<<-`.
     pub(crate) strips: bool,
-    /// Its lines as they are written.
+    /// The lines as they are written in the Dockerfile.
     pub(crate) body: String,
 }
 
@@ -91,7 +91,7 @@ impl Heredoc {
 /// An instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Instruction {
-    /// The number of its first line, from 1.
+    /// The number of the instruction's first line, from 1.
     pub(crate) line: usize,
     /// The whole instruction on one line, without the bodies of here-documents.
     pub(crate) text: String,
@@ -158,7 +158,7 @@ impl Instruction {
         self.flags.iter().filter(move |(own, _)| *own == name).map(|(_, value)| value.as_str())
     }
 
-    /// Its arguments with the bodies of their here-documents, as a shell reads them.
+    /// The instruction's arguments followed by the bodies of its here-documents, in the form that a shell expects.
     pub(crate) fn with_heredocs(&self) -> String {
         let bodies = self.heredocs.iter().map(|it| format!("\n{}{}", it.body, it.name));
         bodies.fold(self.arguments.clone(), |text, body| text + &body)

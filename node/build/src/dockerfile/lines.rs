@@ -5,7 +5,7 @@ use super::instruction::{Heredoc, Instruction, location};
 /// Maximum number of instructions.
 const INSTRUCTIONS_MAX: usize = 2000;
 
-/// The escape character that the directives at the top of `text` choose.
+/// The escape character, as set by the directives at the top of `text`.
 pub(super) fn escape(file: &str, text: &str) -> Result<char, String> {
     let mut escape = '\\';
     for (line, number) in text.lines().zip(1..) {
@@ -55,8 +55,8 @@ pub(crate) fn instructions(
     Ok(found)
 }
 
-/// The line without its trailing escape character; `None` if it is not continued. A doubled escape character does
-/// not continue the line.
+/// The line without its trailing escape character; `None` if the line is not continued. A doubled escape character
+/// does not continue the line.
 fn continued(line: &str, escape: char) -> Option<&str> {
     line.trim_end().strip_suffix(escape).filter(|start| !start.ends_with(escape))
 }

@@ -5,7 +5,7 @@ use swarm_file::encoding::{self, Syntax};
 use crate::error::Error;
 use crate::ignore::Ignore;
 
-/// Size limit of such a file in bytes.
+/// Size limit of a Dockerfile or a `.dockerignore`, in bytes.
 pub const TEXT_MAX: usize = 1 << 20;
 
 /// The text of the Dockerfile `name`. Comments may contain bytes that are not UTF-8.

@@ -1,7 +1,8 @@
 //! The directories of `RUN --mount=type=cache`, and the locks on them.
 //!
-//! Directories are named by digest, so a cache id cannot point to another path. Only whole directories are
-//! mounted: another container could replace a component of a subpath with a symlink.
+//! Directories are named by digest, so a cache id cannot point to another path. Only whole cache directories are
+//! mounted. A subpath would be unsafe, because another container could replace one of its components with a
+//! symlink.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 
-/// How often a step that waits for a cache checks whether its build was cancelled.
+/// How often a step checks for cancellation while it waits for a cache.
 const CANCEL_POLL: Duration = Duration::from_millis(100);
 /// The user count that marks a cache as exclusively locked.
 const LOCKED: usize = usize::MAX;

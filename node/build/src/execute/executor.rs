@@ -23,9 +23,9 @@ const BUFFER: usize = 256 << 10;
 
 /// Provides base images on this node.
 pub trait Supply: Debug + Send + Sync {
-    /// Fetches the image `name` and returns its digest. If the image has layers for `platform`, they are fetched
-    /// too. With `is_fresh`, the registry is asked even if the image is already stored. The error is a message for
-    /// users.
+    /// Fetches the image `name` and returns its digest. Also fetches the image's layers for `platform`, if there
+    /// are any. With `is_fresh`, the registry is asked even if the image is already stored. The error is a message
+    /// for users.
     fn image<'a>(
         &'a self,
         name: &'a Reference,
@@ -108,7 +108,7 @@ impl Executor<'_> {
             return Ok(());
         }
         let (base, whole) = (self.stack(&image.layers[..kept])?, self.stack(&image.layers)?);
-        // A stack omits hidden and repeated layers, so `kept` cannot be used as an index into it.
+        // A stack omits hidden and repeated layers, so `kept` is not a valid index into the stack.
         let pairs = whole.layers.iter().rev().zip(base.layers.iter().rev());
         let common = pairs.take_while(|(own, other)| own == other).count();
         let top = TreeNode::of_layers(&whole.layers[..whole.layers.len() - common])?;

@@ -26,7 +26,7 @@ use crate::plan::{Access, Cache, MountKind, Run};
 /// The name of the mounted file or directory. Its parent directory is accessible only to root.
 const CONTENT: &str = "content";
 
-/// The mounts of one container. Their files exist as long as this value.
+/// The mounts of one container. The mounted files exist until this value is dropped.
 pub(super) struct Mounts<'a> {
     pub(super) mounts: Vec<Mount>,
     /// The secrets that are passed as environment variables.
@@ -172,7 +172,8 @@ impl Mounts<'_> {
     }
 }
 
-/// Whether an entry can be bind-mounted. A symlink cannot: the kernel would follow it on the host.
+/// Whether an entry can be bind-mounted. A symlink cannot be bind-mounted, because the kernel would follow it on
+/// the host.
 fn is_plain(entry: &Entry) -> bool {
     matches!(entry.kind, Kind::Directory | Kind::File(_) | Kind::Text(_))
 }

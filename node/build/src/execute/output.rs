@@ -23,7 +23,7 @@ impl<'a> Output<'a> {
         Self { executor, task, number, sent: None }
     }
 
-    /// Sends the lines that were not sent yet. With `follow`, it keeps sending new lines as they appear.
+    /// Sends the lines that were not sent yet. With `follow`, keeps sending new lines as they appear.
     ///
     /// # Cancel safety
     /// Safe: the next call continues with the next line.

@@ -1,4 +1,4 @@
-//! Performs `RUN`: starts a container on the layers of the stage, and stores its writable layer.
+//! Performs `RUN`: starts a container on the layers of the stage, and stores the container's writable layer.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,8 +33,8 @@ pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
 impl Shared {
     /// Kills the container of a step, and removes its files and its output.
     pub(crate) async fn discard(&self, task: TaskId) {
-        // Errors are ignored: `stop` fails for a task that was never prepared, and `remove` reports a task that is
-        // still running.
+        // Errors of `stop` are ignored, because `stop` also fails for a task that was never prepared. If the task
+        // is still running, `remove` reports an error.
         self.runtime.stop(task, Signal::KILL, Duration::from_secs(1)).await.ok();
         if let Err(error) = self.runtime.remove(task).await {
             tracing::warn!(task_id = %task, %error, "cannot remove a build container");

@@ -23,7 +23,7 @@ pub(super) struct Stages<'a> {
     inline: &'a InlineCache,
     /// The result of each stage; `None` if it has failed.
     results: Vec<OnceLock<Option<Draft>>>,
-    /// The first error. It cancels the other stages, whose own errors are discarded.
+    /// The first error. This error cancels the other stages, and their errors are discarded.
     failure: OnceLock<Error>,
 }
 
@@ -94,8 +94,8 @@ impl<'a> Stages<'a> {
                     Some((key, made)) => draft.add_cached(&step.text, key, made),
                     None => {
                         draft.add(&step.text, None);
-                        // A step with variables is never reported as cached: the history has the text of an
-                        // instruction, but not the values of its variables.
+                        // A step with variables is never reported as cached. The image history has only the text
+                        // of an instruction, so it cannot show whether the variables had the same values.
                         if !step.text.contains('$') && self.inline.has_history_of(&draft) {
                             self.executor.emit(Event::Cached(number))?;
                         }
@@ -108,7 +108,8 @@ impl<'a> Stages<'a> {
         Ok(draft)
     }
 
-    /// The key and the result of a step on top of the layers `below`; `None` if it changes only settings.
+    /// The cache key and the result of a step on top of the layers `below`; `None` if the step changes only
+    /// settings.
     fn step(
         &self,
         number: usize,

@@ -19,7 +19,7 @@ const BUFFER: usize = 128 << 10;
 /// An archive that is being written.
 pub(crate) struct Archive<'a> {
     out: &'a mut dyn Write,
-    /// Maps the device and inode of each hard-linked file to the path under which its content was archived.
+    /// Maps the device and inode of each hard-linked file to the archive path that holds the file's content.
     links: BTreeMap<(u64, u64), PathBuf>,
     buffer: Vec<u8>,
 }
@@ -70,7 +70,7 @@ impl<'a> Archive<'a> {
         self.out.flush().map_err(write_error)
     }
 
-    /// The name under which the same file was added before.
+    /// If the same file was added before, returns the name of that earlier entry.
     fn first_name(&mut self, path: &Path, entry: &Entry) -> Option<PathBuf> {
         let Kind::File(DiskFile { inode: Some(inode), .. }) = &entry.kind else { return None };
         let first = self.links.entry(*inode).or_insert_with(|| path.to_owned());

@@ -23,7 +23,8 @@ pub(super) fn check_name(path: &Path) -> Result<(), Error> {
     }
 }
 
-/// New files on top of a tree. A directory never replaces another kind of file, and is never replaced by one.
+/// New files on top of a tree. A directory never replaces a non-directory, and a non-directory never replaces a
+/// directory.
 #[derive(Debug)]
 pub(crate) struct Changes {
     /// The directories of the tree that were looked up; the root has an empty path.
@@ -124,7 +125,8 @@ impl Changes {
             let (Some(above), Some(name)) = (above, path.file_name()) else { continue };
             let (mut real, mut adjusted) = (above.join(name), adjust(entry));
             if entry.is_directory() {
-                // A symlink to a directory, like `/lib` in most images, is kept, and the files go to its target.
+                // If the destination is a symlink to a directory, like `/lib` in most images, keep the symlink and
+                // copy the files to its target.
                 if let Some(Entry { kind: Kind::Link(_), .. }) = self.current(&real)? {
                     (real, adjusted) = (self.resolve(&real)?.0, None);
                 }

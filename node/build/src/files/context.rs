@@ -10,8 +10,9 @@ use super::walk::walk;
 use crate::error::Error;
 use crate::ignore::Ignore;
 
-/// Writes the files of `dir` that `ignore` does not exclude to `out`, as a tar stream in which root owns them.
-/// Links are packed as links, so nothing outside of `dir` is read. Sockets and devices are left out.
+/// Writes the files of `dir` to `out` as a tar stream, except for the files that `ignore` excludes. In the stream,
+/// root owns all files. Links are packed as links, so nothing outside of `dir` is read. Sockets and devices are
+/// left out.
 ///
 /// # Errors
 /// When a file cannot be read, or `out` fails.

@@ -23,12 +23,14 @@ pub enum ChangeKind {
     Deleted,
 }
 
-/// A callback that receives each change with its path relative to the root, and with the size of the file.
+/// A callback for each change. The callback also receives the file's size, and the file's path relative to the
+/// root.
 type Note<'a> = &'a mut dyn FnMut(&Path, ChangeKind, u64) -> Result<(), Error>;
 
 /// Reports how `upper` differs from the tree `below`. Each directory comes before its entries.
 pub(crate) fn diff(upper: &Upper, below: &TreeNode, note: Note<'_>) -> Result<(), Error> {
-    // The outermost opaque directory so far. It also hides the image's files in its subdirectories.
+    // The outermost opaque directory so far. An opaque directory also hides the image's files in all
+    // subdirectories.
     let mut opaque: Option<PathBuf> = None;
     walk(&upper.root, &Ignore::default(), &mut |path, node| {
         if upper.stubs.contains(path) {

@@ -1,7 +1,8 @@
 //! Reads contexts and layers, and writes archives.
 //!
-//! Paths and links in these trees are not trusted. `swarm_images::files::open` opens every file and follows no
-//! link, and `resolve` interprets links within the root. This module never writes to a tree.
+//! Paths and links in contexts and layers are not trusted. Every file is opened with `swarm_images::files::open`,
+//! which follows no link, and `resolve` interprets links within the root. This module never writes to a context or
+//! a layer.
 
 mod archive;
 mod changes;

@@ -6,8 +6,8 @@ use crate::error::Error;
 /// Size limit for reading `/etc/passwd` and `/etc/group`.
 const LIST_MAX: usize = 4 << 20;
 
-/// Resolves `USER` or `USER:GROUP` to a uid and gid. Numbers are always ids. Without a group, a user name gets its
-/// primary group from `/etc/passwd`, and a numeric user gets the same number as gid.
+/// Resolves `USER` or `USER:GROUP` to a uid and gid. Numbers are always ids. If no group is given, the gid is the
+/// user's primary group from `/etc/passwd`. For a numeric user without a group, the gid equals the uid.
 pub(crate) fn owner(root: &TreeNode, text: &str) -> Result<(u32, u32), Error> {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
     let (uid, gid) = ids(root, "/etc/passwd", if user.is_empty() { "0" } else { user })?;
@@ -15,7 +15,7 @@ pub(crate) fn owner(root: &TreeNode, text: &str) -> Result<(u32, u32), Error> {
 }
 
 /// The third and fourth fields of the line for `name` in `file`. If `name` is a number, that number is returned
-/// for both.
+/// for both fields.
 fn ids(root: &TreeNode, file: &str, name: &str) -> Result<(u32, u32), Error> {
     // The kernel interprets the highest id as "leave unchanged".
     let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id != u32::MAX);

@@ -1,4 +1,5 @@
-//! Resolves the links in a path as a container would. The kernel never follows them.
+//! Resolves the links in a path as a container would. The links are resolved in user space: the kernel never
+//! follows them.
 
 use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};
@@ -14,7 +15,7 @@ const LINKS_MAX: usize = 40;
 pub(super) type LinkAt<'a> = &'a mut dyn FnMut(&Path) -> Result<Option<PathBuf>, Error>;
 
 /// Resolves `path` to a path that is relative to the root and contains no symlinks or `..`. The result cannot
-/// escape the root: absolute symlinks start at the root, and `..` stops there. The result need not exist.
+/// escape the root: absolute symlinks start at the root, and `..` stops at the root. The result need not exist.
 pub(super) fn resolve(path: &Path, link_at: LinkAt<'_>) -> Result<PathBuf, Error> {
     let (mut ahead, mut real, mut links) = (reversed(path), PathBuf::new(), 0);
     while let Some(name) = ahead.pop() {

@@ -1,4 +1,4 @@
-//! Selects the files that a source of `COPY` or of a mount names.
+//! Selects the files for a source of `COPY` or of a mount.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::pattern::{is_pattern, matches, names};
 /// A file, or a directory with everything in it.
 #[derive(Debug, Clone)]
 pub(crate) struct Selection {
-    /// Its path as the Dockerfile names it, relative to the root.
+    /// The path as it is written in the Dockerfile, relative to the root.
     pub(crate) path: PathBuf,
     pub(crate) top: Entry,
     /// Relative to `top`. Each directory comes before its entries.

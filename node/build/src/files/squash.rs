@@ -7,8 +7,9 @@ use super::entry::{Entry, Kind};
 use super::tree::TreeNode;
 use crate::error::Error;
 
-/// Adds to `archive` the changes that turn the tree `base` into `whole`. `top` holds the layers of `whole` that
-/// `base` lacks. Only the directories in `top` are visited, so unchanged directories of `base` are not read.
+/// Adds to `archive` the changes that turn the tree `base` into `whole`. `top` holds the layers that `whole` has
+/// in addition to `base`. Only the directories in `top` are visited, so unchanged directories of `base` are not
+/// read.
 pub(crate) fn squash(
     archive: &mut Archive<'_>,
     [base, top, whole]: [&TreeNode; 3],

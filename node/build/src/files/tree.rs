@@ -1,4 +1,4 @@
-//! Reads a context, or layers as overlayfs would merge them. Nothing is mounted, and nothing is written.
+//! Reads a context, or reads layers as overlayfs would merge them. Nothing is mounted, and nothing is written.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -64,12 +64,13 @@ impl TreeNode {
         stat.map_or(0, |stat| u64::try_from(stat.st_size).unwrap_or_default())
     }
 
-    /// Whether it marks a deleted file in a writable layer.
+    /// Whether this node marks a deleted file in a writable layer.
     pub(super) fn is_whiteout(&self) -> bool {
         self.stat.as_ref().is_some_and(is_whiteout)
     }
 
-    /// Whether it is an opaque directory of a writable layer, which hides the content of lower layers.
+    /// Whether this node is an opaque directory of a writable layer. An opaque directory hides the content of
+    /// lower layers.
     pub(super) fn is_opaque(&self) -> bool {
         self.is_directory() && self.layers.first().is_some_and(|top| is_opaque(top, &self.path))
     }
@@ -97,7 +98,7 @@ impl TreeNode {
         Ok(top.map(|stat| Self { path, stat: Some(stat), layers, is_merged: self.is_merged }))
     }
 
-    /// The names in this directory, including those that [`TreeNode::child`] hides.
+    /// The names in this directory, including the names that [`TreeNode::child`] hides.
     pub(super) fn names(&self) -> Result<BTreeSet<OsString>, Error> {
         let (mut names, failed) = (BTreeSet::new(), |why| Error::file("list", &self.path, why));
         for layer in self.layers.iter().filter(|_| self.is_directory()) {
@@ -116,7 +117,7 @@ impl TreeNode {
         Ok(names)
     }
 
-    /// Its target, if it is a symbolic link.
+    /// The link target, if this node is a symbolic link.
     pub(crate) fn link(&self) -> Result<Option<PathBuf>, Error> {
         let Some(top) = self.layers.first().filter(|_| self.kind() == FileType::Symlink) else {
             return Ok(None);

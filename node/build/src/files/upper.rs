@@ -20,15 +20,15 @@ pub(crate) struct Upper {
     pub(super) root: TreeNode,
     /// The entry for `/`, if the program has changed its owner or mode.
     top: Option<Entry>,
-    /// The files and directories that exist only because something was mounted on them.
+    /// The files and directories that were created only to serve as mount points.
     pub(super) stubs: BTreeSet<PathBuf>,
 }
 
 impl Upper {
     /// Reads the writable layer `dir` on top of `below`. `old` is the earlier owner and mode of `/`, and `targets`
-    /// are the mount points. The stubs of the mount points are left out of the archive. They are never removed
-    /// from the disk, because the program may have put symlinks in their paths, and a removal could follow those
-    /// links.
+    /// are the mount points. Files that were created only as mount points are left out of the archive, but are
+    /// never removed from the disk. The program may have put symlinks into the paths of these files, and a removal
+    /// could follow those symlinks.
     pub(crate) fn open(
         dir: &Path,
         below: &TreeNode,

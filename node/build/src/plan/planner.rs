@@ -18,8 +18,8 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 /// Provides the images that a Dockerfile names.
 pub(crate) trait Bases {
-    /// Returns the index of an image for [`Origin::Image`], its settings, and its platform. Without `is_exact`, a
-    /// single-platform image is accepted even if its platform differs.
+    /// Returns an image's index for [`Origin::Image`], the image's settings, and the image's platform. Without
+    /// `is_exact`, a single-platform image is accepted even if it is for another platform.
     fn image(
         &mut self,
         name: &str,
@@ -36,8 +36,8 @@ pub(super) struct Planner<'a> {
     pub(super) platform: Platform,
     /// The variables before the first stage.
     pub(super) global: Scope,
-    /// Maps a stage's position in the file to its position in the plan and its final scope. `None` marks a stage
-    /// that is still being planned.
+    /// Maps a stage's position in the file to the stage's position in the plan and the stage's final scope. `None`
+    /// marks a stage that is still being planned.
     pub(super) planned: BTreeMap<usize, Option<(usize, Scope)>>,
     /// The names of all `ARG` instructions so far.
     pub(super) declared: BTreeSet<String>,
@@ -102,7 +102,7 @@ impl Planner<'_> {
         Ok(planned)
     }
 
-    /// Plans a stage that another one depends on, unless it is planned already. Detects cycles.
+    /// Plans a dependency of another stage, unless the dependency is planned already. Detects cycles.
     fn needed(&mut self, position: usize) -> Result<(usize, Scope), StepError> {
         match self.planned.get(&position) {
             Some(Some(planned)) => Ok(planned.clone()),

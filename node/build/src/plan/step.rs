@@ -1,7 +1,7 @@
-//! The steps of a plan. All variables in them are replaced.
+//! The steps of a plan. All variables in the steps are already expanded.
 //!
-//! The `Debug` form of an [`Action`] is part of its cache key. An action therefore holds exactly the values that
-//! its result depends on, and renaming one of its types or fields invalidates the cache.
+//! The `Debug` form of an [`Action`] is part of the action's cache key. An action must therefore hold exactly the
+//! values that affect its result. Renaming a type or a field within an action invalidates the cache.
 
 use swarm_images::{Digest, ImageConfig, Platform};
 
@@ -62,7 +62,7 @@ pub(crate) struct Step {
     pub(crate) text: String,
     /// `None` if the step only changes settings.
     pub(crate) action: Option<Action>,
-    /// The trees that the step's action reads. The action refers to them by position.
+    /// The trees that the step's action reads. The action refers to each tree by its index in this list.
     pub(crate) origins: Vec<Origin>,
 }
 

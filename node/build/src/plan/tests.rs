@@ -7,7 +7,8 @@ use swarm_images::ImageConfig;
 
 use super::*;
 
-/// Records the names of images. All have the same settings; `onbuild` also has triggers.
+/// Records the names of the requested images. All images have the same settings; the image `onbuild` also has
+/// triggers.
 #[derive(Default)]
 struct Asked(Vec<String>);
 

@@ -20,7 +20,7 @@ pub use self::window::{Lull, pause};
 
 /// The scaling step for `service`, given the recent CPU use of its tasks. Tasks that are missing from `used` were
 /// not measured. Returns `None` if nothing changes, so that a steady service causes no writes. `lull` holds this
-/// leader's earlier observations; a new leader has none.
+/// leader's earlier observations, and is empty on a new leader.
 pub fn step(
     view: &View,
     service: &Service,

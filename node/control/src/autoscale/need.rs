@@ -1,7 +1,8 @@
 //! How many tasks the current CPU use of a service requires.
 //!
 //! An unmeasured task may use no CPU, or all the CPU that it is given. These two extremes give a minimum and a
-//! maximum for the required number of tasks. Scaling up is based on the minimum, scaling down on the maximum.
+//! maximum for the required number of tasks. Scaling up is based on the minimum, and scaling down is based on the
+//! maximum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ pub(super) fn of(
     }
 }
 
-/// Whether working tasks may be stopped now. They may not be stopped while a task of the service is missing or
+/// Whether working tasks may be stopped now. No task may be stopped while a task of the service is missing or
 /// being replaced, because the current CPU use is then a poor predictor of later use.
 fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> bool {
     let nothing = Default::default();
@@ -125,7 +126,7 @@ struct Load {
     measured: u64,
     /// The number of measured tasks.
     count: u64,
-    /// The number of other tasks.
+    /// The number of unmeasured tasks.
     unmeasured: u64,
 }
 

@@ -1,9 +1,9 @@
 //! Scales down only after a time window. The new size is the largest number of tasks that was needed during the
 //! window.
 //!
-//! The progress of the window is kept in the replicated state. The first part of the window is an exception: only
-//! the leader tracks it, because recording short dips in CPU use would fill the log. That part starts over after a
-//! leader change.
+//! The progress of the window is kept in the replicated state, except during the first part of the window. That
+//! part is tracked only in the leader's memory, because recording every short dip in CPU use would fill the log.
+//! If the leader changes during that part, the window starts over.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub fn pause(scale: &Autoscale) -> Duration {
     (scale.window() / LOOKS_MIN).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
-/// A period of low CPU use that one leader has observed but that is not in the replicated state yet.
+/// A period of low CPU use that the leader has observed, but has not yet recorded in the replicated state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lull(Option<Seen>);
 
@@ -38,9 +38,9 @@ struct Seen {
     most: u32,
 }
 
-/// The step for `service`, which has more tasks than necessary: `enough` are sufficient now. `recorded` comes from
-/// the replicated state. It holds the time at which the surplus began, and the largest number of tasks needed
-/// since then.
+/// The step for `service`, which has more tasks than necessary. `enough` is the number of tasks that would be
+/// sufficient now. `recorded` comes from the replicated state, and holds the start time of the surplus and the
+/// largest number of tasks needed since then.
 pub(super) fn fewer(
     service: &Service,
     scale: &Autoscale,

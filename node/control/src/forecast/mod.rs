@@ -1,10 +1,10 @@
-//! Forecasts the effect of a change: makes the same decisions on a copy of the state, with simulated agents that
-//! follow their assignments.
+//! Forecasts the effect of a change: makes the leader's decisions on a copy of the state, with simulated agents
+//! that follow their assignments.
 //!
 //! This module has no rules of its own: it runs `reconcile`, advances the time to the next wake-up, and records
-//! what happens. Programs are assumed to start at once and to keep running; failures are not predicted. Jobs are
-//! the exception. If the change starts a run, the tasks of that run succeed immediately. Active tasks of other
-//! runs keep running, and schedules never fire.
+//! what happens. Programs are assumed to start at once and to keep running, so failures are not predicted. The
+//! only programs that exit are the tasks of a job run that the change starts: these tasks succeed immediately.
+//! Active tasks of other runs keep running, and schedules never fire.
 
 mod steps;
 mod trace;
@@ -42,7 +42,7 @@ pub trait World {
     /// Applies a change, at the next revision and in term zero.
     fn apply(&mut self, now: Timestamp, op: Op) -> (Outcome, Vec<Event>);
 
-    /// Whether the forecast has taken too long. If so, it ends with the results so far.
+    /// Whether the forecast has taken too long. If so, the forecast ends with the results so far.
     fn enough(&self) -> bool {
         false
     }
@@ -52,7 +52,7 @@ pub trait World {
 /// arguments give the same forecast.
 ///
 /// # Errors
-/// When an op is refused. The error is that of the first refused op.
+/// The error of the first op that is refused.
 pub fn forecast(
     world: &mut impl World,
     ops: Vec<Op>,

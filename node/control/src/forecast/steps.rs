@@ -72,8 +72,9 @@ fn number_batches(told: &mut [(Moment, Step)]) {
     }
 }
 
-/// Tasks that should leave their node but cannot, each with the reason. Only nodes that the change affects are
-/// considered. If such a task has a waiting replacement, the reason is reported for the replacement instead.
+/// The tasks that should leave their node but cannot, each with the reason. Only nodes that the change affects are
+/// considered. If such a task has a waiting replacement, the reason is reported for the replacement instead of the
+/// task.
 fn held_back<'a>(trace: &Trace, after: &'a View, now: Timestamp) -> Vec<(&'a Task, String)> {
     let mut held = HeldBack::new(after, now);
     let drained = trace.nodes.iter().filter(|id| is_closed(after, **id));
@@ -160,16 +161,16 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// The services that have a stuck task. A task is stuck if it waits, or cannot leave its node, because of a
-    /// node that the change affects. These services might have no other steps.
+    /// The services that have a stuck task. A task is stuck if the change affects a node, and the task therefore
+    /// has to wait or cannot leave its node. A stuck task may be the only step of such a service.
     fn stuck(&self) -> impl Iterator<Item = ServiceId> {
         let waits = self.after.waiting.iter().filter_map(|id| self.after.tasks.get(id));
         let waits = waits.map(AsRef::as_ref).filter(|task| self.lacks_changed_node(task));
         waits.chain(self.held.iter().map(|(task, _)| *task)).map(|task| task.service)
     }
 
-    /// Whether `task` waits because of a node affected by the change: either the task can run only on that node,
-    /// or its slot must leave that node.
+    /// Whether `task` waits because of a node that the change affects. Either the task can run only on that node,
+    /// or the task's slot must leave that node.
     fn lacks_changed_node(&self, task: &Task) -> bool {
         let node = match task.slot {
             Slot::Node(node) | Slot::JobNode { node, .. } => Some(node),

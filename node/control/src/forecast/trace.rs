@@ -1,6 +1,6 @@
-//! The trace of a forecast: for each changed task, when it was created, got its node and was stopped.
+//! The trace of a forecast: the moments at which each changed task was created, placed and stopped.
 //!
-//! It draws no conclusions.
+//! This module only records, and draws no conclusions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

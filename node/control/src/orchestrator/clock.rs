@@ -10,20 +10,21 @@ use crate::facts::Facts;
 /// down.
 const HEARD_AFTER: Duration = Duration::from_secs(3);
 
-/// The time at which `span` runs out for a task that has not changed since `since`; `None` if it has already run
-/// out. A new leader also waits until it knows whether the task has changed in the meantime.
+/// The time at which a time-out of length `span` expires for a task that has not changed since `since`. `None` if
+/// the time-out has already expired. A new leader extends the time-out until the nodes have reported, because the
+/// task may have changed while there was no leader.
 pub(super) fn over_at(facts: Facts<'_>, since: Timestamp, span: Duration) -> Option<Timestamp> {
     ahead(since, span, facts.now).max(heard_at(facts, since))
 }
 
-/// For something that began at `since`, before this leader was elected: the time by which the leader will know the
-/// result. `None` if the leader already knows the result, or was already leading at `since`.
+/// The time by which a new leader will have received the nodes' reports about work that began at `since`. `None`
+/// if that time has passed, or if this leader was already leading at `since`.
 pub(super) fn heard_at(facts: Facts<'_>, since: Timestamp) -> Option<Timestamp> {
     ahead(facts.led_since, HEARD_AFTER, facts.now).filter(|_| since < facts.led_since)
 }
 
-/// The time `span` after `since`, if that is in the future. If the result is more than `span` from now, `since`
-/// must have been recorded with a different clock, so the span counts as elapsed.
+/// The time `span` after `since`, or `None` if that time is not in the future. A time more than `span` after `now`
+/// also gives `None`, because `since` must then have been recorded with a different clock.
 pub(super) fn ahead(since: Timestamp, span: Duration, now: Timestamp) -> Option<Timestamp> {
     Some(since.after(span)).filter(|at| *at > now && at.since(now) <= span)
 }

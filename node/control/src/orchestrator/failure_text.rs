@@ -21,8 +21,8 @@ pub(super) fn reason(
         let ended = |task: &&&Task| {
             let state = task.status.state;
             let ended = state.is_terminal() && state != ObservedState::Shutdown;
-            // Compare the update's id rather than the version, because an earlier update may have had the same
-            // version.
+            // Compare the update's id rather than the template version, because an earlier update may have had the
+            // same template version.
             ended && task.update == Some(update.id)
         };
         let last = planned.tasks.iter().filter(ended).max_by_key(|task| recency(task));

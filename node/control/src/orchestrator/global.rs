@@ -69,9 +69,9 @@ fn has_taken_over<'a>(
     })
 }
 
-/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. Tasks that were placed
-/// under the previous constraints keep running until the update is `over`, or until their node is drained. Once
-/// that happens, this function returns those tasks, and the caller stops them within the budget.
+/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. A task that was placed
+/// under the previous constraints keeps running until the update is `over` or the task's node is drained. This
+/// function then returns the task instead of stopping it, so that the caller can stop the task within the budget.
 fn leave<'a>(
     round: &mut Round<'a, '_>,
     former: Option<&'a Service>,

@@ -1,6 +1,7 @@
 //! The orchestrator: decides for each service which tasks are stopped, which change, and which are needed.
 //!
-//! It chooses no nodes: the needed tasks are given to the scheduler after all services have been handled.
+//! The orchestrator chooses no nodes. The needed tasks are passed to the scheduler after all services have been
+//! handled.
 
 mod clock;
 mod failure_text;
@@ -62,7 +63,7 @@ pub(crate) fn plan_service<'a>(
 }
 
 /// The newest rejected task for each combination of node and version. The set holds at most `REJECTIONS_MAX`
-/// tasks, because after that many rejections no further node counts as untried.
+/// tasks. More are not needed, because after that many rejections the scheduler treats all nodes as tried.
 fn rejections(tasks: &[&Task]) -> BTreeSet<TaskId> {
     let mut newest: BTreeMap<(Version, Option<NodeId>), &Task> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.status.state == ObservedState::Rejected) {

@@ -1,6 +1,6 @@
 //! The tasks that the orchestrator needs the scheduler to place.
 //!
-//! Plain data and its conversion into a `NewTask`; it places nothing.
+//! This module has only plain data and the conversion into a `NewTask`. It places nothing.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -44,23 +44,23 @@ pub(crate) struct Need<'a> {
     pub(crate) replaced: Vec<&'a Task>,
     /// Whether the task can be postponed while another task of the service starts.
     pub(crate) voluntary: bool,
-    /// Its role in an update. The update limits how many tasks start at a time.
+    /// The task's role in an update. The update limits how many tasks start at a time.
     pub(crate) trial: Trial,
 }
 
 /// The role of a new task in an update of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Trial {
-    /// It is not part of an update.
+    /// The task is not part of an update.
     #[default]
     None,
     /// The first attempt after the slot got its turn.
     First,
     /// The new version failed in this slot, and the old task is still running. The new task is placed only if a
-    /// permit is free, and no task is stopped to make room for it.
+    /// permit is free. No task is stopped to make room for the new task.
     Retry,
-    /// The previous attempt found no node in time. That is not the version's fault, so the old task may be stopped
-    /// for the next attempt. In all other respects, the attempt is treated like a retry.
+    /// The previous attempt found no node in time. The new version has not failed, so the old task may be stopped
+    /// to make room for this attempt. In all other respects, this attempt is treated like a retry.
     Late,
 }
 
@@ -79,15 +79,15 @@ impl Trial {
 pub(crate) struct Old<'a> {
     /// The task.
     pub(crate) task: &'a Task,
-    /// Why it is replaced.
+    /// Why the task is replaced.
     pub(crate) stance: Stance,
 }
 
 impl Old<'_> {
-    /// Whether to stop the old task when its replacement has found no node. An outdated task is stopped if the new
-    /// one would fit in its place (stop-first). A task on a forbidden node must be stopped. A task on a drained
-    /// node keeps running until the deadline, because the replacement could not use the resources on that node
-    /// anyway.
+    /// Whether to stop the old task when its replacement has found no node. An outdated task is stopped if
+    /// stopping it makes enough room for the replacement (stop-first). A task on a forbidden node must be stopped.
+    /// A task on a drained node keeps running until the deadline, because the replacement could not use the
+    /// resources on that node anyway.
     pub(crate) fn yields(&self, service: &Service, scheduler: &Scheduler<'_>) -> bool {
         match self.stance {
             Stance::Forbidden => true,

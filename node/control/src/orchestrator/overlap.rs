@@ -1,6 +1,6 @@
 //! New tasks that run alongside the old task on the same node. If the two tasks share a network, the old task may
-//! answer the new task's health command, such as `curl localhost:80`. A successful command therefore proves
-//! nothing until the old task has ended.
+//! respond to the new task's health command, such as `curl localhost:80`. A successful health command therefore
+//! proves nothing until the old task has ended.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use crate::facts::{Facts, Host};
 /// Whether a task shares its node with the task that it replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overlap {
-    /// The task does not share its node, or the other task ended before this one started.
+    /// The task does not share its node, or the old task ended before the new task started.
     None,
-    /// The other task is still there.
+    /// The old task has not ended yet.
     Ongoing,
-    /// The other task has ended.
+    /// The old task has ended.
     Ended {
         /// When it ended.
         at: Timestamp,
@@ -49,10 +49,10 @@ pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap
     overlap
 }
 
-/// How long `task` has to stay healthy after the old task has ended: long enough for its health command to fail
-/// the required number of times. `None` if no other task can answer the probe. No other task can answer HTTP and
-/// TCP probes, because they check the task's own sockets. Nor can another task answer if `task` has its own
-/// network, and therefore its own `localhost`.
+/// How long `task` has to stay healthy after the old task has ended. The time is long enough for the health
+/// command to fail the required number of times. `None` if the old task cannot have responded to the probe. That
+/// is true for HTTP and TCP probes, because they check the task's own sockets. It is also true if `task` has its
+/// own network, and therefore its own `localhost`.
 pub(super) fn time_alone(task: &Task) -> Option<Duration> {
     let probe = task.template.health.as_ref()?;
     let runtime = &task.template.runtime;

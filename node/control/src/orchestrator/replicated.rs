@@ -60,7 +60,8 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
     let planned = live.iter_mut().map(|(tasks, plan)| PlannedSlot { tasks, plan }).collect();
     let steering = update::steer(round, planned, missing);
     let Steering::GoOn { former, fresh } = steering else { return };
-    // Remove these tasks only now: if the update had been cancelled above, their slots might be needed again.
+    // Remove the tasks of freed slots only after `steer`. If `steer` cancels the update, these slots may be needed
+    // again.
     freed.iter().for_each(|(tasks, _)| round.remove_tasks(tasks));
     create_missing(round, open, former, fresh);
     for (tasks, plan) in live {

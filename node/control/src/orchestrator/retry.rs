@@ -1,6 +1,6 @@
-//! Retries of an update. If the new version failed in a slot where the old task still runs, the slot is retried,
-//! but only with a spare permit: one that no first attempt needs. New tasks that run alongside old tasks therefore
-//! never exceed the update's parallelism.
+//! Retries of an update. If the new version failed in a slot and the old task still runs, the slot is retried. A
+//! retry needs a permit, and gets one only if no first attempt needs that permit. The number of new tasks that run
+//! alongside old tasks therefore never exceeds the update's parallelism.
 //!
 //! In slots without a running task, only the restart policy decides; such slots do not wait for the update.
 
@@ -19,14 +19,14 @@ use super::rule::{Standing, Step, step};
 use super::slot::{self, Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};
 
-/// The state of the slots after this round has chosen which of them to update.
+/// The state of the slots after this round has chosen the slots to update.
 #[derive(Default)]
 struct Found<'p, 'a> {
     /// Number of slots that are being updated.
     taken: usize,
     /// Number of slots with a task that waits for a node.
     waiting: usize,
-    /// Slots that can be tried again, with the version of the last task that ended there.
+    /// The slots that can be retried, each with the version of the slot's last ended task.
     due: Vec<(Option<Version>, &'p mut SlotPlan<'a>)>,
     /// Slots whose new task does not reach Running.
     stuck: Vec<&'p mut SlotPlan<'a>>,
@@ -34,8 +34,9 @@ struct Found<'p, 'a> {
     later: Vec<Timestamp>,
 }
 
-/// Gives free permits to slots where the new version failed, longest waiting first. If a task is stuck and does
-/// not reach Running, its permit passes to one of the failed slots, or to a slot that has not been updated yet.
+/// Gives free permits to the slots in which the new version failed. The slot that has waited longest comes first.
+/// If no permit is free, a task that does not reach Running in time is stopped. Its permit then passes to a failed
+/// slot, or to a slot that has not been updated yet.
 pub(super) fn assign<'a>(
     round: &mut Round<'a, '_>,
     update: &UpdateState,

@@ -21,8 +21,8 @@ use crate::reaper;
 use crate::restart;
 use crate::scheduler::Wish;
 
-/// The state of the round for one service: the input for the decisions, and the draft and the needs that record
-/// them.
+/// The state of the round for one service. It has the input for the decisions, and the `Draft` and `Needs` that
+/// record the decisions.
 pub(super) struct Round<'a, 'b> {
     pub(super) facts: Facts<'a>,
     pub(super) service: &'a Service,

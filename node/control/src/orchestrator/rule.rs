@@ -1,5 +1,5 @@
-//! The rule of updates as one table: what happens in a slot, depending on its state and on the phase of the
-//! update.
+//! The rule of updates as one table. The table gives the next step in a slot, based on the slot's state and the
+//! phase of the update.
 //!
 //! | the slot | rolling | paused | completed |
 //! |---|---|---|---|
@@ -19,7 +19,7 @@ use swarm_model::update::UpdatePhase;
 pub(crate) enum Standing {
     /// The slot has not had its turn yet. Its tasks have the previous version.
     Waiting,
-    /// Its new task is starting, or has to prove itself.
+    /// The slot's new task is starting, or has to prove itself.
     Trying,
     /// The new version is running in the slot.
     Done,
@@ -27,7 +27,7 @@ pub(crate) enum Standing {
     Lost,
     /// The new version failed in the slot, and the old task is still running.
     Failed,
-    /// The new version failed in the slot, and no task is running there.
+    /// The new version failed in the slot, and the slot has no running task.
     Down,
 }
 
@@ -42,7 +42,8 @@ pub(crate) enum Step {
     New,
     /// A task of the previous version is created.
     Former,
-    /// The new version is tried again beside the old task, as soon as a permit is not needed for a first attempt.
+    /// The new version is tried again alongside the old task, as soon as there is a permit that no first attempt
+    /// needs.
     Retry,
 }
 

@@ -1,4 +1,5 @@
-//! One slot: which of its tasks keeps running, which are stopped, and whether it needs a new one.
+//! The decision for one slot: which task keeps running, which tasks are stopped, and whether the slot needs a new
+//! task.
 //!
 //! Each slot is decided independently; `update` limits how many slots may change at the same time.
 
@@ -59,13 +60,13 @@ pub(super) struct SlotPlan<'a> {
     pub(super) keep: Option<&'a Task>,
     /// A running task that stays until its replacement runs. The replacement is `keep`, or the next new task.
     pub(super) old: Option<Old<'a>>,
-    /// Running tasks that must be replaced: as many of them are stopped as the budget allows.
+    /// Running tasks that must be replaced. As many of these tasks are stopped as the budget allows.
     pub(super) overdue: Vec<&'a Task>,
     /// Tasks to stop now.
     pub(super) stop: Vec<&'a Task>,
     /// Whether an unreachable node holds the slot.
     pub(super) held: bool,
-    /// Whether one of its tasks is being stopped and has not ended.
+    /// Whether a task of the slot is being stopped and has not ended yet.
     pub(super) ending: bool,
     /// Whether `keep` shares its node with the task that it replaces.
     pub(super) overlap: Overlap,
@@ -116,8 +117,8 @@ pub(super) fn assess_as<'a>(
             }
         }
     }
-    // If the slot has several tasks on an unreachable node, keep the newest one that was running. A new task that
-    // had not been reported as running is also kept, because it may have started since.
+    // If the slot has several tasks on an unreachable node, keep the newest task that was running. Also keep a new
+    // task that was not yet reported as running, because that task may have started since the last report.
     let best = held.iter().copied().filter(|task| runs(task));
     let best = best.max_by_key(|task| (is_current(task, service), recency(task)));
     held.retain(|task| {
@@ -201,8 +202,8 @@ impl<'a> SlotPlan<'a> {
         self.old.is_some() || self.keep.is_some_and(runs)
     }
 
-    /// Whether an update has to wait for this slot before changing the next slot. A slot whose only task waits for
-    /// a node does not count, because no slot is worse off if the update continues.
+    /// Whether an update has to wait for this slot before changing the next slot. The update does not wait for a
+    /// slot whose only task has no node yet, because continuing the update does not harm any slot.
     pub(super) fn in_progress(&self) -> bool {
         if let Some(keep) = self.keep {
             let moves = keep.node.is_some() || keep.desired == DesiredState::Ready;
@@ -254,8 +255,8 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let is_over = former.is_some_and(|former| former != service.template_version)
         && !had_its_turn(service, tasks);
     if outdated && (is_over || last.desired >= DesiredState::Shutdown) {
-        // The service has returned to an earlier template, and the tasks of that template were replaced in the
-        // meantime. The restarts of those tasks do not count against the new task.
+        // The service has returned to an earlier template. The slot's earlier tasks with that template have since
+        // been replaced, so their restarts do not count against the new task.
         let failed_update =
             given_up_under(service, last).or(last.restart.failed_update).or(failed_beside);
         let record = RestartRecord { failed_update, ..RestartRecord::default() };
@@ -272,7 +273,7 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let served = outdated || took_over(service, tasks);
     let again = match verdict {
         Verdict::Finished { failed } => failed,
-        // Some programs exit successfully again and again as part of normal operation.
+        // Repeated successful exits do not count as failures, because they are normal operation for some programs.
         Verdict::Restart { record, .. } => {
             record.streak > 1 && last.status.state != ObservedState::Complete
         }
@@ -299,17 +300,17 @@ fn took_over(service: &Service, tasks: &[&Task]) -> bool {
 }
 
 /// Whether the slot's last task was preempted. The caller has found that all tasks in the slot are outdated. A
-/// task that was merely waiting for a node when its template changed is recreated without being marked as
-/// displaced.
+/// task that was only waiting for a node when the template changed does not count as preempted, so its replacement
+/// is not marked as `displaced`.
 fn lost_its_place(tasks: &[&Task], old: Option<Old<'_>>) -> bool {
     let kept = tasks.iter().filter(|task| task.desired != DesiredState::Remove);
     let last = kept.max_by_key(|task| recency(task));
     old.is_none() && last.is_some_and(|task| task.is_preempted())
 }
 
-/// The data for a task that replaces `last` on another node: the restart record of `last` and the rest of its
-/// delay. The replacement does not count as a restart. Once a preempted task has found a new node, it is treated
-/// like any other task.
+/// The seed for a task that replaces `last` on another node. The replacement does not count as a restart: the new
+/// task inherits the restart record and the remaining delay of `last`. The successor of a preempted task is marked
+/// as `displaced`. The mark is no longer inherited once a successor has found a node.
 pub(super) fn successor_seed(last: &Task) -> Seed {
     let waits = last.desired == DesiredState::Ready;
     let displaced = last.is_preempted() || last.restart.displaced && last.node.is_none();
@@ -317,8 +318,8 @@ pub(super) fn successor_seed(last: &Task) -> Seed {
     Seed { record, not_before: last.not_before.filter(|_| waits) }
 }
 
-/// The successor of `last`, if `last` was rejected by its node and another node is left to try. This counts
-/// neither as a restart nor as a failure of the version.
+/// The seed for the successor of `last`, if `last` was rejected by its node and another node is left to try. The
+/// rejection counts neither as a restart nor as a failure of the version.
 pub(super) fn elsewhere(facts: Facts<'_>, service: &Service, last: &Task) -> Option<Seed> {
     let moves = is_rejection(last, service) && !is_bound(facts.view, service, last.slot);
     let untried = (service.id, service.template_version);

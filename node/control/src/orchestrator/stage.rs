@@ -19,7 +19,7 @@ use crate::holds;
 /// How long a rollback waits for a task to get a node, if the task's slot has no running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
 /// How long a new task waits if all suitable nodes are drained or paused. The delay gives the scheduler time to
-/// record the reason.
+/// record why the task has no node.
 const ALL_CLOSED: Duration = Duration::from_secs(1);
 
 /// The progress of one slot.
@@ -36,14 +36,14 @@ pub(super) enum Stage {
     },
     /// The slot is updated, or nothing can be done for it.
     Done,
-    /// During a rollback, there is no node for the slot's new task. That does not count as a failure of the
-    /// version.
+    /// During a rollback, there is no node for the slot's new task. A missing node does not count as a failure of
+    /// the version.
     Unplaced,
     /// The slot's new task ended too early, or does not reach Running.
     Failed,
     /// The slot's new task failed, and a task of the previous version is starting.
     FallingBack {
-        /// When that task counts as overdue.
+        /// The time at which the task of the previous version counts as overdue.
         until: Option<Timestamp>,
     },
 }
@@ -61,7 +61,8 @@ pub(super) fn waits(service: &Service, plan: &SlotPlan<'_>) -> bool {
     failed && plan.turn.is_none() && is_served_as_before(plan)
 }
 
-/// Whether a failed slot holds a permit: its new task has a node while the old task is still running.
+/// Whether a failed slot holds a permit. The slot holds a permit if its new task has a node while the old task is
+/// still running.
 pub(super) fn holds_permit(plan: &SlotPlan<'_>) -> bool {
     let placed = match (plan.keep, plan.next) {
         (Some(keep), _) => keep.node.is_some(),
@@ -71,7 +72,7 @@ pub(super) fn holds_permit(plan: &SlotPlan<'_>) -> bool {
     placed && is_served_as_before(plan)
 }
 
-/// Whether a slot waits for its turn: it was not changed yet.
+/// Whether a slot has not been changed yet, and waits for its turn.
 pub(super) fn wants_permit(plan: &SlotPlan<'_>) -> bool {
     if plan.fell_back {
         return false;
@@ -100,8 +101,8 @@ pub(super) fn stage(
         return Stage::Old;
     }
     let plan = plan.turn.as_deref().unwrap_or(plan);
-    // If a task of the new version merely has to leave its node, its slot is done. The task's replacement is not
-    // part of the update.
+    // If a task of the new version only has to move to another node, the slot is done. The task's replacement is
+    // not part of the update.
     let moves = plan.old.map(|old| old.task).filter(|task| is_current(task, service));
     let Some(keep) = plan.keep else {
         return match (plan.next, moves) {
@@ -120,7 +121,7 @@ pub(super) fn stage(
         return Stage::Failed;
     }
     if keep.status.outlives_program() {
-        // The result is not decided until the whole task has ended.
+        // The program has exited, but the result is not decided until the whole task has ended.
         return moving;
     }
     match moves.or_else(|| Some(keep).filter(|keep| slot::runs(keep))) {
@@ -203,7 +204,7 @@ fn start(
 }
 
 /// Whether users have drained, paused or tainted every node that meets the constraints of `service`. Waiting does
-/// not help in that case, unlike when a node is merely down or full.
+/// not help in that case. In contrast, a node that is only down or full may become available by itself.
 fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
     let nodes = facts.view.nodes.values();
     let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();
@@ -213,8 +214,8 @@ fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
         })
 }
 
-/// The progress of a slot that falls back to the previous version. If that version fails as well, or its task
-/// finds no node in time, the update does not wait for the slot.
+/// The progress of a slot that falls back to the previous version. The update does not wait for the slot if the
+/// previous version fails as well, or if the slot's task finds no node in time.
 fn falling_back(facts: Facts<'_>, service: &Service, plan: &SlotPlan<'_>) -> Stage {
     let fails = |record: RestartRecord| record.streak > 1;
     match (plan.keep, plan.next) {

@@ -15,10 +15,10 @@ use swarm_model::view::View;
 /// A node's value for each attribute over which tasks are spread, the outermost first.
 type Path<'v> = Vec<Option<Cow<'v, str>>>;
 
-/// Chooses `count` of `slots`. The slots are sorted, and each comes with the node of its running task. Slots
-/// without a running task are chosen first. The rest are chosen one by one, each from the fullest group at every
-/// level: for example, the zone with the most tasks of the service, then the fullest rack in that zone, then the
-/// fullest node in that rack. Ties go to the slot with the highest number.
+/// Chooses `count` of `slots`. The slots are sorted, and each slot is paired with the node of its running task.
+/// Slots without a running task are chosen first. The other slots are chosen one by one, each from the fullest
+/// group at every level. An example is the zone with the most tasks of the service, then the fullest rack in that
+/// zone, then the fullest node in that rack. In a tie, the slot with the highest number is chosen.
 pub(super) fn surplus(
     view: &View,
     service: &Service,
@@ -41,9 +41,9 @@ pub(super) fn surplus(
     chosen
 }
 
-/// Sorts the slots into the order in which an even distribution would have filled them. For example, a node's
-/// tenth task comes after the ninth task of every other node in its group, such as a rack. The groups are filled
-/// evenly in the same way.
+/// Sorts the slots as if their tasks had been placed one by one, as evenly as possible. For example, a node's
+/// tenth task comes after the ninth task of every other node in the same group, such as a rack. The same rule
+/// applies between groups.
 fn by_crowd(view: &View, service: &Service, mut slots: Vec<(Slot, NodeId)>) -> Vec<(Slot, NodeId)> {
     let attributes = spread_attributes(service);
     let paths: BTreeMap<NodeId, Path<'_>> = slots
@@ -70,8 +70,8 @@ fn by_crowd(view: &View, service: &Service, mut slots: Vec<(Slot, NodeId)>) -> V
     slots
 }
 
-/// The attributes over which the tasks of `service` are spread, the outermost first, and the nodes themselves
-/// last.
+/// The attributes that the tasks of `service` are spread over, the outermost first. The last attribute is the node
+/// itself.
 fn spread_attributes(service: &Service) -> Vec<NodeAttribute> {
     let spread = |preference: &Preference| match preference {
         Preference::Spread(attribute) => Some(attribute.clone()),

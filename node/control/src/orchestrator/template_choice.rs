@@ -1,5 +1,5 @@
-//! Chooses the template for the tasks of a slot during an update: the new version, or the previous one, which is
-//! known to run.
+//! Chooses the template for the tasks of a slot during an update. The choice is between the new version and the
+//! previous version, which is known to run.
 //!
 //! Before a slot's turn, its tasks have the previous version. A replacement task also gets the previous version if
 //! the new version has failed in the slot, or if the update is paused.
@@ -56,8 +56,9 @@ pub(super) fn assess<'a>(
         before.fell_back = true;
         match &mut before.next {
             Next::Create { seed, .. } => mark(&mut seed.record, service),
-            // A task without a node leaves no history when it is stopped. It is therefore kept as the record of
-            // the failure, until it can be replaced by a task that carries the failure mark (see `mark`).
+            // Do not stop a task of the new version that has no node. Such a task would leave no history, and it
+            // is the only record of the failure. The task is kept until a replacement can carry the failure mark
+            // (see `mark`).
             Next::Wait => {
                 before.stop.retain(|task| task.node.is_some() || !is_current(task, service))
             }
@@ -81,8 +82,9 @@ pub(super) fn assess_as_before<'a>(
     plan
 }
 
-/// Records in a task of the previous version that the new version has failed in this slot. The mark is needed
-/// because the failed tasks are soon deleted. Earlier restarts do not lengthen the task's restart delay.
+/// Marks a task of the previous version, to record that the new version has failed in this slot. The mark is
+/// needed because the failed tasks are soon deleted. Also resets the restart streak, so that earlier restarts do
+/// not lengthen the task's restart delay.
 fn mark(record: &mut RestartRecord, service: &Service) {
     let update = service.update.as_ref().map(|update| update.id);
     if record.failed_update != update {

@@ -21,10 +21,11 @@ pub(super) struct UnmetConstraints {
     pub(super) until: Option<Timestamp>,
 }
 
-/// Checks whether the new version's constraints leave no node for its `wanted` tasks. If no node meets them, the
-/// update fails at once, whether the service is replicated or global. It is also possible that some nodes meet the
-/// constraints but none of them accepts tasks at the moment. In that case, a global service waits until the start
-/// time-out and then fails. A replicated service is not reported here.
+/// Checks whether the new version's constraints leave no node for the `wanted` tasks. If no node meets the
+/// constraints, the update fails at once, for both replicated and global services. If some nodes meet the
+/// constraints but none of these nodes accepts tasks at the moment, the result depends on the mode. The update of
+/// a global service waits until the start time-out and then fails. For a replicated service, this function reports
+/// nothing.
 pub(super) fn unmet_constraints(
     round: &Round<'_, '_>,
     update: &UpdateState,
@@ -63,8 +64,8 @@ pub(super) fn unmet_constraints(
     Some(UnmetConstraints { reason: format!("no node {lack} {}", rules.join(", ")), until })
 }
 
-/// Whether the previous version had the same constraints. If so, a rollback would not help, because the nodes have
-/// changed, not the constraints.
+/// Whether the previous version had the same constraints. If so, the constraints are unmet because the nodes have
+/// changed, and a rollback would not help.
 fn had_them_before(round: &Round<'_, '_>, update: &UpdateState) -> bool {
     let history = round.facts.view.histories.get(&round.service.id);
     let mut records = history.into_iter().flat_map(|history| history.records());

@@ -1,9 +1,10 @@
 //! Rolling updates: which slots with an outdated running task are replaced now, and what happens when new tasks
 //! fail.
 //!
-//! This module keeps no state, so any leader can continue an update. The progress of a slot is derived from its
-//! tasks, and the progress of the whole update from the service. When a step is due (pause, rollback or
-//! completion), it becomes a change that is guarded by the service's version, so the step happens only once.
+//! This module keeps no state, so any leader can continue an update. The progress of a slot is derived from the
+//! slot's tasks, and the progress of the whole update is derived from the service. A pause, a rollback or the
+//! completion is proposed as a change that is guarded by the service's version, so each of these steps happens
+//! only once.
 
 use std::time::Duration;
 
@@ -25,9 +26,9 @@ use super::{Round, retry};
 use crate::enforcer::Stance;
 use crate::holds;
 
-/// Number of slots that are replaced at the same time if no update policy applies. That is the case for outdated
-/// tasks that remain after an update, and for updates that began under a version of `swarm` without update
-/// policies.
+/// Number of slots that are replaced at the same time if no update policy applies. No policy applies to outdated
+/// tasks that remain after an update. Neither does a policy apply to an update that began under a release of
+/// `swarm` that had no update policies.
 const PARALLELISM: usize = 1;
 
 /// Whether the round continues with a service.
@@ -45,8 +46,8 @@ pub(super) enum Steering<'a> {
     Halt,
 }
 
-/// Decides which voluntary replacements start now, postpones all others, and takes the update one step further
-/// when that is due.
+/// Decides which voluntary replacements start now, and postpones all other voluntary replacements. Also takes the
+/// update one step further if a step is due.
 pub(super) fn steer<'a>(
     round: &mut Round<'a, '_>,
     mut slots: Vec<PlannedSlot<'_, 'a>>,
@@ -136,15 +137,15 @@ fn roll<'a>(
         return Some(Turns { over: true, ..Turns::default() });
     }
     let free = free_permits(round, update, &count, all);
-    // Under a hold, a new slot first gets the previous version. Whether the hold covers the slot depends on the
-    // slot's number, which is not known here.
+    // If the update has a hold, a new slot first gets the previous version. The hold may cover the new slot, but
+    // that depends on the slot's number, which is not known here.
     let open = if holds::holds_update(service) { 0 } else { missing.open };
     Some(assign_permits(round, slots, open, free))
 }
 
-/// The time until which the update waits for its failed slots to recover; `None` if the update has to pause now. A
-/// slot is retried only if its old task still runs. The start time-out counts from the last progress in another
-/// slot.
+/// The time until which the update waits for its failed slots to recover; `None` if the update has to pause now.
+/// The update waits only if the old task still runs in every failed slot, because only such slots are retried. The
+/// wait ends one start time-out after the last progress in another slot.
 fn retries_until(
     round: &Round<'_, '_>,
     update: &UpdateState,
@@ -186,9 +187,9 @@ struct Tally {
     unproven: usize,
     /// Failed slots that still hold a permit.
     again: usize,
-    /// Failed slots that wait for a task of the previous version; they hold a permit, too.
+    /// Failed slots that wait for a task of the previous version. These slots also hold a permit.
     falling_back: usize,
-    /// Slots for which a rollback finds no node.
+    /// Slots whose task finds no node during a rollback.
     unplaced: usize,
     /// Slots that had their turn, regardless of the result.
     turned: usize,
@@ -287,9 +288,9 @@ fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usiz
     }
 }
 
-/// Gives the `free` permits to the slots that want one: slots without a running task first, then in the order of
-/// slot numbers. The other slots keep the previous version. Some of the `missing` slots, which have no task, may
-/// get a permit as well.
+/// Gives the `free` permits to the slots that wait for a permit. Slots without a running task come first, and the
+/// rest follow in the order of their numbers. Slots that get no permit keep the previous version. The `missing`
+/// slots, which have no task, may get permits as well.
 fn assign_permits<'a>(
     round: &mut Round<'a, '_>,
     slots: &mut [PlannedSlot<'_, 'a>],
@@ -308,8 +309,7 @@ fn assign_permits<'a>(
             fresh = Some(missing.min(free));
             free -= missing.min(free);
         }
-        // If the new task would have to wait for other services, an old task that could keep running is not
-        // stopped.
+        // If the new task would have to wait for other services, do not stop an old task that could keep running.
         let stays = shut && could_stay(plan) || holds::is_held(service, plan.slot);
         if free == 0 || stays {
             refused += usize::from(!stays);
@@ -371,8 +371,8 @@ fn action(service: &Service, update: &UpdateState) -> FailureAction {
     }
 }
 
-/// Postpones voluntary replacements so that no more than `most` replacements are in progress, including earlier
-/// ones. Retries of failed slots do not count.
+/// Postpones voluntary replacements so that at most `most` replacements are in progress, including replacements
+/// that started earlier. Retries of failed slots do not count.
 fn allow(service: &Service, slots: &mut [PlannedSlot<'_, '_>], most: usize) {
     let mut in_progress = 0;
     let mut candidates = Vec::new();

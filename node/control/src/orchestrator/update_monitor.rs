@@ -22,8 +22,8 @@ const END_NOTED_WITHIN: Duration = Duration::from_secs(5);
 pub(super) struct End {
     /// An outdated task is still running in the slot.
     pub(super) outdated: bool,
-    /// An outdated task ran until the new one was created. In that case, exit code 0 is not a success, because the
-    /// service should keep running.
+    /// An outdated task ran until the new task was created. In that case, exit code 0 is not a success, because
+    /// the service is expected to keep running.
     pub(super) served: bool,
     /// The task ended shortly after its predecessor did, or it will not be restarted.
     pub(super) again: bool,
@@ -31,10 +31,11 @@ pub(super) struct End {
     pub(super) overlap: Overlap,
 }
 
-/// The update in which the slot of `task` counts as failed, if any. `task` must have the current template and must
-/// have ended by itself. The slot counts as failed if it already failed earlier in this update, or if `task` ended
-/// within its monitor time. While the update is active, the slot also counts as failed if its tasks end repeatedly
-/// or are not restarted. After the update, a failure counts only if an outdated task is still running in the slot.
+/// If the slot of `task` counts as failed, returns the id of the update in which the slot failed. `task` must have
+/// the current template and must have ended by itself. The slot counts as failed if it already failed earlier in
+/// this update, or if `task` ended within its monitor time. While the update is active, the slot also counts as
+/// failed if the slot's tasks end repeatedly or are not restarted. After the update, a failure counts only if an
+/// outdated task is still running in the slot.
 pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<Revision> {
     let update = service.update.as_ref()?;
     let id = update.id;
@@ -54,8 +55,8 @@ pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<R
     (counts && task.update == Some(id) && !ended_well).then_some(id)
 }
 
-/// Whether `task` ended at `ended_at` because its health command began to fail once the old task no longer
-/// answered the command.
+/// Whether `task` ended so soon after the old task that the old task may have been responding to the health
+/// command of `task`. `ended_at` is the time at which `task` ended.
 fn ended_once_alone(task: &Task, ended_at: Timestamp, overlap: Overlap) -> bool {
     let (Overlap::Ended { at }, Some(alone)) = (overlap, time_alone(task)) else { return false };
     let stop = Duration::from_millis(task.template.stop_grace_ms).saturating_add(END_NOTED_WITHIN);

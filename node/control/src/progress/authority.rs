@@ -7,7 +7,7 @@ use swarm_model::view::View;
 use super::report::{Ending, Phase, Progress};
 
 /// Reports the progress of the CA replacement with this `number`. A replacement also counts as complete if a later
-/// one has completed.
+/// replacement has completed.
 pub fn replacement(view: &View, number: u64) -> Progress {
     let Some(authority) = view.cluster.as_deref().map(|cluster| &cluster.authority) else {
         return Progress::new(Phase::Starting, "this node has no replica yet".to_owned());

@@ -15,7 +15,7 @@ use crate::counts::Counts;
 use crate::outlook::Outlook;
 use crate::summary::TaskSummary;
 
-/// If a global service has had no task for this long, it is assumed to need none.
+/// If a global service has had no task for this long, the service is assumed to need no task.
 const EMPTY_GRACE: Duration = Duration::from_millis(500);
 
 /// The state of a service's tasks.

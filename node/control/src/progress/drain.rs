@@ -44,8 +44,8 @@ pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
     }
 }
 
-/// Why `task` is still on its node, if that is known. If the task has no note of its own, the reason why its
-/// replacement waits is used.
+/// Why `task` is still on its node, if the reason is known. If the task has no reason of its own, returns the
+/// reason why the task's replacement waits.
 fn reason(view: &View, task: &Task, summaries: &mut Summaries<'_>) -> Option<Reason> {
     let summary = summaries.of(task);
     let others = view.tasks_in(task.service, task.slot);

@@ -1,5 +1,5 @@
-//! Whether a service runs as wanted, a node is drained or the certificate authority (CA) was replaced, and if not,
-//! why. All clients get the same answer.
+//! Reports whether a service runs as wanted, whether a node is drained, or whether the certificate authority (CA)
+//! was replaced. If not, the report gives the reasons. All clients get the same report.
 //!
 //! This module reports the result of the leader's decisions, and decides nothing. The caller keeps the
 //! observations from earlier views and passes them in.
@@ -111,7 +111,7 @@ fn of_service(
     progress
 }
 
-/// Whether a global service keeps its old tasks because it is still waiting for a node that suits its new version.
+/// Whether a global service keeps its old tasks because no node is suitable for the new version yet.
 fn lacks_nodes(service: &Service, counts: Counts, tasks: &[TaskSummary]) -> bool {
     service.spec.mode == (ServiceMode::Global {})
         && waits_for_nodes(service)

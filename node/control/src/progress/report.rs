@@ -23,7 +23,8 @@ pub struct Expect {
 pub struct Seen {
     /// Time since the first report, on a monotonic clock. The caller sets it.
     pub elapsed: Duration,
-    /// The last lines that failed tasks wrote to stderr; `None` for a task that wrote none. The caller adds them.
+    /// The last line that each failed task wrote to stderr; `None` for a task that wrote nothing. The caller adds
+    /// these lines.
     pub last_lines: BTreeMap<Ended, Option<String>>,
     /// When each task was first seen running.
     pub(super) running_since: BTreeMap<TaskId, Duration>,
@@ -54,7 +55,8 @@ pub struct Unread {
     pub ended: Ended,
 }
 
-/// Whether a service runs as wanted, a node is drained or the CA was replaced, and if not, why.
+/// A report on whether a service runs as wanted, a node is drained, or the CA was replaced. If not, the report
+/// gives the reasons.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
     /// The phase.

@@ -127,8 +127,8 @@ fn verb(kind: UpdateKind) -> &'static str {
     }
 }
 
-/// Whether another update has replaced the expected one. An automatic rollback does not count, since it reports
-/// its own reason.
+/// Whether another update has replaced the expected update. An automatic rollback does not count, since a rollback
+/// reports its own reason.
 pub(super) fn is_replaced(service: &Service, expect: Expect, seen: &mut Seen) -> bool {
     let since = expect.since.unwrap_or(Version(u64::MAX));
     let update = service.update.as_ref().filter(|update| update.id.0 >= since.0);

@@ -1,8 +1,8 @@
 //! Rebalancing of one service: computes the benefit of moving one of its tasks to another node. The benefit is
 //! judged by the placement criteria, and takes earlier moves into account.
 //!
-//! This module chooses nodes, not tasks. A difference of one task does not justify a move, because the move would
-//! only reverse the difference.
+//! This module chooses nodes, not tasks. If two nodes differ by only one task, no task is moved, because the move
+//! would only reverse the difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,8 +88,7 @@ impl<'a> Balance<'a> {
         let (facts, nodes) = (self.facts, &mut self.nodes);
         let class = self.classes.entry(service.id);
         let class = class.or_insert_with(|| Class::new(facts, nodes, service, 1));
-        // The old task occupies its node until the new task is running, so only the number of staying tasks is
-        // reduced.
+        // The old task occupies its node until the new task is running, so reduce only `staying`, not `held`.
         class.shares[pair.from].staying = class.shares[pair.from].staying.saturating_sub(1);
         class.take(&mut self.nodes, pair.to);
         *self.leaving.entry(pair.from).or_default() += 1;
@@ -101,7 +100,7 @@ struct Weighing<'n, 'a> {
     nodes: &'n NodeSet<'a>,
     class: &'n Class<'a>,
     leaving: &'n BTreeMap<usize, u32>,
-    /// For each relevant node, the groups to which it belongs, the outermost first.
+    /// For each relevant node, the groups that contain the node, the outermost first.
     paths: BTreeMap<usize, Vec<i64>>,
     /// Number of tasks of the service in each group, by the group's path.
     sums: BTreeMap<Vec<i64>, u64>,
@@ -116,7 +115,7 @@ impl<'n, 'a> Weighing<'n, 'a> {
         leaving: &'n BTreeMap<usize, u32>,
     ) -> Self {
         let (mut paths, mut sums, mut open) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        // With `binpack`, full nodes are the best ones, so nothing is uneven.
+        // With `binpack`, full nodes are preferred, so an uneven distribution needs no correction.
         let count = if class.preferences.packs { 0 } else { nodes.len() };
         for at in 0..count {
             let share = &class.shares[at];
@@ -161,7 +160,7 @@ impl<'n, 'a> Weighing<'n, 'a> {
         Some(Pair { from, to, gain, reason: self.reason(gain, from, to) })
     }
 
-    /// The benefit of a move; `None` if there is none, or if a more important criterion gets worse.
+    /// The benefit of a move; `None` if the move has no benefit, or if a more important criterion gets worse.
     fn gain(&self, from: usize, to: usize) -> Option<Gain> {
         let (there, here) = (self.paths.get(&to)?, self.paths.get(&from)?);
         let levels = &self.class.preferences.levels;
@@ -188,8 +187,8 @@ impl<'n, 'a> Weighing<'n, 'a> {
         if gap >= WORTH {
             return Some(Gain { what: What::Service, gap });
         }
-        // With a difference of one, the service's tasks are as evenly spread after the move as before. The move
-        // can still spread the tasks of all services more evenly.
+        // With a difference of one, the move leaves this service's tasks as evenly spread as before. The move can
+        // still even out the total number of tasks per node.
         let more = self.tasks(from).saturating_sub(self.tasks(to));
         (gap == 1 && more >= WORTH).then_some(Gain { what: What::Tasks, gap: more })
     }

@@ -43,7 +43,8 @@ const FEW: usize = 16;
 /// The tasks of one service on one node.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Share {
-    /// Tasks that occupy the node, including those that are ending. `max_replicas_per_node` limits this number.
+    /// Number of tasks that occupy the node, including tasks that are ending. `max_replicas_per_node` limits this
+    /// number.
     pub(super) held: u32,
     /// Tasks that will stay. Spreading uses only this number, because counting tasks that are about to be replaced
     /// would leave the service unevenly spread after an update.
@@ -122,7 +123,7 @@ pub(super) struct Class<'a> {
     pub(super) service: &'a Service,
     /// The resources that a task needs on its node.
     pub(super) needs: Cow<'a, Resources>,
-    /// The machines that cannot run the service's images.
+    /// The architectures that cannot run the service's images.
     lacks: Lacks<&'a str>,
     pub(super) shares: Vec<Share>,
     pub(super) preferences: Preferences,
@@ -132,9 +133,9 @@ pub(super) struct Class<'a> {
     demand: usize,
     /// Built for the first task that may run on any node.
     tree: Option<Tree>,
-    /// Whether the tree has only a sample of the suitable nodes.
+    /// Whether the tree holds only a sample of the suitable nodes.
     sampled: bool,
-    /// The total number of picks in the round at the time when this class last picked a node.
+    /// The total number of picks that the round had made when this class last picked a node.
     seen: usize,
     /// Why no node is suitable. Cached once known, and valid until resources are released.
     refusal: Option<Rc<str>>,
@@ -142,7 +143,7 @@ pub(super) struct Class<'a> {
     last_refusal: Option<Rc<str>>,
     /// Whether the service's ports are taken on all nodes; determined at the end of the round.
     lacks_ports: Option<bool>,
-    /// Whether there is no node on which stopping tasks would make room for this class.
+    /// Whether stopping tasks cannot make room for this class on any node.
     pub(super) yields_nowhere: bool,
 }
 
@@ -182,9 +183,9 @@ impl<'a> Class<'a> {
         class
     }
 
-    /// Whether all suitable nodes have rejected the version. If so, nodes whose platform has no image are tried as
-    /// well. Code that reads only the view does not know the platforms, so it would otherwise count those nodes as
-    /// untried forever.
+    /// Whether all suitable nodes have rejected the version. If so, nodes with an unsupported platform are tried
+    /// as well. These nodes must be tried because some code reads only the view and does not know the platforms.
+    /// That code would count the nodes as untried forever.
     fn is_rejected_by_all(&self, nodes: &NodeSet<'_>) -> bool {
         let mut suitable = (0..nodes.len()).filter(|at| self.may_use(nodes, *at)).peekable();
         !self.lacks.is_empty()
@@ -222,7 +223,7 @@ impl<'a> Class<'a> {
         }
     }
 
-    /// Places a task on `node`, or not at all.
+    /// Places a task on `node`. No other node is tried.
     pub(super) fn place_on(
         &mut self,
         nodes: &mut NodeSet<'_>,
@@ -298,8 +299,9 @@ impl<'a> Class<'a> {
         candidate(nodes, (self.service, &self.needs, &self.lacks), &self.shares, at)
     }
 
-    /// Like `candidate`, for a task that can run on this node only. Platforms are ignored, so that a node without
-    /// a matching image rejects the task. The task would wait forever if the node were filtered out.
+    /// Like `candidate`, for a task that can run on this node only. Platforms are ignored here. If the image does
+    /// not support the node's platform, the node then rejects the task with an error. If the node were filtered
+    /// out instead, the task would wait forever.
     fn own_place<'n>(&'n self, nodes: &NodeSet<'n>, at: usize) -> Candidate<'n> {
         const NOTHING: &Lacks<&str> = &Lacks::new();
         Candidate { lacks: NOTHING, ..self.candidate(nodes, at) }
@@ -314,7 +316,7 @@ impl<'a> Class<'a> {
             && !self.lacks.contains_key(place.node.description.arch.as_str())
     }
 
-    /// The suitable node that rejected the version longest ago. That node may accept the version by now.
+    /// The suitable node whose rejection of the version is the oldest. That node may accept the version by now.
     fn longest_rejected(&self, nodes: &NodeSet<'_>) -> Option<usize> {
         let shares = self.shares.iter().enumerate();
         let rejected = shares.filter_map(|(at, share)| Some((share.rejected?, at)));
@@ -375,8 +377,8 @@ impl<'a> Class<'a> {
         self.seen = nodes.picks().len();
     }
 
-    /// The first node of a sample; it differs for each service and revision. Node ids are random, so consecutive
-    /// nodes are a random sample.
+    /// The position of the first node of a sample. The position differs for each service and revision. Node ids
+    /// are random, so consecutive nodes are a random sample.
     fn start(&self, count: usize) -> usize {
         let seed = self.service.id.raw() ^ u128::from(self.facts.view.revision.0);
         let mixed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835) >> 64;
@@ -402,14 +404,15 @@ impl<'a> Class<'a> {
         }
     }
 
-    /// Counts a task with another template of the service that was placed on the node at `at`.
+    /// Counts a task that was placed on the node at `at` with another template of the service.
     pub(super) fn note_taken(&mut self, at: usize) {
         self.shares[at].held += 1;
         self.shares[at].staying += 1;
         self.tree = None;
     }
 
-    /// Places a task on the node at `at`, where room was reserved for it, without using the tree.
+    /// Places a task on the node at `at` without using the tree, for example because room is reserved for the task
+    /// on that node.
     pub(super) fn take_held(&mut self, nodes: &mut NodeSet<'_>, at: usize) -> NodeId {
         self.tree = None;
         self.take(nodes, at)

@@ -1,7 +1,7 @@
-//! Explains placement: why one more task fits on a node, or on none. One line for lists, one result per node for
-//! `explain`.
+//! Explains placement: why one more task fits on a node, or fits on no node. Task lists get one line, and
+//! `explain` gets one result per node.
 //!
-//! It uses the same filters and the same ranking as the scheduler.
+//! This module uses the same filters and the same ranking as the scheduler.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ type Standing = (i64, u64, String);
 /// The result for one more task of a service.
 #[derive(Debug)]
 pub(crate) struct OneMore {
-    /// Why no node is suitable, in one line; empty if there is one.
+    /// Why no node is suitable, in one line; empty if a node is suitable.
     pub(crate) refusal: String,
     /// The tasks of lower priority that would be stopped to make room for the task; may be empty.
     pub(crate) preemption: String,

@@ -1,4 +1,4 @@
-//! The scheduler: filter, score, pick, for classes of identical tasks.
+//! The scheduler: filters, scores and picks nodes for classes of identical tasks.
 //!
 //! All tasks of a service are alike, so each node is filtered and scored once per service, and a pick then costs
 //! one heap operation. Each pick takes the earlier picks of the round into account. Nodes are not examined until
@@ -49,7 +49,7 @@ pub(crate) struct Wish {
     pub(crate) only: Option<NodeId>,
     /// The node that has the task's data. No other node is acceptable.
     pub(crate) home: Home,
-    /// The task's slot number, if the task has volumes and none of them has data for that slot yet.
+    /// The task's slot number, if the task has volumes and no volume has data for that slot yet.
     without_data: Option<u32>,
 }
 
@@ -182,7 +182,7 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// Chooses a node for the waiting `task`, preferring the node on which room was made for it.
+    /// Chooses a node for the waiting `task`. If room was made for the task on a node, that node is preferred.
     ///
     /// # Errors
     /// Why no node is suitable.
@@ -236,8 +236,8 @@ impl<'a> Scheduler<'a> {
         self.nodes.as_ref().is_some_and(|nodes| nodes.held_for(task.id).is_some())
     }
 
-    /// Whether `service` has no suitable node because its ports are taken on all of them. Other resources become
-    /// free after a while, but a port usually stays in use.
+    /// Whether `service` has no suitable node because the service's ports are taken on all nodes. Ports are a
+    /// special case: other resources become free after a while, but a port usually stays in use.
     pub(crate) fn lacks_ports(
         &mut self,
         service: &'a Service,
@@ -250,9 +250,8 @@ impl<'a> Scheduler<'a> {
         class.lacks_ports(nodes, fate)
     }
 
-    /// Transfers the room that is being made for the task `before` to its successor, because the plan removes
-    /// `before`. The successor is a task of `service` that found no node. Has no effect if another task has taken
-    /// the room.
+    /// Transfers reserved room from the task `before`, which the plan removes, to that task's successor. The
+    /// successor is a task of `service` that found no node. Has no effect if another task has taken the room.
     pub(crate) fn pass_on(
         &mut self,
         before: &Task,

@@ -1,7 +1,8 @@
 //! The total and used resources of each node, and the node's attribute values.
 //!
 //! This module only keeps counts. A task uses its reservation from the time it is assigned to the node until it
-//! has ended. Room that is reserved for one task is not available to others. The counts live for one round.
+//! has ended. Room that is reserved for one task is not available to other tasks. The counts are valid for one
+//! round.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,8 +27,8 @@ pub(crate) struct NodeInfo<'a> {
     pub(crate) node: &'a Node,
     /// The usage in the view.
     usage: Option<&'a NodeUsage>,
-    /// Whether it is reachable and accepts tasks. This flag and the node's resources are copied here, so that a
-    /// search over all nodes reads one contiguous block of memory.
+    /// Whether the node is reachable and accepts tasks. This flag and the node's resources are copied here, so
+    /// that a search over all nodes reads one contiguous block of memory.
     pub(crate) open: bool,
     offered_cpu: MilliCpu,
     offered_memory: Bytes,
@@ -40,7 +41,7 @@ pub(crate) struct NodeInfo<'a> {
 }
 
 impl NodeInfo<'_> {
-    /// How full it is: the sum of CPU and memory, each in thousandths of the node's total.
+    /// How full the node is: the sum of used CPU and used memory, each in thousandths of the node's total.
     pub(crate) fn fullness(&self) -> u64 {
         let part = |used: u64, of: u64| used.saturating_mul(1000).checked_div(of).unwrap_or(0);
         part(self.cpu.0, self.offered_cpu.0)
@@ -54,8 +55,8 @@ struct Hold {
     by: TaskId,
     service: ServiceId,
     needs: Resources,
-    /// Number of tasks that are stopped to make this room; zero if the tasks that are ending anyway free enough
-    /// room.
+    /// Number of tasks that are stopped to make this room. Zero if enough room is freed by tasks that were already
+    /// ending.
     ending: usize,
 }
 
@@ -86,7 +87,7 @@ pub(crate) struct NodeSet<'a> {
     /// Generic resources used by this round's placements.
     generic: BTreeMap<usize, Resources>,
     kept: BTreeMap<usize, HeldResources>,
-    /// The tasks for which room is reserved, and on which node.
+    /// Maps each task with reserved room to the position of the node that has the room.
     held: BTreeMap<TaskId, usize>,
     /// Every placement of the round.
     picks: Vec<usize>,
@@ -132,8 +133,8 @@ impl<'a> NodeSet<'a> {
         nodes
     }
 
-    /// Reserves the room that is being made for waiting tasks, but only on nodes that accept tasks. If a node has
-    /// since become unreachable or closed, the tasks that end there free no usable room.
+    /// Reserves the room that is being made for waiting tasks, but only on nodes that accept tasks. Room on a node
+    /// that has become unreachable or closed cannot be used.
     fn find_holds(&mut self, view: &View, gone: &BTreeSet<TaskId>) {
         let mut pairs = view.making_room.iter().peekable();
         while let Some((by, first)) = pairs.next() {
@@ -150,8 +151,9 @@ impl<'a> NodeSet<'a> {
             }
             let waits = view.waiting.contains(by) && !gone.contains(by);
             let Some(waiting) = view.tasks.get(by).filter(|_| waits) else { continue };
-            // Room for the task may have been made on several nodes, because the first node may have come back
-            // after a second node was chosen. Use the node with the fewest tasks to stop.
+            // Room for the task may have been made on several nodes. This happens if the first node became
+            // unreachable, a second node was chosen, and the first node came back. Use the node with the fewest
+            // tasks to stop.
             if let Some((at, ending)) = on.into_iter().min_by_key(|(_, ending)| *ending) {
                 let comes = match self.kept.get(&at) {
                     Some(kept) => kept.comes.clone(),
@@ -267,8 +269,8 @@ impl<'a> NodeSet<'a> {
         if let Some(task) = gone {
             used.subtract(&task.needs());
         }
-        // Use the larger of two values: the current usage, and the future usage after the ending tasks are gone
-        // and the waiting tasks have taken their reserved room.
+        // Use the larger of the current usage and the future usage. The future usage applies once the ending tasks
+        // are gone and the waiting tasks have taken their reserved room.
         let later = kept.map(|kept| {
             let own = kept.holds.iter().find(|hold| Some(hold.by) == by);
             let mut later = used.clone().plus(&kept.needs);
@@ -360,7 +362,7 @@ impl<'a> NodeSet<'a> {
         self.attributes[attribute].1.number(at)
     }
 
-    /// The value itself; `None` if it is not set.
+    /// The text of an attribute on the node at `at`; `None` if the attribute is not set.
     pub(crate) fn text(&self, attribute: usize, at: usize) -> Option<&str> {
         self.attributes[attribute].1.text(at)
     }

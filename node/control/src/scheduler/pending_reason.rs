@@ -31,7 +31,7 @@ pub(super) fn no_suitable_node<'a>(
     if nodes == 0 {
         return "no suitable node (the cluster has no nodes)".to_owned();
     }
-    // There are few different reasons, so a linear search is faster than sorting all of them.
+    // There are few distinct reasons, so a linear search is faster than sorting all refusals.
     let mut groups: Vec<(usize, Refusal<'a>)> = Vec::new();
     for refusal in refused {
         match groups.iter_mut().find(|(_, other)| other.is_like(&refusal)) {

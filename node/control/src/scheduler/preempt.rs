@@ -19,17 +19,18 @@ use super::releases::{self, Fate};
 use crate::budget::{Budgets, Spent};
 use crate::facts::Facts;
 
-/// Maximum number of nodes that are examined in one round: many waiting tasks in a full cluster must not delay
-/// everything else. (In tests it is small, so that a few nodes are enough to reach it.)
+/// Maximum number of nodes that are examined in one round, so that many waiting tasks in a full cluster do not
+/// delay all other work. In tests the limit is small, so that a few nodes are enough to reach it.
 const EXAMINED_MAX: usize = if cfg!(test) { 50 } else { 50_000 };
-/// The part of [`EXAMINED_MAX`] that is spent in priority order. The rest is handed out randomly, so that a few
-/// tasks that can never get room do not block all other tasks permanently.
+/// The part of [`EXAMINED_MAX`] that is spent on tasks in priority order. The rest is spent on randomly chosen
+/// tasks. Otherwise, a few tasks that can never get room would use up the limit in every round, and block all
+/// other tasks permanently.
 const EXAMINED_IN_ORDER: usize = EXAMINED_MAX / 2;
 
 /// The result of a search for room.
 #[derive(Debug)]
 pub(crate) enum PreemptionResult<'a> {
-    /// No room can be made, or it becomes free without preemption.
+    /// No room can be made, or enough room becomes free without preemption.
     None,
     /// Other tasks have used up this round's limit.
     Later,
@@ -90,9 +91,9 @@ impl Preemption {
                 nodes.hold(at, task, &class.needs, ending, comes);
                 return PreemptionResult::None;
             }
-            // Some of the tasks that were to be stopped for this task will not end, so the room will not be
-            // sufficient. Search again immediately, because by the next round other tasks could have taken the
-            // room that becomes free.
+            // Some of the victims that were chosen for this task will not end, so the room will not be sufficient.
+            // Search again immediately, because by the next round other tasks could have taken the room that does
+            // become free.
         } else if class.yields_nowhere {
             return PreemptionResult::None;
         } else if only.is_none() && !self.has_turn(facts, class, nodes.len()) {
@@ -194,8 +195,9 @@ fn is_nothing(resources: &Resources) -> bool {
     *resources == Resources::default()
 }
 
-/// The resources on the node at `at` that become free without further changes. If the asking task's own slot has
-/// an ending task, its resources are included, however long it takes to end.
+/// The resources on the node at `at` that become free without further changes. If the task that needs room has an
+/// ending predecessor in its slot, the predecessor's resources are included, however long the predecessor takes to
+/// end.
 fn coming(
     facts: Facts<'_>,
     nodes: &NodeSet<'_>,
@@ -261,9 +263,9 @@ fn priority_of(facts: Facts<'_>, task: &Task) -> Priority {
     facts.view.services.get(&task.service).map_or(Priority::default(), |it| it.spec.priority)
 }
 
-/// The tasks to stop on the node at `at`: those with the lowest priority, the youngest first, and no more than
-/// needed. Empty if the tasks that are ending anyway free enough room; `None` if stopping all candidates would not
-/// be enough.
+/// The tasks to stop on the node at `at`. Tasks are chosen by lowest priority and then youngest first, and no more
+/// are chosen than needed. Empty if enough room is freed by tasks that are already ending. `None` if stopping all
+/// candidates would not be enough.
 fn victims<'a>(
     facts: Facts<'a>,
     nodes: &NodeSet<'a>,
@@ -278,8 +280,8 @@ fn victims<'a>(
         return Some(Vec::new());
     }
     let node = nodes.at(at).node.id;
-    // Whether the new task's service depends on the service of `task`. Such a task is never preempted, because the
-    // new task could not start without it.
+    // Whether the new task's service depends on the service of `task`. If so, `task` is never preempted, because
+    // the new task could not start without that dependency.
     let needed = |task: &Task| {
         let service = facts.view.services.get(&task.service);
         service.is_some_and(|it| class.service.spec.depends_on.contains(&it.spec.name))

@@ -1,7 +1,7 @@
 //! Placement preferences of a service, level by level.
 //!
-//! Preferences are nested in the order in which they are written: each preference subdivides the nodes that tie on
-//! the previous one. Consecutive affinities form one level: their weights are added.
+//! Preferences are nested in their written order: each preference subdivides the nodes that tie on the previous
+//! preference. Consecutive affinities form one level, and their weights are added.
 
 use swarm_model::placement::{Affinity, AffinityTarget, Preference};
 use swarm_model::service::Service;
@@ -29,7 +29,8 @@ pub(super) struct Preferences {
 }
 
 impl Preferences {
-    /// The preferences of `service`. `holds` takes an affinity's target and returns whether each node matches it.
+    /// The preferences of `service`. `holds` takes an affinity's target and returns for each node whether the node
+    /// matches that target.
     pub(super) fn of<'a>(
         nodes: &mut NodeSet<'a>,
         service: &'a Service,

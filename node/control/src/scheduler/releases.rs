@@ -1,6 +1,6 @@
 //! Resources of a node that become free because tasks on the node are being stopped.
 //!
-//! It only computes the sum; other modules assign the resources.
+//! This module only computes the sum; other modules assign the resources.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use swarm_model::resources::Resources;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
-/// Other tasks do not wait for a stopping task whose grace period is longer than this, unless that task was
-/// stopped to make room.
+/// A waiting task does not count on the resources of a stopping task whose grace period is longer than this. The
+/// limit does not apply to a task that was stopped to make room.
 const GRACE_MAX: Duration = Duration::from_secs(60);
 
 /// The effect of the plan under construction on a task.

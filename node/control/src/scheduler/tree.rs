@@ -1,8 +1,10 @@
-//! Picking: a tree of nodes by the preferences of a service, with the best node at the top.
+//! Picks nodes from a tree. The tree groups the nodes by the preferences of a service, with the best node at the
+//! top.
 //!
 //! At a `spread` level, the attribute value with the fewest tasks of the service comes first. At an affinity
-//! level, the highest score comes first. Within a group, the node with the lowest rank comes first. The tree knows
-//! nothing of resources: the caller reports whether a node is still suitable and what its current rank is.
+//! level, the highest score comes first. Within a group, the node with the lowest rank comes first. The tree does
+//! not track resources. Instead, the caller reports whether a node is still suitable, and gives the node's current
+//! rank.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -33,7 +35,7 @@ pub(super) struct Entry {
     pub(super) service_tasks: u32,
     /// Number of all tasks on the node.
     pub(super) tasks: u32,
-    /// Whether the node may be picked. Even if it may not, its tasks count towards its group.
+    /// Whether the node may be picked. The node's tasks count towards the node's group in either case.
     pub(super) fits: bool,
 }
 
@@ -52,8 +54,8 @@ pub(super) enum Tree {
 /// The nodes that are equal in one preference.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// Lower is better. For a `spread` level, this is the result of `load`. For an affinity level, it is the
-    /// negated score.
+    /// Lower is better. For a `spread` level, the rank is the result of `load`. For an affinity level, the rank is
+    /// the negated score.
     rank: (i64, u64),
     /// The group's position in its branch, in the order of attribute values. Used to break ties.
     at: usize,
@@ -131,9 +133,9 @@ fn load(entries: &[Entry]) -> (i64, u64) {
     (service_tasks, tasks * 1000 / nodes)
 }
 
-/// Picks the best of `nodes`. An outdated rank is corrected when its node reaches the top of the heap, and a full
-/// node is removed permanently. Ranks may only increase, except for the rank of a node that this function has just
-/// picked.
+/// Picks the best of `nodes`. The heap is updated lazily: when a node reaches the top, its rank is corrected, or
+/// the node is removed permanently if it is full. Lazy updates require that ranks only increase. The only
+/// exception is the rank of the node that this function has just picked.
 fn pick_node(nodes: &mut BinaryHeap<Reverse<Rank>>, look: &Look<'_>) -> Option<usize> {
     let mut picked = None;
     while picked.is_none()
@@ -146,8 +148,8 @@ fn pick_node(nodes: &mut BinaryHeap<Reverse<Rank>>, look: &Look<'_>) -> Option<u
         }
     }
     let rank = picked?;
-    // The rank is outdated as soon as the caller places the task; it is corrected when the node is at the top
-    // again.
+    // The rank becomes outdated as soon as the caller places the task. The rank is corrected when the node is at
+    // the top again.
     nodes.push(Reverse(rank));
     Some(rank.at)
 }

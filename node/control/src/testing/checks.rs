@@ -49,8 +49,7 @@ impl Cluster {
         }
     }
 
-    /// Whether a service on which `service` depends is not up. This is computed independently of the production
-    /// code.
+    /// Whether a dependency of `service` is not up. This is computed independently of the production code.
     pub(crate) fn waits_for_others(&self, service: ServiceId) -> bool {
         let view = self.view();
         let is_up = |name: &Name| {
@@ -143,7 +142,7 @@ impl Cluster {
         self.check_room();
     }
 
-    /// Checks that no node has more tasks than fit, regardless of the view on which each plan was based.
+    /// Checks that no node has more tasks than fit, even if plans were based on outdated views.
     pub(crate) fn check_room(&self) {
         let mut used: BTreeMap<NodeId, Resources> = BTreeMap::new();
         let mut shared: BTreeMap<(NodeId, ServiceId), Vec<&Task>> = BTreeMap::new();
@@ -159,7 +158,7 @@ impl Cluster {
             assert_eq!(self.view().usage[&node].reserved, sum, "the index of {node}");
         }
         for (place, tasks) in shared {
-            // An update may lower the limit: existing tasks may exceed the new one.
+            // An update may lower the limit, so existing tasks may exceed the new limit.
             let most = tasks.iter().map(|task| task.template.placement.max_replicas_per_node);
             let most = most.map(|most| if most == 0 { usize::MAX } else { most as usize }).max();
             assert!(most.is_none_or(|most| tasks.len() <= most), "{place:?} has {tasks:#?}");

@@ -23,7 +23,7 @@ use crate::testing::times;
 enum Act {
     /// Nothing.
     Rest,
-    /// A new leader is elected, which has no measurements yet.
+    /// A new leader is elected. The new leader has no measurements yet.
     Lead,
     /// This many of the service's tasks are not measured.
     Deaf(usize),
@@ -61,7 +61,7 @@ fn scaled() -> impl Strategy<Value = (Autoscale, u32)> {
     })
 }
 
-/// A world with a record of the needed number of tasks over time.
+/// A test cluster with a record of the needed number of tasks over time.
 struct Watched {
     world: World,
     scale: Autoscale,
@@ -116,7 +116,7 @@ impl Watched {
         !plan.changes.is_empty() || was != self.world.replicas()
     }
 
-    /// Records how many tasks are needed, if all of them were measured.
+    /// Records how many tasks are needed, if all tasks were measured.
     fn note(&mut self, used: &BTreeMap<TaskId, MilliCpu>) {
         let (all, now) = (self.world.cluster.active(self.world.web).len(), self.world.cluster.now);
         if used.len() == all {

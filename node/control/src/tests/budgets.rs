@@ -64,8 +64,8 @@ fn served(view: &View, service: ServiceId) -> (usize, usize) {
             };
             let (closed, open): (Vec<NodeId>, Vec<NodeId>) =
                 view.nodes.keys().copied().filter(met).partition(drained);
-            // As long as one drained node has yet to stop its task, all drained nodes that had a task still count
-            // as wanted slots.
+            // Until the last drained node has stopped its task, all drained nodes that had a task still count as
+            // wanted slots.
             let gives_up = closed.iter().any(|id| running.contains(&Slot::Node(*id)));
             let had_one = |id: &&NodeId| view.tasks_in(service, Slot::Node(**id)).next().is_some();
             open.len() + if gives_up { closed.iter().filter(had_one).count() } else { 0 }

@@ -165,7 +165,8 @@ fn room_of_a_replaced_task_is_not_given_to_a_lower_priority() {
 }
 
 /// Room is being made for a task, and half of that room is already free. The task's template then changes to need
-/// a different amount. Returns whether a quarter-sized task that is created at the same time is placed.
+/// a different amount. At the same time, a second task is created that needs a quarter of a node. Returns whether
+/// the second task is placed.
 fn placed_beside_one_that_changes(ends: [u64; 2], from: u64, to: u64) -> bool {
     let mut cluster = Cluster::new(1);
     for (number, quarters) in ends.into_iter().enumerate() {

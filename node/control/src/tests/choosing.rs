@@ -171,7 +171,8 @@ fn cluster(chance: &mut Chance) -> View {
 struct Model<'a> {
     view: &'a View,
     tasks: Vec<(NodeId, ServiceId)>,
-    /// Where the tasks were when the service was first placed in this round. Affinities use these positions.
+    /// The nodes of the tasks at the time when this round first placed a task of the service. Affinities use these
+    /// nodes.
     before: Vec<(NodeId, ServiceId)>,
 }
 

@@ -113,8 +113,8 @@ fn tasks_move_to_another_zone_and_back_by_the_update_policy() {
     cluster.update(web, |spec| spec.task_template = only_in("z1", "ok"));
     assert_eq!(until_over(&mut cluster, web, at_least(4)).kind, UpdateKind::Update);
     cluster.settle();
-    // There is barely room for a rollback, so it proceeds slot by slot: each new task takes the place of an ended
-    // one.
+    // There is barely room for a rollback, so the rollback proceeds slot by slot: each new task uses the room of
+    // an ended task.
     let mut filler = spec("filler", None, only_in("z0", "ok"));
     filler.task_template.resources.reservations.memory = OFFERED_MEMORY;
     cluster.create(filler);

@@ -1,5 +1,5 @@
-//! Drains and services of high priority with changing and faulty leaders: the result is the same as with a single
-//! leader.
+//! Tests drains and high-priority services while leaders change and fail. The result must be the same as with a
+//! single leader.
 //!
 //! The tests compare only the number of running tasks per service, because it is not defined which of several
 //! equal tasks is stopped.

@@ -1,6 +1,6 @@
 //! Tests jobs with changing and faulty leaders, while versions, nodes and the time change. A run must have exactly
-//! the requested number of successes, one per slot. It must never have more concurrent tasks than allowed, and two
-//! runs must never be active at once.
+//! the requested number of successes, one per slot. A run must never have more concurrent tasks than allowed, and
+//! two runs must never be active at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -87,8 +87,8 @@ struct World {
     cluster: Cluster,
     job: ServiceId,
     shape: Shape,
-    /// Whether a worker becomes unreachable in this case. Its tasks may then run at the same time as their
-    /// replacements on other nodes.
+    /// Whether a worker becomes unreachable in this test case. The worker's tasks may then run at the same time as
+    /// their replacements on other nodes.
     silence: bool,
     /// The slots that succeeded while their runs were active.
     succeeded: BTreeSet<Slot>,

@@ -74,7 +74,7 @@ fn step() -> impl Strategy<Value = Step> {
     let replicas = prop_oneof![6 => (1u32..9).prop_map(Some), 1 => Just(None)];
     let reach = prop_oneof![Just(Reachability::Down), Just(Reachability::Ready)];
     // Some shapes need only generic resources. Without such shapes, memory and CPU would run out before the
-    // devices.
+    // devices do.
     let shape = || {
         let shape = || shape().prop_map(Shape::that_runs);
         prop_oneof![shape(), shape().prop_map(Shape::counted_alone)]

@@ -13,7 +13,8 @@ use crate::{Lacks, Platforms, explain_with};
 
 const IMAGE: &str = "app:1";
 
-/// A cluster of two servers and a board, and the leader's table with an image that the board cannot run.
+/// A cluster of two servers and a single-board computer. Also returns the leader's platform table, which has an
+/// image that the single-board computer cannot run.
 fn mixed() -> (Cluster, NodeId, Arc<Platforms>) {
     let mut cluster = Cluster::new(2);
     let board = cluster.add_machine("armv7l");

@@ -334,15 +334,16 @@ fn free(view: &View, node: NodeId) -> Resources {
     free
 }
 
-/// Checks that the victims have a strictly lower priority, are all on one node, are no more than needed, and are
-/// not stopped for a preempted task.
+/// Checks the victims of each preemption. The victims must have a strictly lower priority, and must all be on one
+/// node. No more tasks may be stopped than needed, and no task may be stopped for a task that was itself
+/// preempted.
 fn check_victims(view: &View, plan: &Plan) {
     let mut victims: BTreeMap<TaskId, BTreeSet<TaskId>> = BTreeMap::new();
     // Nodes on which several tasks get room at the same time.
     let mut shared: Vec<NodeId> = Vec::new();
     let kept = view.making_room.iter().filter_map(|(_, victim)| view.tasks[victim].node);
     shared.extend(kept);
-    // Tasks that are ending anyway, including those that this plan stops, make room for some waiting task.
+    // Tasks that are already ending also make room for waiting tasks. Tasks that this plan stops count as ending.
     let ending = view.tasks.values().filter(|task| task.holds_node() && !task.is_active());
     shared.extend(ending.filter_map(|task| task.node));
     for change in &plan.changes {
@@ -387,8 +388,8 @@ fn check_victims(view: &View, plan: &Plan) {
     }
 }
 
-/// Checks that a task preempts nothing if it would fit anyway, once the ending tasks are gone and all other
-/// waiting tasks have taken their reserved room.
+/// Checks that a task preempts nothing if the task would fit without preemption. The check assumes that the ending
+/// tasks are gone, and that all other waiting tasks have taken their reserved room.
 fn check_needed(before: &View, after: &View, plan: &Plan) {
     let by = plan.changes.iter().filter_map(|change| match change {
         Change::Preempt { by, .. } => Some(*by),
@@ -420,8 +421,8 @@ fn check_needed(before: &View, after: &View, plan: &Plan) {
     }
 }
 
-/// The resources of `node` that remain for `task` once all tasks ahead of it are served. Those tasks use both the
-/// room that is free and the room that will become free.
+/// The resources of `node` that remain for `task` once all higher-ranked tasks are served. The higher-ranked tasks
+/// use both the room that is free and the room that will become free.
 fn left_of(before: &View, after: &View, node: NodeId, task: &Task) -> Resources {
     let now = free(after, node);
     let mut later = now.clone();

@@ -357,10 +357,10 @@ impl World {
         }
     }
 
-    /// Runs a round, and right after it a second round for the whole view. The second round must have nothing left
-    /// to decide, except for the cases in `follows`. Those cases are consequences of the first plan, because a
-    /// plan changes an object only once and does not see its own placements. For example, a task that has just got
-    /// its node may now start.
+    /// Runs a round, immediately followed by a second round for the whole view. The second round must have nothing
+    /// left to decide, except for the cases in `follows`. Those cases are consequences of the first plan. The
+    /// first plan cannot include them, because a plan changes an object only once and does not see its own
+    /// placements. For example, a task that has just got its node may start only in the second round.
     fn round(&mut self) {
         let before = self.cluster.view().clone();
         let plan = self.cluster.round();
@@ -485,7 +485,8 @@ impl World {
                 }
                 ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob {} => continue,
             };
-            // Tasks that wait for other services keep their permits in an update, so the next slots cannot use them.
+            // In an update, a task keeps its permit while it waits for other services, so the next slots cannot
+            // use that permit.
             let some = held_up && slots.len() <= wanted;
             assert!(slots.len() == wanted || some, "{service:#?} {active:#?}");
             let old = |t: &&&Task| t.template_version != service.template_version;
@@ -503,8 +504,9 @@ impl World {
     }
 }
 
-/// Whether a task is stopped on its drained node because its port is taken on all other nodes. That happens if
-/// `plan` created the task's replacement, and stopping the task is the only way to make room for the replacement.
+/// Whether `change` stops a task on a drained node because the task's port is taken on all other nodes. Such a
+/// change follows if `plan` created the task's replacement, and stopping the task is the only way to make room for
+/// the replacement.
 fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
     let task = match change {
         Change::SetDesired { task, desired: DesiredState::Shutdown, .. }
@@ -553,8 +555,8 @@ fn service_of(view: &View, change: &Change) -> Option<ServiceId> {
     }
 }
 
-/// Whether `plan` removes an unwanted slot whose tasks hold the record that a node rejected the version of
-/// `service`.
+/// Whether `plan` removes the record that a node rejected the version of `service`. The record is lost when `plan`
+/// removes the rejected tasks together with an unwanted slot.
 fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     plan.changes.iter().any(|change| match change {
         Change::RemoveTask { task, .. } => before.tasks.get(task).is_some_and(|task| {

@@ -92,7 +92,7 @@ fn best_moves_come_first_and_no_more_than_requested() {
 #[test]
 fn preferences_are_more_important_than_nodes() {
     let mut cluster = Cluster::new(3);
-    // Node 1 is the only one of zone z1.
+    // Node 1 is the only node in zone z1.
     cluster.drain(cluster.nodes[1]);
     let mut zoned = template("ok");
     zoned.placement.preferences.push("spread=node.labels.zone".parse().expect("valid"));

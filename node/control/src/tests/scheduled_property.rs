@@ -27,13 +27,13 @@ enum Fault {
     None,
     /// The leader fails before its plan is applied.
     Lost,
-    /// Its plan is proposed twice.
+    /// The leader's plan is proposed twice.
     Twice,
     /// The leader decides on an old view.
     Behind(usize),
-    /// Its clock is ahead.
+    /// The leader's clock is ahead.
     Ahead,
-    /// Its clock is slow.
+    /// The leader's clock is behind.
     Slow,
     /// The cron expression is rewritten in a different form, through a node whose clock is slow.
     Reword,

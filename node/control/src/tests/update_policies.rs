@@ -493,7 +493,7 @@ fn new_leader_first_learns_how_the_new_version_is_doing() {
     cluster.lead_anew(cluster.now.after(Duration::from_secs(6)));
     cluster.settle_now();
     assert_eq!(cluster.active(web).len(), 4, "the state of the first new task is not known yet");
-    // The first task ended within its monitor time, while there was no leader to record that.
+    // The first task ended within its monitor time, while there was no leader to record the end.
     cluster.report_late(first, ObservedState::Failed, ended);
     cluster.settle_now();
     assert_eq!(state(&cluster, web).kind, UpdateKind::Rollback);

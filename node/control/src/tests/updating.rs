@@ -1,4 +1,4 @@
-//! Rolling updates: the order of replacements, as far as it does not depend on the update policy.
+//! Rolling updates: the rules for the order of replacements that hold for every update policy.
 
 use swarm_model::id::ServiceId;
 use swarm_model::task_state::ObservedState;

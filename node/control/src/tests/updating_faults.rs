@@ -1,4 +1,4 @@
-//! Updates while nodes are lost and slots are added. Neither counts as a failure of the new version, and the
+//! Updates while nodes are lost and slots are added. Neither event counts as a failure of the new version, and the
 //! number of slots that try the new version stays within the limit.
 
 use std::collections::BTreeSet;

@@ -28,11 +28,11 @@ use crate::testing::{Cluster, program, spec, template, times};
 pub(super) enum Fault {
     /// Nothing.
     None,
-    /// It fails before its plan is applied.
+    /// The leader fails before its plan is applied.
     Lost,
-    /// It times out too early, and proposes the plan again.
+    /// The leader times out too early, and proposes the plan again.
     Twice,
-    /// It decides on a view that is this number of rounds old.
+    /// The leader decides on a view that is this number of rounds old.
     Behind(usize),
     /// No agent reports in this round.
     Deaf,
@@ -55,7 +55,7 @@ const NOWHERE: &str = "nowhere";
 #[derive(Debug, Clone, Copy)]
 struct Case {
     replicas: u32,
-    /// The zones to which its tasks are restricted, before and after.
+    /// The zones that the tasks are restricted to, before and after the update.
     zones: (Option<&'static str>, Option<&'static str>),
     update: UpdatePolicy,
     rollback: UpdatePolicy,
@@ -195,7 +195,7 @@ impl World {
     }
 
     /// A leader decides on `view` and proposes the plan `times` times. Returns whether there was anything to do,
-    /// and when the leader wants to look again.
+    /// and the time of the next wake-up.
     fn round_on(
         &mut self,
         view: &View,
@@ -212,8 +212,8 @@ impl World {
         (!plan.changes.is_empty(), plan.wake_at())
     }
 
-    /// Checks two limits. The first is on the number of slots that are being updated. The second is on the number
-    /// of slots that have no running task although none of their tasks failed.
+    /// Checks two limits. The first limits the number of slots that are being updated. The second limits the
+    /// number of slots that have no running task although no task in the slot has failed.
     fn check(&self, view: &View) {
         let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
         for task in view.tasks_of(self.web) {

@@ -1,4 +1,4 @@
-//! Slots whose data is on one node: their tasks either run on that node, or wait and report why.
+//! Slots whose data is on one node. The tasks of such a slot either run on that node, or wait and report why.
 
 use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;

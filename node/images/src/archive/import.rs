@@ -103,7 +103,7 @@ impl Images {
     }
 }
 
-/// The digest of an uncompressed archive; an error if it is not an archive.
+/// The digest of an uncompressed archive; an error if `input` is not an archive.
 fn digest_of(input: impl Read + Send) -> io::Result<Digest> {
     let mut members = Members::new(Hashed { input: inflate(input)?, hasher: Hasher::new() });
     let mut count = 0;

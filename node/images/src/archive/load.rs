@@ -1,7 +1,7 @@
 //! Reads archives of images: OCI layouts, and both formats of `docker save`.
 //!
-//! An archive is read as a stream, and its list of images may be the last file. Each file is therefore stored as a
-//! blob first, and the list is resolved afterwards.
+//! An archive is read as a stream, and the list of images may be the archive's last file. Each file is therefore
+//! stored as a blob first, and the list is resolved afterwards.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -51,7 +51,8 @@ struct Stored {
 #[derive(Debug, Default)]
 struct Received {
     files: BTreeMap<PathBuf, Stored>,
-    /// If several images share a layer, old versions of Docker store it once and write links for the other copies.
+    /// If several images share a layer, old versions of Docker store the layer once and write links for the other
+    /// copies.
     links: BTreeMap<PathBuf, PathBuf>,
     lists: BTreeMap<&'static str, Vec<u8>>,
 }
@@ -167,8 +168,8 @@ impl Images {
         if let Some(digest) = expected {
             lease.add(digest);
             if self.blobs().size(digest) == Some(size) {
-                // The blob is already stored. This file is named after the blob's digest, so the content is the
-                // same.
+                // The blob is already stored. The file in the archive is named after the same digest, so its
+                // content need not be stored again.
                 received.files.insert(path, Stored { digest, size, is_gzip: false });
                 return Ok(());
             }

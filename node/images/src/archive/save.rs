@@ -28,7 +28,7 @@ impl Images {
             blobs.extend(self.parts(digest));
             entries.push(self.entry(name, digest)?);
             // The list for older Docker versions supports only one platform per image, so an image may have no
-            // entry there.
+            // entry in that list.
             docker.extend(self.old_entry(name, digest));
         }
         let blobs: Vec<_> = blobs

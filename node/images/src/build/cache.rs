@@ -39,8 +39,8 @@ impl Images {
         fs::write(self.steps().join(key.hex()), swarm_file::with_checksum(&text))
     }
 
-    /// Removes the steps that were last used before `before`, or all steps if it is `None`. Also removes the
-    /// layers that only those steps need.
+    /// Removes the steps that were last used before `before`, or all steps if `before` is `None`. Also removes the
+    /// layers that only the removed steps need.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -53,8 +53,8 @@ impl Images {
         self.free_parts(&parts)
     }
 
-    /// Removes the steps that were last used before `before`; all steps if it is `None`. Returns the blobs and
-    /// layers of the remaining steps.
+    /// Removes the steps that were last used before `before`, or all steps if `before` is `None`. Returns the
+    /// blobs and layers of the remaining steps.
     pub(crate) fn forget_steps(&self, before: Option<SystemTime>) -> Vec<Digest> {
         let mut kept = Vec::new();
         for entry in fs::read_dir(self.steps()).into_iter().flatten().flatten() {

@@ -46,12 +46,12 @@ pub struct Draft {
     pub author: Option<String>,
     /// Its layers, the lowest one first.
     pub layers: Vec<Layer>,
-    /// The time of the image's newest step. It is used as the creation time, so that a fully cached build produces
-    /// the same image again.
+    /// The time of the image's newest step. This time is used as the image's creation time, so that a fully cached
+    /// build produces the same image again.
     created: Option<String>,
     pub(super) history: Vec<Value>,
-    /// For an image that is committed from a container: the container's image, and the commit comment. Images that
-    /// are built on top of this image inherit neither value.
+    /// For an image that is committed from a container: the container's image, and the commit comment. Derived
+    /// images inherit neither value.
     commit: Option<(Digest, String)>,
 }
 
@@ -81,7 +81,7 @@ impl Draft {
         Ok(Self { platform, config, author, layers, created, history, commit: None })
     }
 
-    /// Its configuration as JSON.
+    /// The image's configuration as JSON.
     pub(super) fn write(&self) -> Vec<u8> {
         let diff_ids = self.layers.iter().map(|layer| layer.diff_id).collect();
         let Self { created, platform, config, author, history, .. } = self.clone();
@@ -103,7 +103,7 @@ impl Draft {
         whole.to_string().into_bytes()
     }
 
-    /// Whether it runs on `platform`.
+    /// Whether the image runs on `platform`.
     pub fn is_for(&self, platform: &Platform) -> bool {
         platform.suits(&self.platform).is_some()
     }

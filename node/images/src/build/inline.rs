@@ -1,5 +1,5 @@
-//! The inline cache: the history of a built image names the cache key of each step, so that a build on another
-//! machine can reuse its layers.
+//! The inline cache. The history of a built image records the cache key of each step, so that a build on another
+//! machine can reuse the image's layers.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::Digest;
 
 /// The first word of the history comment that holds a step's key and layer.
 pub(crate) const MARK: &str = "swarm-step ";
-/// Number of digits of the key, and of the layer's digest, that a history comment contains.
+/// A history comment contains this many digits of the key, and of the layer's digest.
 const KEY_DIGITS: usize = 32;
 const LAYER_DIGITS: usize = 12;
 /// Stands for the layer of a step that has changed no file.
@@ -23,7 +23,7 @@ pub struct InlineCache {
 }
 
 impl InlineCache {
-    /// Adds those steps of `image` whose layers are still part of the image. Returns whether there were any.
+    /// Adds each step of `image` whose layer is still part of the image. Returns whether any step was added.
     pub fn add(&mut self, image: &Draft) -> bool {
         let step = |entry: &serde_json::Value| {
             let (key, digits) = entry["comment"].as_str()?.strip_prefix(MARK)?.split_once(' ')?;
@@ -41,7 +41,8 @@ impl InlineCache {
         has_steps
     }
 
-    /// Whether one of the images begins with all the steps of `draft`, including those that change only settings.
+    /// Whether the history of one of the images begins with all the steps of `draft`, including steps that change
+    /// only settings.
     pub fn has_history_of(&self, draft: &Draft) -> bool {
         self.histories.iter().any(|history| history.starts_with(&draft.history))
     }

@@ -21,7 +21,7 @@ use crate::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_MANIFEST};
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, Images, Platform, Reference, Root};
 
-/// One build's handle to the store. It holds a lease on all images and layers that it returns.
+/// One build's handle to the store. The handle holds a lease on every image and layer that its methods return.
 #[derive(Debug)]
 pub struct Workspace {
     images: Images,

@@ -22,7 +22,7 @@ pub struct LayerWriter<'a> {
 
 impl<'a> LayerWriter<'a> {
     pub(super) fn new(blobs: &'a Blobs, lease: &'a Mutex<Lease>) -> Result<Self, Error> {
-        // The default level is much slower, and makes the layer only slightly smaller.
+        // Use fast compression. The default level is much slower, and makes the layer only slightly smaller.
         let packer = GzEncoder::new(blobs.writer()?, Compression::fast());
         Ok(Self { packer, hasher: Hasher::new(), lease })
     }

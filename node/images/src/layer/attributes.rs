@@ -1,5 +1,5 @@
-//! Owner, mode, time and extended attributes of a file. They are set in a fixed order. The owner comes first,
-//! because changing the owner clears set-user-ID bits and capabilities.
+//! Owner, mode, time and extended attributes of a file. The attributes are set in a fixed order. The owner comes
+//! first, because changing the owner clears set-user-ID bits and capabilities.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -15,7 +15,7 @@ use super::tar::Member;
 const XATTR_MAX: usize = 64 << 10;
 
 /// The attribute with the checksum of a file's content. overlayfs hides the attribute from containers, and does
-/// not copy it to their writable layers.
+/// not copy the attribute to a container's writable layer.
 const SUM: &[u8] = b"trusted.overlay.swarm";
 
 /// Stores the CRC-32C of the file's content. If the file system cannot store the attribute, the file gets no
@@ -48,9 +48,8 @@ pub struct Attributes {
     xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Whether an extended attribute belongs to the file itself, rather than to the machine or file system that the
-/// file came from. The attributes of overlayfs are excluded, because they would change the meaning of other
-/// layers.
+/// Whether an extended attribute belongs to the file itself, rather than to the original machine or file system.
+/// The attributes of overlayfs are excluded, because they would affect how other layers are merged.
 fn is_taken(name: &[u8]) -> bool {
     name == b"security.capability"
         || name.starts_with(b"user.") && !name.starts_with(b"user.overlay.")
@@ -94,7 +93,7 @@ impl Attributes {
     /// Adds the extended attributes of the open file.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// When the attributes cannot be read.
     pub fn with_xattrs(mut self, file: impl AsFd) -> Result<Self, Errno> {
         // Most files have no extended attributes, so they need no buffers.
         match flistxattr_query(&file) {

@@ -1,8 +1,8 @@
 //! Finds the directories for the members of an archive: resolves links, and creates missing directories.
 //!
 //! A layer may omit directories that exist in the lower layers, or refer to files through links in the lower
-//! layers. The unpacked content of such a layer depends on the lower layers, so it cannot be shared with other
-//! images.
+//! layers. The unpacked content of such a layer depends on the lower layers, so that content cannot be shared with
+//! other images.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsString;
@@ -20,7 +20,7 @@ use super::attributes::Attributes;
 use super::lower_layers::{Found, LowerLayers, OPAQUE, open};
 use crate::Error;
 
-/// Maximum depth of nested directories. Removing them needs an open file per level.
+/// Maximum depth of nested directories. The limit is needed because removing a tree takes one open file per level.
 pub const DEPTH_MAX: usize = 250;
 /// Maximum number of links in the path of a directory, as in the kernel.
 const LINKS_MAX: usize = 40;
@@ -29,8 +29,8 @@ const LINKS_MAX: usize = 40;
 /// complete.
 const PATHS_MAX: usize = 64 << 20;
 
-/// An open directory of the layer. New entries change its modification time, so dropping this value restores the
-/// time.
+/// An open directory of the layer. New entries change the directory's modification time, so dropping this value
+/// restores the intended time.
 #[derive(Debug)]
 pub(super) struct Directory {
     pub(super) dir: OwnedFd,
@@ -75,7 +75,7 @@ pub(super) struct Directories {
     depends: bool,
 }
 
-/// Why there is no such directory.
+/// Why a directory could not be opened or created.
 pub(super) enum Nowhere {
     /// The layer is invalid.
     Refused(String),
@@ -160,8 +160,8 @@ impl Directories {
         self.below.find(path)
     }
 
-    /// Resolves the links in a directory's path, as a container would. With `make`, missing directories are
-    /// created to match those in the lower layers.
+    /// Resolves the links in a directory's path, as a container would. With `make`, each missing directory is
+    /// created to match the same directory in the lower layers.
     pub(super) fn resolve(&mut self, path: &Path, make: bool) -> Result<PathBuf, Nowhere> {
         let mut ahead: VecDeque<OsString> = names(path).collect();
         let (mut real, mut links) = (PathBuf::new(), 0);

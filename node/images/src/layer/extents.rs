@@ -1,7 +1,7 @@
-//! Sparse files: an archive omits their zeros, and lists where the remaining parts belong.
+//! Sparse files. An archive omits the holes of such a file, and lists the offsets of the remaining parts.
 //!
-//! GNU tar has four formats for this list. This module reads two of them. One is the default format, which stores
-//! the list in the header. The other is PAX version 1.0, which other programs also write.
+//! GNU tar has four formats for this list, and this module reads two. The first is the default format, which
+//! stores the list in the header. The second is PAX version 1.0, which other programs also write.
 
 use std::io::{self, Read};
 

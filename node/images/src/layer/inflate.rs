@@ -1,4 +1,4 @@
-//! Decompresses layers and archives. The first bytes determine the format, not a name or media type.
+//! Decompresses layers and archives. The format is detected from the first bytes, not from a name or media type.
 
 use std::io::{self, BufReader, Cursor, Read};
 
@@ -78,7 +78,7 @@ impl<R: Read> Frames<R> {
         Ok(false)
     }
 
-    /// Verifies a fully read frame against its checksum, if it has one.
+    /// Verifies a fully read frame, if the frame has a checksum.
     fn verify(&self) -> io::Result<()> {
         let told = self.decoder.get_checksum_from_data();
         if told.is_some() && told != self.decoder.get_calculated_checksum() {

@@ -21,7 +21,7 @@ pub(super) struct Found {
 }
 
 impl Found {
-    /// Opens `path`. Only its last part may be a symbolic link. `None` if it does not exist.
+    /// Opens `path`. Only the last component may be a symbolic link. `None` if the path does not exist.
     pub(super) fn open(root: &OwnedFd, path: &Path) -> Result<Option<Self>, Errno> {
         match open(root, path, OFlags::PATH | OFlags::NOFOLLOW) {
             Ok(file) => {
@@ -37,7 +37,7 @@ impl Found {
         FileType::from_raw_mode(self.stat.st_mode)
     }
 
-    /// Whether it is a whiteout, which hides this name in the lower layers.
+    /// Whether this entry is a whiteout, which hides the same name in the lower layers.
     pub(super) fn is_whiteout(&self) -> bool {
         self.kind() == FileType::CharacterDevice && self.stat.st_rdev == 0
     }
@@ -70,7 +70,7 @@ pub fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno
 pub(crate) struct LowerLayers(pub(crate) Vec<PathBuf>);
 
 impl LowerLayers {
-    /// Finds `path` in these layers. Like [`Found::open`], it follows no link.
+    /// Finds `path` in these layers. Like [`Found::open`], this function follows no link.
     pub(super) fn find(&self, path: &Path) -> Result<Option<Found>, Errno> {
         let mut layers = Vec::new();
         for layer in &self.0 {
@@ -86,8 +86,8 @@ impl LowerLayers {
             for layer in layers {
                 let Some(found) = Found::open(&layer, &prefix)? else { continue };
                 if found.is_whiteout() || found.kind() != FileType::Directory {
-                    // This entry hides the layers below it. It is visible only if no layer above has a directory
-                    // here.
+                    // This entry hides the same path in all lower layers. The entry itself is visible only if no
+                    // higher layer has a directory at this path.
                     if seen.is_empty() && !found.is_whiteout() {
                         top = Some(found);
                     }

@@ -36,13 +36,13 @@ use crate::{Digest, Error};
 
 /// Size of the chunks that the threads pass to each other.
 const PART: usize = 256 << 10;
-/// Maximum number of queued parts.
+/// Maximum number of queued chunks.
 const PARTS: usize = 8;
 
 type Part = Arc<Vec<u8>>;
 
-/// Unpacks a layer into the empty directory `into`, on top of the layers `below`. `layer` is the digest of its
-/// uncompressed content. At least `reserve` bytes of the disk stay free.
+/// Unpacks a layer into the empty directory `into`, on top of the layers `below`. `layer` is the digest of the
+/// layer's uncompressed content. At least `reserve` bytes of the disk stay free.
 ///
 /// # Errors
 /// After an error, the directory contains part of the layer and must be removed.
@@ -99,8 +99,8 @@ pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Res
     if contents.members == 0 {
         return Err(damaged(io::Error::other("it is empty")));
     }
-    // Read to the end, because the compression format's checksums come last. A complete archive has at least one
-    // more block at this point.
+    // Read to the end, because the compression format's checksums come last. A complete archive still has at least
+    // one closing block here, so an empty rest means that the archive is truncated.
     match tree::drain(members.into_inner()).map_err(damaged)? {
         0 => Err(damaged(io::Error::other("it is truncated"))),
         _rest => Ok(()),
@@ -135,7 +135,7 @@ fn digest(parts: &Receiver<Part>) -> Digest {
     hasher.finish()
 }
 
-/// The parts from the other thread.
+/// The chunks that arrive from the decompressing thread.
 struct Parts {
     parts: Receiver<Part>,
     part: Part,

@@ -41,7 +41,7 @@ pub(crate) struct Member {
     pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether this is a sparse file, whose holes are omitted from the content.
     pub(crate) is_sparse: bool,
-    /// The parts of a sparse file. `None` if the format of their list is not supported.
+    /// The parts of a sparse file. `None` if the list of parts has an unsupported format.
     pub(crate) extents: Option<Extents>,
 }
 
@@ -62,7 +62,7 @@ struct Extensions {
     sparse_size: Option<u64>,
 }
 
-/// Iterates over the members of an archive. It also acts as a reader for the current member's content.
+/// Iterates over the members of an archive, and also acts as a reader for the current member's content.
 #[derive(Debug)]
 pub(crate) struct Members<R> {
     input: R,
@@ -146,7 +146,7 @@ impl<R: Read> Members<R> {
         if block.iter().all(|byte| *byte == 0) {
             return Ok(None);
         }
-        // The checksum is computed as if its own field contained spaces.
+        // The checksum is computed as if the checksum field contained spaces.
         let sum = |bytes: &[u8]| bytes.iter().map(|byte| u32::from(*byte)).sum::<u32>();
         let sum = sum(&block[..148]) + 8 * u32::from(b' ') + sum(&block[156..]);
         if header.cksum().ok() != Some(sum) {

@@ -100,7 +100,7 @@ fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
     let deep = "d/".repeat(48);
     let mut nested = Tar::new();
     for at in 0..6 {
-        // The target of each link begins with the previous link, and is as long as a header permits.
+        // The target of each link begins with the name of the previous link, and is as long as a header permits.
         let below = if at == 0 { String::new() } else { format!("l{}/", at - 1) };
         nested = nested
             .dir(&format!("{below}{deep}"))
@@ -200,8 +200,8 @@ fn an_archive_inside_an_archive_stays_a_file() {
     if !is_root() {
         return;
     }
-    // If there are two sizes, the one in the PAX header wins. That size also determines where the next entry
-    // begins.
+    // If there are two sizes, the size in the PAX header takes precedence. That size also determines where the
+    // next entry begins.
     let inner = Tar::new().file("smuggled", "x").bytes();
     let size = inner.len().to_string();
     let archive =

@@ -1,7 +1,8 @@
 //! Writes the members of an archive into a directory, either as a layer in overlayfs form or as plain files.
 //!
 //! In a layer, a deleted file becomes a character device 0/0, and an emptied directory gets the opaque attribute.
-//! The kernel confines every path lookup to the target directory, so neither links nor names can escape from it.
+//! The kernel confines every path lookup to the target directory, so neither links nor names can escape from that
+//! directory.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -37,7 +38,8 @@ const MEMBERS_MAX: u64 = 10_000_000;
 /// The kind of an archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// The layer with this digest: some names and devices delete files of the layers below.
+    /// The layer with this digest. In a layer, whiteout names and whiteout devices delete files of the lower
+    /// layers.
     Layer(Digest),
     /// Files without any special meaning.
     Files,
@@ -61,9 +63,9 @@ pub(crate) struct Contents {
     pub(crate) members: u64,
     /// Mode, user and group of `/`, if the archive contains it.
     pub(crate) root: Option<(u32, u32, u32)>,
-    /// Whether it hides all layers below it.
+    /// Whether the layer hides all lower layers.
     pub(crate) is_opaque: bool,
-    /// Whether its content depends on the layers below.
+    /// Whether the unpacked content depends on the lower layers.
     pub(crate) depends: bool,
 }
 
@@ -220,8 +222,8 @@ impl Tree {
         Ok(path)
     }
 
-    /// Creates an entry; replaces an earlier one with the same name. Returns whether the replaced entry was a
-    /// whiteout.
+    /// Creates an entry, and replaces any earlier entry with the same name. Returns whether the replaced entry was
+    /// a whiteout.
     fn make(
         &mut self,
         spot: &Spot<'_>,
@@ -277,8 +279,8 @@ impl Tree {
         let deleted = OsStr::from_bytes(deleted);
         let dir = &spot.place.dir;
         match mknodat(dir, deleted, FileType::CharacterDevice, Mode::empty(), 0) {
-            // The layer already has an entry with that name. If that entry is a directory, overlayfs would merge
-            // it with the deleted directory in the lower layers, so mark it as opaque.
+            // The layer already has an entry with that name. If that entry is a directory, mark it as opaque.
+            // Otherwise, overlayfs would merge the entry with the deleted directory in the lower layers.
             Err(Errno::EXIST) => match self.places.hide(&spot.place.path.join(deleted)) {
                 Err(Errno::NOTDIR | Errno::LOOP) => Ok(()),
                 hidden => hidden.map_err(|error| self.failed(spot.shown, error)),
@@ -454,7 +456,8 @@ impl Tree {
     }
 }
 
-/// Reads the data after the last member, because digests and checksums cover it too. Returns its length.
+/// Reads the data after the last member, because digests and checksums also cover that data. Returns the number of
+/// bytes read.
 pub(super) fn drain(mut rest: impl Read) -> io::Result<u64> {
     io::copy(&mut rest, &mut io::sink())
 }

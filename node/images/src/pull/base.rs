@@ -72,7 +72,7 @@ impl Images {
     }
 
     /// Gives a downloaded base image its name, as a pull does. An image for another platform gets no name, because
-    /// no container could start from it.
+    /// no container could start from that image.
     ///
     /// # Errors
     /// Errors of the disk.

@@ -89,7 +89,8 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Makes one download attempt. If the content does not match the expected digest, returns its actual digest.
+    /// Makes one download attempt. If the content does not match the expected digest, returns the content's actual
+    /// digest.
     async fn download(
         &self,
         arrival: &Arc<Arrival>,

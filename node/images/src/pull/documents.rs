@@ -17,7 +17,7 @@ pub(super) enum Kind {
 }
 
 impl Job<'_> {
-    /// Asks all sources for a manifest. If all of them refuse, the registry's response is returned.
+    /// Asks all sources for a manifest. If every source refuses, the registry's response is returned.
     pub(super) async fn ask_for_manifest(
         &self,
         reference: &str,
@@ -129,7 +129,7 @@ impl Job<'_> {
         Images::defaults_of(config, &self.read_document(Kind::Configuration, config).await?)
     }
 
-    /// Reads a document from the local store. If it is not there, fetches it without storing it.
+    /// Reads a document from the local store. A missing document is fetched, but not stored.
     pub(super) async fn read_document(&self, kind: Kind, digest: Digest) -> Result<Vec<u8>, Error> {
         let what = match kind {
             Kind::Manifest => "manifest",
@@ -167,7 +167,7 @@ impl Job<'_> {
         Err(last.expect("the registry is one of the places"))
     }
 
-    /// Gets a document from another node; `None` if it is incomplete or wrong.
+    /// Gets a document from another node; `None` if the received document is incomplete or wrong.
     async fn ask_source(&self, source: &dyn Source, digest: Digest) -> Option<Vec<u8>> {
         let read = async {
             let mut chunks = source.read(digest, 0).await.ok()?;

@@ -53,8 +53,8 @@ impl Follow {
         let path =
             if step == Step::Whole { blobs.path(self.digest) } else { blobs.partial(self.digest) };
         match File::open(path) {
-            // The download has ended since `step` was read, and the file has been renamed. The next step shows the
-            // result.
+            // The download has ended since `step` was read, and the file has been renamed. The next value of
+            // `step` tells how the download ended.
             Err(error) if error.kind() == io::ErrorKind::NotFound && step != Step::Whole => {
                 Ok(false)
             }

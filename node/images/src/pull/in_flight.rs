@@ -10,13 +10,13 @@ use crate::Digest;
 /// The state of a blob's download.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It has not started.
+    /// The download has not started.
     Waiting,
     /// The download is in progress. Contains the size of the partial file.
     Growing(u64),
-    /// It is complete and stored.
+    /// The blob is complete and stored.
     Whole,
-    /// It ended early. Another pull may continue it.
+    /// The download ended early. Another pull may resume it.
     Broken,
 }
 
@@ -49,7 +49,8 @@ impl Arrivals {
     }
 }
 
-/// A guard. If it is dropped before the blob is complete, it tells all readers that the download has ended early.
+/// A guard. If the guard is dropped before the blob is complete, all readers are told that the download has ended
+/// early.
 #[derive(Debug)]
 pub(super) struct Unfinished(pub(super) Arc<Arrival>);
 

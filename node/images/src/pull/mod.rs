@@ -41,7 +41,7 @@ pub struct Pull {
     pub login: Login,
     /// Other sources of blobs, which are asked before the registry.
     pub sources: Vec<Arc<dyn Source>>,
-    /// The name by which the other sources know this node ([`Source::name`]).
+    /// This node's name, as the other sources know it ([`Source::name`]).
     pub own_name: String,
     /// Called with the progress of each blob. It must not block.
     pub progress: Option<Arc<dyn Fn(Progress) + Send + Sync>>,
@@ -132,7 +132,7 @@ impl Images {
     /// be called concurrently: shared parts are downloaded once.
     ///
     /// # Errors
-    /// Why the pull failed. Downloaded parts are kept, and the next pull continues from there.
+    /// Why the pull failed. Downloaded parts are kept, and the next pull resumes the download.
     ///
     /// # Cancel safety
     /// The same as after an error.
@@ -169,14 +169,14 @@ impl Images {
             missing.iter().map(|layer| job.blob("layer", layer).boxed()).collect();
         let fetched = stream::iter(fetches).buffer_unordered(AT_ONCE);
         let fetched: Result<Vec<()>, Error> = fetched.try_collect().await;
-        // If a download failed, dropping the arrivals also stops the unpacking.
+        // If a download failed, dropping `arrivals` also stops the unpacking.
         drop(arrivals);
         let unpacked = joined(unpacking).await;
         let (images, name) = (self.clone(), name.clone());
         blocking(move || {
             fetched.map_err(|error| images.measured(digest, error))?;
-            // Unpacking may have failed only because another pull resumed the download and the reader did not
-            // notice. Unpack the image again to cover that case.
+            // All downloads succeeded, so a failed unpacking gets a second try. The first try may have failed only
+            // because the reader did not notice that another pull had resumed a download.
             if unpacked.is_err() {
                 images.image(digest)?;
             }

@@ -5,8 +5,8 @@ use crate::scrub::Damage;
 use crate::{Error, Images};
 
 impl Images {
-    /// Unpacks a damaged layer again, from the local blob or from any of the sources in `how`. Tasks that run on
-    /// the damaged layer keep using it until they end.
+    /// Unpacks a damaged layer again, from the local blob or from any of the sources in `how`. Running tasks keep
+    /// using the damaged layer until they end.
     ///
     /// # Errors
     /// When the layer cannot be replaced. The damaged layer stays in use.

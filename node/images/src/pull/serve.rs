@@ -1,4 +1,4 @@
-//! Sends blobs to other nodes, including those that are still arriving.
+//! Sends blobs to other nodes, including blobs that are still being downloaded.
 
 use std::io::{self, Read as _};
 
@@ -13,7 +13,7 @@ use crate::{Digest, Images};
 const PART: usize = 128 << 10;
 
 impl Images {
-    /// How much of a blob this node has; other nodes see it through a [`super::Source`].
+    /// How much of a blob this node has. Other nodes get this value through a [`super::Source`].
     pub fn held(&self, digest: Digest) -> Held {
         if self.blobs().size(digest).is_some() {
             return Held::Whole;

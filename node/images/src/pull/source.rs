@@ -30,13 +30,13 @@ pub type Chunks = BoxStream<'static, io::Result<Bytes>>;
 pub enum Held {
     /// Nothing.
     Nothing,
-    /// A part of it; the source is still receiving the rest.
+    /// The source has a part of the blob, and is still receiving the rest.
     Part,
     /// All of it.
     Whole,
 }
 
-/// Another source of blobs. It need not be trusted, because its data is verified.
+/// Another source of blobs. A source need not be trusted, because its data is verified.
 pub trait Source: Debug + Send + Sync {
     /// The source's name, which is the id of its node. The name must be unique, and the same on all nodes.
     fn name(&self) -> &str;
@@ -56,9 +56,9 @@ fn rank(digest: Digest, name: &str) -> Reverse<Digest> {
     Reverse(Digest::of(&[digest.as_bytes(), name.as_bytes()].concat()))
 }
 
-/// The sources for a blob, the best one first. An empty result means that this node, named `own`, should ask the
-/// registry. If another node is responsible for the download and is responding, waits up to `patience` for that
-/// node.
+/// The sources for a blob, the best source first. `own` is the name of this node. An empty result means that this
+/// node should ask the registry. If another node is responsible for the download and is responding, waits up to
+/// `patience` for that node.
 pub(super) async fn choose(
     sources: &[Arc<dyn Source>],
     own: &str,
@@ -77,8 +77,8 @@ pub(super) async fn choose(
             let is_before = *rank < own;
             match held.ok().flatten() {
                 Some(Held::Whole) => whole.push(Arc::clone(source)),
-                // Read a partial blob only from a higher-ranked node. Two nodes that read from each other would
-                // wait forever.
+                // Read a partial blob only from a higher-ranked node. Otherwise, two nodes could read from each
+                // other and wait forever.
                 Some(Held::Part) if is_before => parts.push(Arc::clone(source)),
                 Some(Held::Nothing) if is_before && source.is_pulling() => is_next = false,
                 Some(Held::Part | Held::Nothing) | None => {}

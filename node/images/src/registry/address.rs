@@ -23,8 +23,8 @@ fn is_loopback(host: &str) -> bool {
 }
 
 impl Address {
-    /// The server of a registry as written in image names. It uses plain HTTP if `is_plain` is set or its address
-    /// is a loopback address.
+    /// The server of a registry, given the registry's name as written in image names. Plain HTTP is used if
+    /// `is_plain` is set or the server has a loopback address.
     pub(super) fn of_registry(registry: &str, is_plain: bool) -> Option<Self> {
         let server = if registry == DOCKER_HUB.0 { DOCKER_HUB.1 } else { registry };
         let uri: Uri = format!("https://{server}/").parse().ok()?;

@@ -1,8 +1,8 @@
 //! The images that a registry is known to have, because the registry has sent their manifests to this process.
 //!
-//! The name table cannot provide this information: a pulled image may have come from another node and not exist in
-//! any registry. The set is kept only in memory. A restarted daemon may therefore keep more compressed layers than
-//! necessary, but it never removes a layer that it cannot download again.
+//! The name table cannot provide this information, because a pulled image may have come from another node and may
+//! not exist in any registry. The set is kept only in memory. A restarted daemon may therefore keep more
+//! compressed layers than necessary, but never removes a layer that cannot be downloaded again.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! Logins for registries, including those that `docker login` has stored. Credential helpers are in `helper`.
+//! Logins for registries, including the logins that `docker login` has stored. Credential helpers are in `helper`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,7 +36,7 @@ impl From<Option<Credentials>> for Login {
     }
 }
 
-/// A login for one registry. [`fmt::Debug`] does not show it.
+/// A login for one registry. [`fmt::Debug`] does not show the login.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credentials {
     /// A user and a password, or a token in place of the password.

@@ -1,5 +1,5 @@
-//! Downloads a file for a build. It uses the same proxies and certificate authorities as pulls, and sends no
-//! login.
+//! Downloads a file for a build. The download uses the same proxies and certificate authorities as pulls, and
+//! sends no login.
 
 use std::io;
 

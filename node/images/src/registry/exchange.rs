@@ -1,4 +1,4 @@
-//! One HTTP request and its response, on a connection of their own.
+//! One HTTP request and its response, on a dedicated connection.
 //!
 //! The future that waits for the response also drives the connection. Dropping the future cancels the request and
 //! closes the connection.

@@ -58,8 +58,8 @@ impl Session {
         }
     }
 
-    /// Requests a blob starting at byte `offset`. The response may start earlier, so its actual start position is
-    /// returned as well.
+    /// Requests a blob starting at byte `offset`. The response may start at an earlier offset, so the actual
+    /// offset is returned as well.
     pub(crate) async fn blob(&self, digest: Digest, offset: u64) -> Result<(u64, Body), Error> {
         let range = (offset > 0).then(|| (RANGE, format!("bytes={offset}-")));
         let asked = self.get(&format!("blobs/{digest}"), range.into_iter().collect())?;

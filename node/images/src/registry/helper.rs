@@ -98,8 +98,8 @@ mod tests {
         "#;
         let text = dir.path().join("text");
         fs::write(&text, script).unwrap();
-        // Let another process write the program file. If this process wrote it, a fork could still hold the file
-        // open for writing, and executing it would fail.
+        // Let another process write the program file. If this process wrote the file, a forked child could still
+        // hold the file open for writing, and executing the file would then fail.
         let mut copy = std::process::Command::new("install");
         assert!(copy.args(["-m", "755"]).args([&text, &program]).status().unwrap().success());
         let ask = async |server: &str, seconds| {

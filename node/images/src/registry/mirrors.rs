@@ -10,7 +10,7 @@ use super::address::Address;
 type Find = dyn Fn(&str) -> Vec<String> + Send + Sync;
 
 /// Finds the mirrors of a registry: `docker.io` → `https://mirror.example`. The mirrors are tried in order, before
-/// the registry. A registry uses plain HTTP if it is listed as its own mirror with `http://`.
+/// the registry. To use plain HTTP for a registry, list the registry as its own mirror with `http://`.
 #[derive(Clone)]
 pub struct Mirrors(Arc<Find>);
 

@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::Digest;
 
-/// The verifier's name for the error that it reports if a server presents a CA certificate as its own.
+/// The name of the error that the verifier reports if a server uses a CA certificate as its server certificate.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
 /// Reads the authorities. Blocks on the disk.
@@ -74,7 +74,7 @@ pub(super) fn explained(error: io::Error) -> io::Error {
     }
 }
 
-/// Verifies certificates as usual, but also lets a server present a trusted CA certificate as its own.
+/// Verifies certificates as usual, but also lets a server use a trusted CA certificate as its server certificate.
 /// `openssl req -x509` creates such certificates, and many private registries use them.
 #[derive(Debug)]
 struct Verifier {
@@ -93,7 +93,8 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self.verifier.verify_server_cert(leaf, chain, name, ocsp, now) {
-            // The validity period need not be checked here: the verifier checks it before reporting this error.
+            // The validity period need not be checked here, because the verifier reports this error only after it
+            // has checked the period.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
                 if format!("{why:?}").contains(AUTHORITY) =>
             {

@@ -1,6 +1,6 @@
 //! Blobs: manifests, configurations and compressed layers, each in a file that is named after its digest.
 //!
-//! A file gets that name only once it is complete and durable, and its content matches the digest.
+//! A file gets its final name only once the file is complete and durable, and the content matches the digest.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write};
@@ -17,7 +17,8 @@ use crate::{Digest, Error};
 /// The prefix of partial files that cannot be resumed after a restart.
 const TEMPORARY: &str = "tmp-";
 
-/// Maximum size of a document in which a flipped bit can be corrected. The correction computes one digest per bit.
+/// A flipped bit is corrected only in documents up to this size, because the correction computes one digest per
+/// bit.
 const CORRECTED_MAX: usize = 8 << 10;
 
 /// The folders of blobs.
@@ -48,8 +49,8 @@ pub(super) fn names_in(dir: &Path) -> Result<Vec<String>, Error> {
 }
 
 impl Blobs {
-    /// Opens the directories below `dir`. If they are writable, it also removes partial files that cannot be
-    /// resumed.
+    /// Opens the directories below `dir`. If the directories are writable, also removes partial files that cannot
+    /// be resumed.
     pub(crate) fn open(dir: &Path, reserve: u64, is_read_only: bool) -> Result<Self, Error> {
         let (whole, partial) = (dir.join("blobs/sha256"), dir.join("partial"));
         if is_read_only {
@@ -84,7 +85,7 @@ impl Blobs {
         fs::metadata(self.path(digest)).ok().map(|data| data.len())
     }
 
-    /// Number of bytes of a blob that are stored here, including those of an incomplete download.
+    /// Number of bytes of a blob that are stored here. The bytes of an incomplete download count too.
     pub(crate) fn arrived(&self, digest: Digest) -> u64 {
         let partial = || fs::metadata(self.partial(digest)).map_or(0, |data| data.len());
         self.size(digest).unwrap_or_else(partial)
@@ -127,7 +128,7 @@ impl Blobs {
         Ok(corrected)
     }
 
-    /// Removes a complete blob if its content does not match its digest. Returns whether it did.
+    /// Removes a complete blob if its content does not match its digest. Returns whether the blob was removed.
     pub(crate) fn discard_damaged(&self, digest: Digest) -> bool {
         let path = self.path(digest);
         let mut hasher = Hasher::new();
@@ -173,7 +174,7 @@ impl Blobs {
         Ok(names_in(&self.whole)?.iter().filter_map(|name| Digest::from_hex(name)).collect())
     }
 
-    /// All blobs with their files, including those that are arriving.
+    /// All blobs with their files, including blobs that are still being downloaded.
     pub(crate) fn files(&self) -> Result<Vec<(Digest, PathBuf)>, Error> {
         let mut files = Vec::new();
         for dir in [&self.whole, &self.partial] {
@@ -183,7 +184,7 @@ impl Blobs {
         Ok(files)
     }
 
-    /// Renames a blob's file, so that it can be deleted. Returns its temporary path and its size.
+    /// Renames a blob's file in preparation for its deletion. Returns the file's temporary path and size.
     pub(crate) fn discard(&self, path: &Path) -> Result<(PathBuf, u64), Error> {
         let size = fs::metadata(path).map_or(0, |data| data.len());
         let gone = self.temporary();
@@ -264,7 +265,7 @@ impl BlobWriter<'_> {
 
 impl Drop for BlobWriter<'_> {
     fn drop(&mut self) {
-        // A finished file has been renamed, so this does not remove it.
+        // A finished file has already been renamed, so this call removes only unfinished files.
         drop(fs::remove_file(&self.path));
     }
 }

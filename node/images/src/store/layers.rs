@@ -1,8 +1,8 @@
 //! Unpacked layers: `layers/N/fs` has the files, `layers/N/id` identifies the layer.
 //!
-//! A layer gets its number as soon as it is complete, before it is synced to disk. Until [`Layers::settle`] syncs
-//! the layer, its record holds the id of the current boot. If a record holds the id of another boot, the layer is
-//! not trusted and is unpacked again.
+//! A layer gets its number as soon as the layer is complete, before it is synced to disk. Until [`Layers::settle`]
+//! syncs the layer, the layer's record holds the id of the current boot. A record with another boot id means that
+//! the machine rebooted before the sync. Such a layer is not trusted, and is unpacked again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 pub(crate) struct Record {
     /// The digest of the uncompressed layer.
     pub(crate) diff_id: Digest,
-    /// The digest of the layers below this layer, if its content depends on them.
+    /// The digest of the lower layers, if this layer's content depends on them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     on: Option<Digest>,
     /// Total size of its files.
@@ -38,10 +38,10 @@ pub(crate) struct Record {
     /// Mode, user and group of `/`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) root: Option<(u32, u32, u32)>,
-    /// Whether it hides all layers below it.
+    /// Whether the layer hides all lower layers.
     #[serde(default)]
     pub(crate) is_opaque: bool,
-    /// The boot in which it was written; `None` if it is durable.
+    /// The id of the boot in which the layer was written; `None` if the layer is durable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     boot: Option<String>,
 }
@@ -61,12 +61,12 @@ fn retired(number: u64) -> Digest {
 }
 
 impl Layer {
-    /// Whether it is the layer `diff_id` on top of the layers `on`.
+    /// Whether this is the layer `diff_id` on top of the layers `on`.
     pub(crate) fn is(&self, diff_id: Digest, on: Digest) -> bool {
         self.record.diff_id == diff_id && self.record.on.is_none_or(|own| own == on)
     }
 
-    /// Whether it was damaged, and has been replaced.
+    /// Whether the layer was damaged, and has been replaced.
     pub(crate) fn is_retired(&self) -> bool {
         self.record.diff_id == self.when_retired()
     }
@@ -106,8 +106,8 @@ fn key(diff_id: Digest, on: Option<Digest>) -> Vec<u8> {
 }
 
 impl Layers {
-    /// Opens the directories below `dir`. `read_only` is the reason why they are not writable, or `None` if they
-    /// are writable.
+    /// Opens the directories below `dir`. `read_only` is the reason why the directories are not writable, or
+    /// `None` if they are writable.
     pub(crate) fn open(dir: &Path, reserve: u64, read_only: Option<String>) -> Result<Self, Error> {
         let index = match &read_only {
             Some(_why) => Index::none(),
@@ -175,8 +175,8 @@ impl Layers {
             match self.read(number) {
                 Some(layer) if self.is_trusted(&layer) => found.push(layer),
                 Some(_of_another_boot) => remove_tree(&self.discard(number)?.0),
-                // Keep the layer, because a container may be using it. If it is unused, the next collection
-                // removes it.
+                // Keep the layer, because a container may be using it. If the layer is unused, the next garbage
+                // collection removes it.
                 None => tracing::warn!(
                     number,
                     "a layer's record is damaged: the layer will not be reused"
@@ -334,7 +334,7 @@ impl Layers {
         Ok(())
     }
 
-    /// Hides a damaged layer from images. Garbage collection removes it when no task runs on it.
+    /// Hides a damaged layer from images. Garbage collection removes the layer once no task uses it.
     pub(crate) fn retire(&self, layer: &Layer) -> Result<(), Error> {
         let record = Record { diff_id: retired(layer.number), on: None, ..layer.record.clone() };
         self.describe(layer.number, record)
@@ -367,7 +367,7 @@ impl Layers {
         self.dir.join(number.to_string()).join("id")
     }
 
-    /// Renames a layer, so that it can be deleted. Returns its temporary path and its size.
+    /// Renames a layer in preparation for its deletion. Returns the layer's temporary path and size.
     pub(crate) fn discard(&self, number: u64) -> Result<(PathBuf, u64), Error> {
         let layer = self.read(number);
         let dir = self.dir.join(number.to_string());
@@ -381,7 +381,7 @@ impl Layers {
         Ok((gone, record.bytes))
     }
 
-    /// Folders from earlier processes that were not completed, or not completely removed.
+    /// The folders that earlier processes left unfinished or only partly removed.
     pub(crate) fn leftovers(&self) -> Result<Vec<PathBuf>, Error> {
         let is_left = |name: &String| {
             let number = name.strip_prefix(UNFINISHED).or(name.strip_prefix(REMOVED));

@@ -30,7 +30,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Adds one more digest. Call it before checking whether the data exists.
+    /// Adds one more digest to the lease. Call this function before checking whether the data exists.
     pub(crate) fn add(&mut self, digest: Digest) {
         if self.digests.insert(digest) {
             *self.leases.held().entry(digest).or_default() += 1;

@@ -1,4 +1,5 @@
-//! The names of images. This is the only table here that cannot be rebuilt from files, so it is a journalled map.
+//! The names of images. This is the only table of the store that cannot be rebuilt from files, so it is a
+//! journalled map.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -45,7 +46,7 @@ pub(crate) struct Known {
     /// The name that the image was pulled or loaded under, including the digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<Reference>,
-    /// Whether it came from a registry or another node, or was pushed after it was loaded here.
+    /// Whether the image came from a registry or another node, or was pushed after it was loaded here.
     pub(crate) is_pulled: bool,
 }
 
@@ -129,9 +130,10 @@ impl Names {
             let known = known.get(digest);
             let source = name.as_ref().map(|name| name.pinned(*digest));
             let before = known.and_then(|known| known.source.clone());
-            // An image that counts as pulled keeps its recorded source in two cases. First, a copy by digest does
-            // not show which registry has the image. Second, a short name like `nginx` follows its registry only
-            // while that name is the source, so a pull under a longer name must not replace it.
+            // An image that counts as pulled keeps its recorded source in two cases. The first case is a copy by
+            // digest, because such a copy does not show which registry has the image. The second case is a source
+            // with a short name like `nginx`. A short name follows its registry only while that name is the
+            // recorded source, so a pull under a longer name must not replace the source.
             let is_bare = |name: &Option<Reference>| name.as_ref().is_some_and(Reference::is_bare);
             let stays = known.is_some_and(|known| known.is_pulled)
                 && match way {

@@ -64,7 +64,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Starts a registry that serves the images of `layout` as tags of the repository `app`. If `behaviour`
-    /// returns a reply for a request, that reply replaces the normal one.
+    /// returns a reply for a request, that reply replaces the normal reply.
     pub(crate) fn new(
         layout: &Layout,
         behaviour: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static,

@@ -10,13 +10,14 @@ use super::message::{
     CLASS_INTERNET, Question, TYPE_A, TYPE_AAAA, TYPE_OPTIONS, TYPE_POINTER, TYPE_SERVICE, encoded,
 };
 
-/// TTLs in seconds of positive and of negative answers. Both are short, because a task may start at any moment.
+/// TTLs in seconds of positive and of negative answers. Both TTLs are short, because a task may start at any
+/// moment.
 const TTL: u32 = 5;
 const NEGATIVE_TTL: u32 = 1;
 const TYPE_AUTHORITY: u16 = 6;
-/// The largest message over UDP that is accepted.
+/// The size of the largest UDP message that this server accepts.
 const SIZE: u16 = 1232;
-/// Encoded names for records: a pointer to the name in the question, and the root.
+/// Two encoded names for use in records: a compression pointer to the name in the question, and the root name.
 const ASKED: [u8; 2] = [0xc0, 0x0c];
 const ROOT: [u8; 1] = [0];
 

@@ -49,7 +49,7 @@ pub(super) struct Question {
     /// The name in lower case, without the last dot.
     pub(super) name: String,
     pub(super) wanted: Wanted,
-    /// The question as it was asked, with the header before it.
+    /// The question exactly as the client sent it, including the preceding header.
     pub(super) asked: Vec<u8>,
     /// The longest answer that the client accepts.
     pub(super) longest: usize,
@@ -62,7 +62,7 @@ fn word(message: &[u8], at: usize) -> Option<u16> {
 }
 
 impl Question {
-    /// Reads a message. `None` if it is not one plain question.
+    /// Parses a message. `None` unless the message is a plain query with exactly one question.
     pub(super) fn read(message: &[u8], transport: Transport) -> Option<Self> {
         let word = |at| word(message, at);
         let is_plain = message.get(2)? & (RESPONSE | OPERATION) == 0;
@@ -74,8 +74,8 @@ impl Question {
         if class != CLASS_INTERNET {
             return None;
         }
-        // An OPT record begins with an empty name. Its class field holds the maximum answer size that the client
-        // accepts.
+        // An OPT record begins with an empty name. The record's class field holds the maximum answer size that the
+        // client accepts.
         let options = end + 4;
         let has_options = word(10)? > 0
             && message.get(options) == Some(&0)
@@ -159,7 +159,7 @@ fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
 pub(super) fn refused(message: &[u8]) -> Option<Vec<u8>> {
     const NOT_IMPLEMENTED: u8 = 4;
     let mut answer = message.get(..HEADER)?.to_vec();
-    // Never answer a response: two servers that did so would loop forever.
+    // Never answer a response. Otherwise, two servers could answer each other forever.
     if answer[2] & RESPONSE != 0 {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Limits the concurrent work of a server, and shares it fairly among the clients.
+//! Limits the concurrent work of a server, and shares the capacity fairly among the clients.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A fixed number of permits, and how many of them each client holds.
 ///
-/// A client can hold at most as many permits as stay free for other clients. The first greedy client therefore
-/// gets half of all permits, and the second gets a quarter. 256 permits are enough for nine greedy clients.
+/// A client cannot hold more permits than remain free for other clients. The first greedy client therefore gets
+/// half of all permits, and the second gets a quarter. 256 permits are enough for nine greedy clients.
 #[derive(Debug)]
 pub(super) struct Quota {
     number: usize,

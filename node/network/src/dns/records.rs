@@ -1,6 +1,6 @@
 //! The names of one network, and their records. Pure.
 //!
-//! Several services may share a name or a task. Each key therefore ends with the position of its service in the
+//! Several services may share a name or a task. Each key therefore ends with the position of the service in the
 //! network, so that the entries of one service can be replaced without affecting other services.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ pub(super) struct Names {
     /// `None` if the network has no IPv6.
     pub(super) prefix: Option<Prefix>,
     addresses: Addresses,
-    /// The addresses by the host names of tasks. A service with the same name takes precedence.
+    /// The addresses of tasks, by host name. A service with the same name takes precedence.
     hostnames: Addresses,
     hosts: BTreeMap<(Ipv4Addr, usize), Host>,
 }
@@ -67,7 +67,7 @@ impl Names {
         self.hosts.extend(after.hosts);
     }
 
-    /// The owner of an address. If several services have the address, the last one wins.
+    /// The owner of an address. If several services have the address, the last service is returned.
     pub(super) fn host(&self, address: Ipv4Addr) -> Option<&Host> {
         self.hosts.range((address, 0)..=(address, usize::MAX)).next_back().map(|(_, host)| host)
     }
@@ -122,8 +122,8 @@ fn add(names: &mut Names, domain: &str, at: usize, service: &Service) {
     for task in &service.tasks {
         let slot = task.slot.to_ascii_lowercase();
         names.hosts.insert((task.address, at), host(&format!("{name}.{slot}")));
-        // While a task is being replaced, its slot has two tasks. If one of them is ready, only that task gets the
-        // slot's names.
+        // While a task is being replaced, its slot has two tasks. If only one of the two is ready, only the ready
+        // task gets the slot's names.
         if task.is_ready || !ready.contains(&*task.slot) {
             let hostname = task.hostname.as_ref().map(|it| it.to_ascii_lowercase());
             let hostname = hostname.unwrap_or_else(|| hostname_of(&name, &task.slot));

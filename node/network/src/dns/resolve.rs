@@ -1,4 +1,4 @@
-//! Which names a container can look up, and their records. Pure.
+//! The names that a container can look up, and the records of these names. Pure.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -78,7 +78,7 @@ impl Zone {
 
     /// The answer for the container at `asker`.
     ///
-    /// If a container cannot connect to the outside, its queries are not forwarded upstream, because they could
+    /// If a container cannot connect to the outside, its queries are not forwarded upstream, because a query could
     /// leak data.
     pub(super) fn answer(&self, asker: Ipv4Addr, question: &Question) -> Source {
         let Some(member) = self.members.get(&asker) else { return Source::Unknown };
@@ -125,7 +125,7 @@ impl Zone {
         // No top-level domain is a number, so a name that ends with a number can only be a task that is not
         // running.
         let is_task = name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_ok());
-        // If a network has a name like `cluster.local`, upstream servers cannot know the names below it.
+        // If a network has a name like `cluster.local`, upstream servers cannot know any name in that domain.
         let is_below = |(network, _): (&str, &Names)| {
             network.ends_with(".local")
                 && name.strip_suffix(network).is_some_and(|it| it.ends_with('.'))

@@ -1,4 +1,4 @@
-//! The DNS server of a node's containers, at one address inside their network.
+//! The DNS server for a node's containers. The server listens on one address inside the containers' network.
 //!
 //! Queries for names of the cluster are answered at once. Each other query gets a thread that waits for the
 //! upstream servers.
@@ -54,7 +54,8 @@ impl Server {
         Ok(Self { datagrams, connections, shared, quota: Quota::new(PERMITS) })
     }
 
-    /// Starts the threads that answer. They run in the namespace of the calling thread, which must be the host's.
+    /// Starts the threads that answer queries. The threads run in the network namespace of the calling thread,
+    /// which must be the host's namespace.
     pub(crate) fn start(self) -> io::Result<()> {
         let server = Arc::new(self);
         let of_datagrams = server.clone();
@@ -70,7 +71,7 @@ impl Server {
     fn serve_datagrams(self: &Arc<Self>) {
         let mut buffer = vec![0; QUESTION_MAX];
         loop {
-            // Ignore errors: they only report that an earlier answer did not reach its client.
+            // Ignore errors: an error only reports that an earlier answer did not reach its client.
             let Ok((length, SocketAddr::V4(client))) = self.datagrams.recv_from(&mut buffer) else {
                 continue;
             };

@@ -13,11 +13,11 @@ use super::stream;
 use crate::time::now;
 
 const PORT: u16 = 53;
-/// The host's list of servers, and how many of them the C library uses.
+/// The file that lists the host's DNS servers, and the maximum number of servers that the C library uses.
 const LIST: &str = "/etc/resolv.conf";
 const SERVERS_MAX: usize = 3;
 /// After this time the next server is asked, although the previous server may still answer. If there is only one
-/// server, it is asked again, because packets can get lost.
+/// server, that server is asked again, because packets can get lost.
 const NEXT_AFTER: Duration = Duration::from_millis(450);
 
 /// The servers that this host uses.
@@ -151,7 +151,7 @@ fn by_udp(
     failure
 }
 
-/// Asks the servers over TCP, one after the other. The time until the deadline is divided among them.
+/// Asks the servers over TCP, one after the other. The time until the deadline is divided among the servers.
 fn by_tcp(
     servers: &[SocketAddr],
     question: &Question,

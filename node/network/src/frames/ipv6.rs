@@ -16,7 +16,7 @@ const FRAGMENT: u8 = 44;
 const ICMP: u8 = 58;
 /// Length of the fragment header, and of the header of ICMPv6.
 const SHORT_HEADER: usize = 8;
-/// The flag beside the fragment offset.
+/// The "more fragments" flag, which shares a field with the fragment offset.
 const MORE_FRAGMENTS: usize = 1;
 /// ICMPv6 types below this value are errors. An error is never answered with another error.
 const FIRST_INFORMATIONAL: u8 = 128;
@@ -32,7 +32,8 @@ pub(crate) fn ipv6_addresses(packet: &[u8]) -> Option<(Ipv6Addr, Ipv6Addr)> {
     at(8).zip(at(24)).filter(|_| is_ipv6(packet))
 }
 
-/// The offset of the first header after the options, and the offset of the field that holds that header's type.
+/// Returns two offsets: the start of the first header after the options, and the "next header" field that holds
+/// the type of that header.
 pub(super) fn after_options(packet: &[u8]) -> Option<(usize, usize)> {
     let (mut start, mut next) = (HEADER, NEXT);
     while matches!(*packet.get(next)?, HOP_OPTIONS | DESTINATION_OPTIONS) {
@@ -53,8 +54,8 @@ pub(super) fn pseudo_header(packet: &[u8], start: usize, protocol: u8) -> u16 {
     checksum::fold(checksum::sum(&packet[8..HEADER]) + u32::from(protocol) + length)
 }
 
-/// The ICMPv6 error "packet too big", as if the destination had sent it; `None` if the packet has to be fragmented
-/// instead.
+/// Builds the ICMPv6 error "packet too big", as if the destination had sent the error. `None` if the packet has to
+/// be fragmented instead.
 pub(super) fn too_big(packet: &[u8], most: usize) -> Option<Vec<u8>> {
     const KIND: [u8; 2] = [2, 0];
     let (start, next) = after_options(packet)?;
@@ -76,8 +77,8 @@ pub(super) fn too_big(packet: &[u8], most: usize) -> Option<Vec<u8>> {
     Some(answer)
 }
 
-/// Splits a packet into fragments of at most `most` bytes. The packet may itself be a fragment. If it is not, the
-/// new fragments get the identification `id`.
+/// Splits a packet into fragments of at most `most` bytes. If the packet is itself a fragment, the new fragments
+/// keep its identification. Otherwise, they get the identification `id`.
 pub(super) fn fragments(packet: &[u8], most: usize, id: u32) -> Option<Vec<Vec<u8>>> {
     let (start, next) = after_options(packet)?;
     let (repeated, rest) = packet.split_at(start);

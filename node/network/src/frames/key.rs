@@ -1,12 +1,13 @@
-//! The keys of a ticket. Each key protects a limited number of frames, however long the ticket is in use. Pure.
+//! The keys that are derived from a ticket. Each key protects a limited number of frames, regardless of how long
+//! the ticket is in use. Pure.
 
 use ring::aead::{Algorithm, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
 /// The HKDF context, for domain separation.
 const CONTEXT: &[u8] = b"swarm frames of containers, version 1";
-/// The number of frames per key. With AES-GCM, TLS 1.3 allows 2^24.5 records per key, and its records are larger
-/// (RFC 8446, 5.5).
+/// The number of frames per key. For comparison, TLS 1.3 allows 2^24.5 records per AES-GCM key, and TLS records
+/// are larger than frames (RFC 8446, 5.5).
 pub(super) const EPOCH: u64 = 1 << 24;
 
 /// Derives the keys, and remembers the newest one.

@@ -1,8 +1,8 @@
-//! Messages that two data planes exchange to measure the path between them. The messages are sent as frames. Pure.
+//! Messages that two data planes exchange to measure their network path. The messages are sent as frames. Pure.
 
 use super::packet::OFFLOAD_LENGTH;
 
-/// Values of the first byte that mark a probe or an answer instead of a packet.
+/// Values of a frame's first byte. These values mark the frame as a probe or an answer rather than a packet.
 const PROBE: u8 = 0x40;
 const ANSWER: u8 = 0x41;
 /// Length of a message.

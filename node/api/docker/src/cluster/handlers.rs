@@ -43,8 +43,9 @@ fn address(info: &Info) -> Result<SocketAddr, Error> {
     info.node_addr.parse().map_err(invalid)
 }
 
-/// The swarm's record, and the info of this node. The record is read first and through the leader, which brings
-/// the local replica up to date. A replica that is still catching up could count too few nodes.
+/// The swarm's record, and the info of this node. The record is read first, because that read goes through the
+/// leader and so brings the local replica up to date. Otherwise, the info could count too few nodes while the
+/// replica is catching up.
 async fn current(node: &Node) -> Result<(Stored, Info), Error> {
     let stored = Stored::read(node, false).await?;
     Ok((stored, node.get("/v1/info", &[]).await?))

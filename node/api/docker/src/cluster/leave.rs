@@ -1,6 +1,6 @@
 //! The effects of `docker swarm leave --force` on a cluster of one node.
 //!
-//! Each step is safe to repeat, so a second request completes one that was interrupted.
+//! Each step is safe to repeat, so a second request completes the work of an interrupted request.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(super) fn require_one_node(info: &Info) -> Result<(), Error> {
 /// # Errors
 /// When the node refuses, or another node has joined.
 pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
-    // Replace the tokens first. A client that may not replace them then fails before anything is removed.
+    // Replace the tokens first, so that a client without permission to do so fails before anything is removed.
     for role in ["worker", "manager"] {
         node.post::<TokenAnswer>(&format!("/v1/tokens/{role}/rotate"), &[], &()).await?;
     }

@@ -30,7 +30,7 @@ impl Pool {
         Self { ranges: vec![POOL], size: PREFIX }
     }
 
-    /// The pool of a request. No ranges and the size 0 select Docker's defaults.
+    /// The pool that a request specifies. Empty `ranges` and a `size` of 0 select Docker's defaults.
     ///
     /// # Errors
     /// When a range is invalid, or smaller than its subnets.
@@ -50,8 +50,8 @@ impl Pool {
         Ok(Self { ranges, size })
     }
 
-    /// A subnet that overlaps none of `taken` and contains no address of `nodes`. The cluster's own range comes
-    /// first, because few sites use it.
+    /// Chooses a subnet that overlaps none of `taken` and contains no address of `nodes`. The cluster's own range
+    /// is tried first, because few local networks use that range.
     pub(crate) fn choose(&self, taken: &[Subnet], nodes: &[Ipv4Addr]) -> Option<Subnet> {
         let parts = || self.ranges.iter().flat_map(|range| range.parts(self.size));
         let is_free = |part: Subnet, prefix: u8| {

@@ -22,7 +22,7 @@ use crate::node::{Node, path};
 const NAME: &str = "docker-swarm-settings";
 /// The label that marks the config.
 pub(crate) const LABEL: &str = "swarm.docker.settings";
-/// The start of the labels that mark Kubernetes objects.
+/// The prefix of the labels that mark Kubernetes objects.
 const KUBERNETES: &str = "kubernetes.io/";
 
 /// The last membership request of a Docker client.
@@ -129,8 +129,8 @@ impl Stored {
         written.map(drop)
     }
 
-    /// Whether Docker's clients see no swarm. A second node or a service makes the swarm active again, so that
-    /// nothing runs unseen.
+    /// Whether the swarm appears inactive to Docker's clients. A second node or a service makes the swarm active
+    /// again, so that no running workload is hidden from these clients.
     ///
     /// # Errors
     /// When the node refuses.
@@ -174,9 +174,10 @@ pub(super) fn not_a_manager() -> Error {
     Error::unavailable("This node is not a swarm manager. Use \"docker swarm init\" and try again.")
 }
 
-/// Refuses a request that needs a swarm if `docker swarm leave` has ended the swarm. If a service has since made
-/// the swarm active again, any request other than GET records the swarm as active. Without that record, `docker
-/// stack rm` would be refused after it has removed the last service.
+/// Refuses a request that needs a swarm if `docker swarm leave` has ended the swarm. A new service makes the swarm
+/// active again, and the next request other than GET stores that state in the record. Otherwise, the swarm would
+/// become inactive as soon as `docker stack rm` removes the last service, and the command's remaining requests
+/// would be refused.
 ///
 /// # Errors
 /// When the swarm is inactive.

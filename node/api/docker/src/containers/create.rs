@@ -107,9 +107,10 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &json!({ "Id": done.id, "Warnings": warnings }))
 }
 
-/// Adds anonymous volumes at the `targets` that have no mount. The volumes get random names, because they outlive
-/// the container and Compose passes them to the container's replacement. With `AutoRemove`, they stay unnamed and
-/// are removed with the container. The `borrowed` volumes belong to other containers, and are not named here.
+/// Adds an anonymous volume at each of the `targets` that has no mount. Anonymous volumes get random names,
+/// because they outlive the container and Compose passes them to the container's replacement. With `AutoRemove`,
+/// the volumes stay unnamed and are removed with the container. The `borrowed` volumes belong to other containers,
+/// and get no names here.
 pub(super) fn add_volumes<'a>(
     container: &mut ContainerSpec,
     targets: impl Iterator<Item = &'a String>,

@@ -135,7 +135,7 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
             "MaximumRetryCount": policy.max_attempts.unwrap_or_default(),
         },
         "AutoRemove": container.standalone.as_ref().is_some_and(|it| it.auto_remove),
-        // Libraries only read the logs of containers with this driver.
+        // Client libraries read a container's logs only if the container has this log driver.
         "LogConfig": { "Type": "json-file", "Config": {} },
         "Init": container.init,
         "Privileged": container.privileged,

@@ -21,7 +21,8 @@ pub(super) const RESTART_NAME: &str = "HostConfig.RestartPolicy.Name";
 /// The period of CPU quotas in microseconds, if the client names none.
 const CPU_PERIOD: u64 = 100_000;
 
-/// Sets the isolation and the mounts of a container. As in Docker, its programs may gain privileges by default.
+/// Sets the isolation and the mounts of a container. As in Docker, the container's programs may gain privileges by
+/// default.
 pub(super) fn isolate(
     container: &mut ContainerSpec,
     host: &Host,

@@ -73,7 +73,7 @@ pub(crate) async fn kill(call: &Call, container: &str) -> Result<Reply, Error> {
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
-/// Pauses a container, or lets it continue.
+/// Pauses or unpauses a container.
 pub(crate) async fn pause(call: &Call, container: &str, is_paused: bool) -> Result<Reply, Error> {
     let (action, unchanged) = if is_paused { ("pause", "already") } else { ("unpause", "not") };
     let done = call.node.post::<bool>(&route(container, action), &[], &()).await;

@@ -1,7 +1,8 @@
 //! `--link`: an alias for another container. Only the container that has the link knows the alias.
 //!
-//! A link points to a name, not to an address, so it still works after its target has restarted. For the same
-//! reason, the variables of a link contain the alias where Docker's variables contain an address.
+//! A link points to a name, not to an address, so the link still works after its target has restarted. For the
+//! same reason, the environment variables of a link contain the alias, whereas Docker puts the target's address
+//! into them.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +26,8 @@ fn split(text: &str) -> Result<(&str, &str), Error> {
     Ok((name.trim_start_matches('/'), alias))
 }
 
-/// Looks up the links of the container `own` in `networks`. As in Docker, a missing target is an error only in the
-/// default network, and only links in that network have variables.
+/// Resolves the links of the container `own` in `networks`. As in Docker, a missing target is an error only in the
+/// default network, and only links in that network set environment variables.
 pub(super) async fn resolve(
     node: &Node,
     texts: &[String],
@@ -69,7 +70,8 @@ pub(super) async fn resolve(
     Ok(links)
 }
 
-/// The variables that describe the `target` of a link: its own variables, and its exposed ports.
+/// The environment variables that describe the `target` of a link: the target's own variables, and its exposed
+/// ports.
 pub(super) fn variables(
     target: &ContainerEntry,
     own: &str,

@@ -44,7 +44,8 @@ pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
     }
 }
 
-/// A container is stored as a job. These are the job's field names, each with its replacement in error messages.
+/// A container is stored as a job. Each entry has the name of a job's field, and the text that replaces this name
+/// in error messages.
 const FIELDS: [(&str, &str); 4] = [
     ("TaskTemplate.Resources.Limits.MemoryBytes: ", "the memory limit "),
     ("TaskTemplate.Resources.Limits.CPUMilli: ", "the CPU limit "),

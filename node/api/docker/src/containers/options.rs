@@ -13,7 +13,7 @@ use crate::error::Error;
 /// The log drivers of Docker that send the output elsewhere, or drop it.
 const OTHER_DRIVERS: [&str; 8] =
     ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "none", "splunk", "syslog"];
-/// The node does not rotate smaller log files.
+/// The minimum size at which the node rotates a log file.
 const LOG_FILE_MIN: Bytes = Bytes(128 << 10);
 
 /// The options for `request`. References to other containers are not resolved yet: they still have the names that

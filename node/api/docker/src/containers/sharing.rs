@@ -26,8 +26,8 @@ pub(super) async fn resolve(
     if let Some(name) = &mut sharing.network {
         let peer = find(node, name).await?;
         let template = &peer.task_template;
-        // If the peer itself shares another container's network namespace, refer to that container. Only the owner
-        // of the namespace has its addresses.
+        // If the peer itself shares a third container's network namespace, refer to the third container, because
+        // only the owner of a namespace holds the addresses.
         *name = StandaloneOptions::of(template).sharing.network.unwrap_or(peer.id);
         if hostname.is_none() && template.standalone().is_some() {
             hostname.clone_from(&template.runtime.program().hostname);

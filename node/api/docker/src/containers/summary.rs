@@ -1,4 +1,4 @@
-//! A container in Docker's form for lists, and the parts that `details` shares with it. Pure.
+//! A container in Docker's form for lists. `details` uses some of the same parts. Pure.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -45,7 +45,7 @@ pub(super) fn health(entry: &ContainerEntry) -> Option<&'static str> {
     }
 }
 
-/// Formats a duration in the largest unit that gives at least 2, like `90 seconds`.
+/// Formats a duration in the largest unit whose count is at least 2, like `90 seconds`.
 fn age(age: Duration) -> String {
     let seconds = age.as_secs();
     let (unit, length) =
@@ -70,7 +70,7 @@ fn status(entry: &ContainerEntry, now: Timestamp) -> String {
     }
 }
 
-/// The labels of a container. Tasks also get the `com.docker.swarm.*` labels, by which tools recognise them.
+/// The labels of a container. Tasks also get the `com.docker.swarm.*` labels, which tools use to recognise tasks.
 pub(crate) fn labels(entry: &ContainerEntry) -> BTreeMap<String, String> {
     let ContainerSpec { mut labels, standalone, .. } = container(entry);
     let of_task = [
@@ -117,8 +117,8 @@ pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
     }
 }
 
-/// Pairs each of `ports` with each address that the port is bound to. `ports` are the container's declared or
-/// published ports.
+/// Pairs each port with every address that the port is bound to. `ports` are the container's declared or published
+/// ports.
 pub(super) fn with_addresses(entry: &ContainerEntry, ports: &[Port]) -> Vec<(Port, Ipv4Addr)> {
     let options = StandaloneOptions::for_ports(&entry.task_template).unwrap_or_default();
     let pairs = ports.iter().zip(&entry.task_template.ports).flat_map(|(port, declared)| {

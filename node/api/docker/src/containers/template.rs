@@ -93,7 +93,7 @@ pub(super) fn grace_ms(seconds: i64) -> u64 {
     u64::try_from(seconds).unwrap_or(u64::MAX).saturating_mul(1000).min(STOP_GRACE_MAX_MS)
 }
 
-/// The name of the image with its digest, so that no registry is asked.
+/// The name of the image with its digest, so that the node does not contact a registry.
 fn pinned(given: &str, details: &ImageDetails) -> String {
     let image = &details.image;
     let is_id =

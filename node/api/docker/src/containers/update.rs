@@ -110,7 +110,7 @@ async fn apply_limits(node: &Node, container: &str, old: Box<TaskTemplate>) -> R
     let force_update = draft.spec.task_template.force_update;
     draft.spec.task_template = TaskTemplate { force_update, ..*old };
     draft.store(node).await?;
-    // The first refusal is the one to report.
+    // If restoring the old limits fails too, report only the first refusal.
     drop(node.post::<bool>(&path, &[], &()).await);
     Err(refusal)
 }
@@ -140,7 +140,7 @@ struct Connection {
     _force: bool,
 }
 
-/// Adds the links that a container gets with `network`.
+/// Adds the links that a container requests when it connects to `network`.
 async fn link(
     node: &Node,
     spec: &mut ServiceSpec,

@@ -6,12 +6,12 @@ use swarm_node::api::types::ContainerEntry;
 
 use crate::error::Error;
 
-/// A label on a container's job. Its value is the id of a task that has left its last network. Such a task keeps
-/// its interface, so it can join a network again.
+/// A label on a container's job. The value is the id of a task that has disconnected from all its networks. Such a
+/// task keeps its network interface, so the task can join a network again.
 const DETACHED: &str = "swarm.docker.detached";
 
 /// Checks that the running container `entry` can join the network `joins`, or leave a network if `joins` is
-/// `None`. If the container leaves its last network, this is recorded in `spec`.
+/// `None`. If the container leaves its last network, marks the container as detached in `spec`.
 ///
 /// # Errors
 /// When the container is in that network already, or has no interface.

@@ -39,7 +39,8 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A network with default values in all other fields, because some clients require them.
+/// A network with this id, name and driver. All other fields have default values, because some clients require
+/// these fields.
 fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
     json!({
         "Id": id,
@@ -203,8 +204,8 @@ async fn create_if_missing(node: &Node, name: &str) -> Result<(), Error> {
     }
 }
 
-/// Removes a network, and retries while only stopping tasks use it. `docker stack rm` removes networks right after
-/// their services.
+/// Removes a network. Retries while the network's only users are tasks that are stopping, because `docker stack
+/// rm` removes networks right after their services.
 pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
     if PREDEFINED.iter().any(|(name, _)| *name == network) {
         let reason = format!("{network} is a pre-defined network and cannot be removed");

@@ -1,7 +1,8 @@
 //! Translates network names that differ between Docker's clients and the cluster.
 //!
 //! Docker allows spaces in a name and the cluster does not, so spaces are escaped. Docker's ingress network may
-//! have any name. The cluster always calls that network `ingress`, so a label stores the client's name for it.
+//! have any name. The cluster always calls that network `ingress`, so a label stores the name that the client
+//! chose.
 
 use swarm_model::ingress::INGRESS;
 
@@ -9,7 +10,7 @@ use crate::error::Error;
 use crate::node::{self, Node};
 use crate::objects::Object;
 
-/// The label with the client's name for the ingress network. Docker's clients do not see it.
+/// The label with the client's name for the ingress network. The label is hidden from Docker's clients.
 pub(super) const LABEL: &str = "swarm.docker.name";
 /// The escape sequence for a space in the cluster's names.
 const SPACE: &str = "_x20_";
@@ -38,7 +39,7 @@ pub(super) fn of(network: &Object) -> String {
 /// Reads a network by a client's name or id.
 ///
 /// # Errors
-/// When it does not exist, or the node refuses.
+/// When the network does not exist, or the node refuses.
 pub(super) async fn find(node: &Node, reference: &str) -> Result<Object, Error> {
     match node.get(&path(reference), &[]).await {
         Err(error) if error.is_not_found() => {

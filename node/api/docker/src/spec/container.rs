@@ -167,7 +167,7 @@ fn environment(
     Ok(env)
 }
 
-/// Path, owner, group and permissions of a secret's or config's file. Root owns it by default.
+/// Path, owner, group and permissions of a secret's or config's file. Root owns the file by default.
 type FileSettings = (String, Option<u32>, Option<u32>, u32);
 
 fn file(file: &File, name: &str) -> Result<FileSettings, Error> {

@@ -28,7 +28,7 @@ use super::units::{milli_cpus, millis, non_empty};
 use crate::error::Error;
 use crate::version::Version;
 
-/// Id and name of networks, by the references that clients use.
+/// The id and the name of each network, keyed by the reference that the client used.
 pub(crate) type Networks = BTreeMap<String, (ObjectId, String)>;
 
 /// A client that changes a service.
@@ -162,8 +162,8 @@ fn update(
     Ok(policy)
 }
 
-/// Translates a published port. A port without a number uses host mode, because each node picks its own free port,
-/// and an ingress port needs the same number on all nodes.
+/// Translates a published port. A port without a published number uses host mode: each node then picks its own
+/// free port, whereas an ingress port needs the same number on all nodes.
 fn published(wanted: &Port, warnings: &mut Vec<String>) -> Result<port::Port, Error> {
     let protocol = non_empty(&wanted.protocol).unwrap_or_else(|| "tcp".to_owned());
     let mode = non_empty(&wanted.publish_mode).unwrap_or_else(|| "ingress".to_owned());

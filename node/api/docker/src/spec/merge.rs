@@ -2,8 +2,9 @@
 
 use crate::error::Error;
 
-/// Translates `wanted`. `shown` is `current` in Docker's form. An unchanged item is taken from `current`, so it
-/// keeps the settings that Docker does not have. `new` translates the other items.
+/// Translates `wanted` into a native list. `current` is the existing native list, and `shown` is the same list in
+/// Docker's form. An unchanged item is copied from `current`, so the item keeps the settings that Docker does not
+/// have. `new` translates the other items.
 ///
 /// # Errors
 /// The first error of `new`.

@@ -1,9 +1,9 @@
 //! Translates service specs between Docker's form and the native one.
 //!
-//! `types` defines Docker's form, `to_docker` creates it, and `from_docker` applies it to a native spec. Clients
-//! send the whole spec back with each update. In this module, `shown` is the current spec in Docker's form, and
-//! `wanted` is the client's. Only their differences are applied, so a service keeps the settings that Docker does
-//! not have.
+//! `types` defines Docker's form, `to_docker` converts a native spec to that form, and `from_docker` applies a
+//! spec in that form to a native spec. Clients send the whole spec back with each update. In this module, `shown`
+//! is the current spec in Docker's form, and `wanted` is the spec that the client sent. Only the differences
+//! between the two specs are applied, so a service keeps the settings that Docker does not have.
 
 mod container;
 mod from_docker;

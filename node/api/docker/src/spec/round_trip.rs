@@ -1,10 +1,10 @@
 //! Shows a spec as its client has sent it.
 //!
 //! The translation rounds durations and CPUs, rewrites constraints and health checks, and drops the settings that
-//! it warns about. A tool that compares a service with its own declaration would therefore see a difference, and
-//! update the service on every run. To prevent that, a label on the service stores each sent value that the
-//! translation changes, together with a checksum of the translated value. The sent value is shown only while that
-//! checksum still matches, so changes made by other clients are never hidden.
+//! cause warnings. A tool that compares a service with the tool's own configuration would therefore see a
+//! difference, and update the service on every run. To prevent such updates, a label on the service stores each
+//! sent value that the translation changes, together with a checksum of the translated value. The sent value is
+//! shown only while that checksum still matches, so changes made by other clients are never hidden.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ use crate::body::is_set;
 /// The label that stores the sent values. Docker's clients do not see it.
 const LABEL: &str = "swarm.docker.sent";
 
-/// The JSON pointers of the values that the translation may change. Environment variables are left out: they would
-/// be copied into a label, and more tools display labels than variables.
+/// The JSON pointers of the values that the translation may change. Environment variables are left out, because
+/// copying them into a label would expose them to tools that display labels but not variables.
 const POINTERS: [&str; 14] = [
     "/UpdateConfig/Delay",
     "/UpdateConfig/Monitor",
@@ -39,15 +39,15 @@ const POINTERS: [&str; 14] = [
     "/TaskTemplate/ContainerSpec/Privileges/SELinuxContext",
 ];
 
-/// The entry that records that a client has sent a `RollbackConfig`, and the space that the label reserves for
-/// that entry.
+/// An entry with this pointer records that the client has sent a `RollbackConfig`. The label reserves
+/// `ROLLBACK_BYTES` for this entry.
 const ROLLBACK_ORDER: &str = "/RollbackConfig/Order";
 const ROLLBACK_BYTES: usize = 64;
 
-/// The checksum of the translation and the sent value, by pointer.
+/// For each JSON pointer: the checksum of the translated value, and the value that the client sent.
 type SentValues = BTreeMap<String, (u32, Value)>;
 
-/// FNV-1a of a value's JSON. It is stored, so it must not depend on the version of a library.
+/// The FNV-1a hash of a value's JSON. The hash is stored, so it must not depend on the version of a library.
 fn checksum(value: Option<&Value>) -> u32 {
     let text = value.unwrap_or(&Value::Null).to_string();
     fnv::hash32(text.bytes())
@@ -59,7 +59,8 @@ fn translated(spec: &service::ServiceSpec) -> Value {
     json!(shown)
 }
 
-/// Records in `spec` the values of the request `sent` that differ from their translation.
+/// Compares the request `sent` with its translation, and records in `spec` each sent value that the translation
+/// has changed.
 pub(crate) fn remember(spec: &mut service::ServiceSpec, sent: &Value) {
     spec.labels.remove(LABEL);
     let shown = translated(spec);
@@ -112,8 +113,8 @@ pub(crate) fn show(spec: &service::ServiceSpec, with_defaults: bool) -> Value {
             fields.insert(name.to_owned(), value);
         }
     }
-    // `UpdateConfig` is always shown. If it were missing, Docker's client would fill in its own defaults, which
-    // pause a failed update.
+    // `UpdateConfig` is always shown. If it were missing, Docker's client would fill in the client's own defaults,
+    // and these defaults pause a failed update.
     if let Some(fields) = shown.as_object_mut()
         && !shows_defaults
         && spec.rollback == UpdatePolicy::default()

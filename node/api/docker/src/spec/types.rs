@@ -98,7 +98,7 @@ pub(crate) struct Port {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Attachment {
-    /// Its id or name.
+    /// The network's id or name.
     pub(crate) target: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) aliases: Vec<String>,

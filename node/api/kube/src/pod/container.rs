@@ -62,7 +62,7 @@ impl<'a> Pod<'a> {
         }
     }
 
-    /// A field of a container's security context, or else of the pod's.
+    /// A field of a container's security context, or else the same field of the pod's security context.
     fn security(&self, container: &Cursor<'a>, field: &str) -> Cursor<'a> {
         let own = container.get("securityContext").get(field).given();
         own.unwrap_or_else(|| self.spec.get("securityContext").get(field))

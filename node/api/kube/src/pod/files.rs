@@ -12,15 +12,15 @@ use crate::finding::missing_key;
 /// A file in a volume.
 struct File {
     path: String,
-    /// The suffix of the name of its config.
+    /// The suffix of the name of the file's config.
     source: String,
     content: Content,
     mode: Option<u32>,
 }
 
 impl<'a> Pod<'a> {
-    /// Adds the files of a volume of this kind. Returns the empty directory that hides the image's files at
-    /// `target`, unless a single file is mounted there.
+    /// Adds the files of a volume of this kind. Returns an empty directory to mount at `target`, so that the
+    /// image's files are hidden. Returns `None` if `target` is a single file.
     pub(super) fn files(
         &mut self,
         kind: &str,

@@ -31,7 +31,8 @@ use crate::world::{World, pod_labels, template};
 pub(crate) const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
 
 impl<'a> Pod<'a> {
-    /// The task of the workload at `root`, and the configs that it needs; `None` if it has no containers.
+    /// The task of the workload at `root`, and the configs that the task needs; `None` if the workload has no
+    /// containers.
     pub(crate) fn translate(
         world: &'a World<'a>,
         root: &Cursor<'a>,
@@ -59,8 +60,8 @@ impl<'a> Pod<'a> {
             ..TaskTemplate::default()
         };
         pod.probes(first, &mut task);
-        // A task also waits for its companions before it counts as running. With `wait_for_ready`, its name under
-        // a headless Service already resolves during that wait.
+        // A task counts as running only once its companions run, but the pod's name under a headless Service must
+        // already resolve before then. `wait_for_ready` makes the name resolve during that wait.
         task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;

@@ -64,7 +64,7 @@ impl Pod<'_> {
         placement
     }
 
-    /// The node labels by which the pods are spread. Also sets the maximum number of pods per node.
+    /// Returns the node labels that the pods are spread over. Also sets the maximum number of pods per node.
     fn spread(&self, placement: &mut Placement) -> Vec<(&str, Cursor<'_>)> {
         let mut labels = Vec::new();
         for at in self.spec.get("topologySpreadConstraints").items() {

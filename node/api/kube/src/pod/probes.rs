@@ -12,7 +12,8 @@ impl Pod<'_> {
     pub(super) fn probes(&self, container: &Cursor<'_>, task: &mut TaskTemplate) {
         let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
             .map(|it| probe(container, &container.get(it)));
-        // Without a liveness probe, the startup probe becomes the health check, so that updates wait for it.
+        // Without a liveness probe, the startup probe becomes the health check, so that updates wait until the
+        // startup probe succeeds.
         let gate = start.as_ref().map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });
         task.health = live.or(gate.filter(|_| !self.mode.is_job()));
         if let (Some(health), Some(start)) = (&mut task.health, start) {

@@ -17,7 +17,8 @@ pub(super) fn amount(container: &Cursor<'_>, list: &str, name: &str) -> Option<u
     given(list).or_else(|| given("limits").filter(|_| list == "requests"))
 }
 
-/// The sums of the containers that run together, or the amounts of an init container if they are higher.
+/// A pod's resources: the sum over the containers that run together, or an init container's amount if that amount
+/// is higher.
 pub(super) fn of_pod(spec: &Cursor<'_>) -> ResourceRequirements {
     let is_sidecar = |it: &Cursor<'_>| it.get("restartPolicy").str() == "Always";
     let (mut together, inits): (Vec<_>, Vec<_>) =

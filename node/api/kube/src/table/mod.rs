@@ -37,19 +37,19 @@ pub(crate) struct Field {
 }
 
 impl Field {
-    /// The form of its value, or of each item of its list or map.
+    /// The type of the field's value. For a list or a map, the type of each item.
     fn item(&self) -> &'static str {
         self.form.trim_start_matches(['[', ']', '{', '}'])
     }
 
-    /// The allowed words; `None` if the form is not a choice of words.
+    /// The allowed words; `None` if the field's type is not a choice of words.
     fn words(&self) -> Option<impl Iterator<Item = &'static str>> {
         let is_type = SCALARS.contains(&self.item()) || TYPES.contains_key(self.item());
         (!is_type).then(|| self.item().split('|'))
     }
 }
 
-/// The forms of single values, besides choices of words.
+/// The scalar types, apart from choices of words.
 pub(crate) const SCALARS: [&str; 9] =
     ["any", "text", "label", "int", "bool", "port", "port-or-name", "share", "quantity"];
 

@@ -23,7 +23,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// The form of its value, or of each item of its list or map.
+    /// The type of the field's value. For a list or a map, the type of each item.
     pub fn item(&self) -> &'static str {
         self.form.trim_start_matches(['[', ']', '{', '}'])
     }
@@ -76,12 +76,12 @@ pub fn message(kind: &str, version: &str) -> Option<&'static str> {
     found.map(|(name, _)| *name)
 }
 
-/// The fields of a message as protobuf has them; `None` if the form is not a message.
+/// The fields of a message in its protobuf form; `None` if `message` does not name a message.
 pub fn members(message: &str) -> Option<&'static [Member]> {
     MESSAGES.get(message).map(Vec::as_slice)
 }
 
-/// The fields of a message as JSON has them.
+/// The fields of a message in its JSON form.
 pub(super) fn json_members(message: &str) -> Vec<&'static Member> {
     let own = members(message).unwrap_or_default().iter();
     own.flat_map(|it| if it.is_inline() { json_members(it.form) } else { vec![it] }).collect()

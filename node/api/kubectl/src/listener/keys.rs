@@ -1,8 +1,8 @@
 //! The certificates of the port for kubectl.
 //!
-//! These certificates have their own certificate authority. The authority signs one certificate for the server and
-//! one for the administrator, and then its key is dropped. The port therefore refuses node certificates, and the
-//! administrator's certificate is valid nowhere else.
+//! These certificates have their own certificate authority (CA), separate from the cluster's CA. This CA signs one
+//! certificate for the server and one for the administrator, and then the CA's key is discarded. The port
+//! therefore refuses node certificates, and the administrator's certificate is valid nowhere else.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! The TCP listener for kubectl. It is closed until an administrator opens it, and then stays open across
+//! The TCP listener for kubectl. The port is closed until an administrator opens it, and then stays open across
 //! restarts.
 //!
-//! Its clients have the rights of the daemon's user, so only that user and root get the key.
+//! Clients of the port have the rights of the daemon's user, so only that user and root can get the client key.
 
 mod keys;
 mod server;
@@ -29,7 +29,8 @@ use crate::reply::{self, Reply};
 
 pub use keys::Access;
 
-/// The route on the Unix socket that manages the port: POST opens it at the address `listen`, DELETE closes it.
+/// The route on the Unix socket that manages the port. POST opens the port at the address `listen`, and DELETE
+/// closes the port.
 pub const PORT_PATH: &str = "/swarm/port";
 /// The file with the keys in the data directory.
 const FILE: &str = "kubectl.json";
@@ -41,7 +42,7 @@ const RETRY: Duration = Duration::from_secs(5);
 /// A request of the administrator.
 #[derive(Debug, Clone, Copy)]
 enum Command {
-    /// Without an address, the listener keeps its current one.
+    /// Without an address, the listener keeps its current address.
     Open(Option<SocketAddr>),
     Close,
 }

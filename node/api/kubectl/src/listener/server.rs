@@ -23,7 +23,7 @@ use crate::connection_lease::Lease;
 use crate::reply::Reply;
 use crate::routes;
 
-/// Maximum number of connections. Further ones wait in the listen backlog.
+/// Maximum number of connections. Further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 256;
 /// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);

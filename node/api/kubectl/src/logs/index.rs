@@ -25,7 +25,7 @@ pub(super) struct Index {
 }
 
 /// A range of a container's lines: start at the time `since`, skip `skip` lines, and take `count` lines. Unlike a
-/// position, this stays valid if the log drops its oldest lines.
+/// line number, such a range stays valid if the log drops its oldest lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Window {
     pub(super) since: Option<Timestamp>,
@@ -34,7 +34,7 @@ pub(super) struct Window {
 }
 
 impl Marks {
-    /// The marks for `container`, in a pod that has `others` beside its first container.
+    /// The marks for `container`. `others` are the pod's containers other than the first.
     pub(super) fn new(container: &Container, others: &[Container]) -> Self {
         let mark = |name: &str| format!("[{name}] ");
         let mut all: Vec<String> = others.iter().filter_map(Container::name).map(mark).collect();
@@ -48,8 +48,8 @@ impl Marks {
         self.all.is_empty()
     }
 
-    /// A line without its mark; `None` if it belongs to another container. A line that says why a sidecar could
-    /// not be started belongs to that sidecar.
+    /// A line without its mark; `None` if the line belongs to another container. If the supervisor reports that a
+    /// sidecar could not be started, that line belongs to the sidecar.
     pub(super) fn own<'a>(&self, line: &'a [u8]) -> Option<&'a [u8]> {
         let Some((mark, _)) = &self.own else {
             return (!self.all.iter().any(|it| line.starts_with(it.as_bytes()))).then_some(line);

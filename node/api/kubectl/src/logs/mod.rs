@@ -28,14 +28,14 @@ use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 
 /// While a client follows an init container's log, the node checks at this interval whether the pod has started.
-/// It waits one more interval for the last lines.
+/// After the start, the node waits one more interval for the last lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The lines that a client asks for.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Query {
     pub(crate) follow: bool,
-    /// Whether it asks for the run before the current one.
+    /// Whether the client asks for the previous run instead of the current run.
     pub(crate) previous: bool,
     pub(crate) since: Option<Timestamp>,
     pub(crate) tail: Option<usize>,
@@ -141,7 +141,7 @@ async fn entries(node: &Node, path: &str) -> Result<BoxStream<'static, LogEntry>
     Ok(lines.filter_map(|line| ready(parse(&line).ok())).boxed())
 }
 
-/// The line of an entry; `None` if it belongs to another container.
+/// The line of a log entry; `None` if the entry belongs to another container.
 fn line(marks: &Marks, entry: LogEntry) -> Option<Line> {
     if let Some(error) = entry.error {
         let text = format!("[swarm] {error}\n").into_bytes();

@@ -57,8 +57,8 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record) -> Value {
     fields
 }
 
-/// The namespaces that have claims of StatefulSets or released volumes. A namespace that has a released volume but
-/// no records is being deleted, and is paired with the time of its deletion.
+/// The namespaces that have claims of StatefulSets or released volumes. If a namespace has a released volume but
+/// no records, the namespace is being deleted, and its value in the map is the time of the deletion.
 pub(super) fn namespaces(snapshot: &Snapshot) -> BTreeMap<&str, Option<&str>> {
     let mut names: BTreeMap<_, _> =
         claims::members(snapshot).iter().map(|it| (it.namespace, None)).collect();

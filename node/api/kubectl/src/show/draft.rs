@@ -1,4 +1,4 @@
-//! Drafts: objects whose names are known, and whose JSON is only made when it is needed.
+//! Drafts: objects whose names are known, but whose JSON is rendered only on demand.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 

@@ -46,7 +46,7 @@ fn protocol(port: &Value) -> String {
     port["protocol"].as_str().unwrap_or("TCP").to_owned()
 }
 
-/// The balancer's port for a port of its Service.
+/// The balancer port that corresponds to a port of the balancer's Service.
 fn own_port<'a>(balancer: &'a BalancerSpec, port: &Value) -> Option<&'a BalancerPort> {
     let mut own = balancer.ports.iter().filter(|it| port["port"] == it.port);
     own.find(|it| it.protocol.to_string().eq_ignore_ascii_case(&protocol(port)))

@@ -1,4 +1,5 @@
-//! Events. None is stored: they are derived from the tasks, runs, updates and nodes that the cluster still has.
+//! Events. No event is stored: events are derived from the tasks, runs, updates and nodes that the cluster still
+//! has.
 
 use serde_json::{Value, json};
 use swarm_model::job::RunPhase;

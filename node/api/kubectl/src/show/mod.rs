@@ -79,12 +79,13 @@ pub(crate) fn planned(snapshot: Snapshot, target: &Target, json: Value) -> Optio
     Some(object)
 }
 
-/// An object as it was applied, with the present number of its pods and the changes by `swarm service`.
+/// An object as it was applied, but with the current number of pods and with the changes that `swarm service` has
+/// made.
 pub(crate) fn declared(snapshot: &Snapshot, record: &Record) -> Value {
     let mut object = record.object.json.clone();
     let Some(entry) = snapshot.service(record) else { return object };
-    // If the record waits for missing objects, its replica count reaches the service only once those objects
-    // exist.
+    // If the record waits for missing objects, the record's replica count is not applied to the service until
+    // those objects exist.
     let is_pending = snapshot.is_behind(record) && !object["spec"]["replicas"].is_null();
     if let ServiceMode::Replicated { replicas } = entry.service.spec.mode
         && record.kind() != "Pod"

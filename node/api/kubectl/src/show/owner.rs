@@ -1,4 +1,5 @@
-//! The objects between a workload and its pods: their names, and the references to them.
+//! The names of the intermediate objects between a workload and its pods, and the owner references to these
+//! objects.
 
 use serde_json::{Value, json};
 
@@ -28,7 +29,7 @@ impl Owner {
         Self { kind: kind.to_owned(), name, uid, ..own }
     }
 
-    /// The `ownerReferences` of the objects that it controls.
+    /// The `ownerReferences` for the objects that this owner controls.
     pub(super) fn references(&self) -> Value {
         json!([{
             "apiVersion": self.version, "kind": self.kind, "name": self.name, "uid": self.uid, "controller": true,

@@ -21,7 +21,7 @@ pub(crate) struct Pod<'a> {
     pub(crate) record: &'a Record,
     pub(crate) name: String,
     pub(crate) task: &'a TaskEntry,
-    /// The ended tasks of its slot with the same template, the newest first.
+    /// The ended tasks in the same slot and with the same template, the newest first.
     pub(crate) earlier: Vec<&'a TaskEntry>,
 }
 
@@ -131,7 +131,7 @@ impl<'a> Pod<'a> {
         templates.into_iter().flatten().filter_map(entry).collect()
     }
 
-    /// Its address in the network of pods.
+    /// The pod's address in the pod network.
     pub(super) fn address(&self) -> Option<String> {
         self.task.addresses.first().map(ToString::to_string)
     }

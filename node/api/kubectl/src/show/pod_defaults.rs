@@ -1,4 +1,4 @@
-//! The defaults of Kubernetes in the spec of a pod. Without them, `kubectl describe` prints zeros, and
+//! The Kubernetes defaults in the spec of a pod. Without these defaults, `kubectl describe` prints zeros, and
 //! `kubectl debug` crashes.
 
 use serde_json::{Value, json};

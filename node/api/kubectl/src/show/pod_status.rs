@@ -1,5 +1,5 @@
-//! The status of a pod. A task has only one state, and a list of its crashing companions. The task does not report
-//! which init container is running.
+//! The status of a pod. A task reports only one state for all its containers, plus a list of its crashing
+//! companions. The task does not report which init container is running.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ use crate::snapshot::Snapshot;
 
 /// The prefix of a task's error if one of its init containers has failed.
 const INIT_FAILED: &str = "pre hook ";
-/// The reason for which containers wait while init containers have not completed.
+/// The `reason` of a waiting container while init containers have not completed.
 pub(super) const INITIALIZING: &str = "PodInitializing";
 
 /// The address of the node of a task.

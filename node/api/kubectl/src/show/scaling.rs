@@ -1,11 +1,12 @@
-//! The status of HorizontalPodAutoscalers and PodDisruptionBudgets, from the workloads that they refer to.
+//! The status of HorizontalPodAutoscalers and PodDisruptionBudgets, derived from the targeted workloads.
 
 use serde_json::{Value, json};
 
 use crate::budget::Count;
 use crate::snapshot::{Record, Snapshot};
 
-/// Adds the status to an autoscaler. It has no metrics, because the measurements are not in the replicated state.
+/// Adds the status to an autoscaler. The status has no metrics, because the measurements are not in the replicated
+/// state.
 pub(super) fn complete_autoscaler(snapshot: &Snapshot, record: &Record, object: &mut Value) {
     let target =
         (record.text("/spec/scaleTargetRef/kind"), record.text("/spec/scaleTargetRef/name"));
@@ -41,7 +42,7 @@ pub(super) fn complete_budget(snapshot: &Snapshot, record: &Record, object: &mut
     set_status(snapshot, record, &workloads, status, object);
 }
 
-/// Sets the status, and a `resourceVersion` that covers the services and tasks that the status comes from.
+/// Sets the status, and a `resourceVersion` that also changes when the underlying services and tasks change.
 fn set_status(
     snapshot: &Snapshot,
     record: &Record,

@@ -14,7 +14,8 @@ use crate::snapshot::{Record, Snapshot};
 pub(super) const CONTINUE: &str =
     "change the template, or try again with `kubectl rollout restart`";
 
-/// Adds the status to a workload, and returns the defaults that clients need; `None` if its service was removed.
+/// Adds the status to a workload, and returns the defaults that clients need; `None` if the workload's service was
+/// removed.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
     let rolling = |field: &str, limits: Value| match object["spec"][field]["type"].as_str() {
         None | Some("RollingUpdate") => json!({"type": "RollingUpdate", "rollingUpdate": limits}),
@@ -56,8 +57,8 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
 fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Value {
     let (service, desired) = (&entry.service, entry.service_status.desired_tasks as usize);
     let tasks = snapshot.tasks_of(record).iter().map(|it| &it.task);
-    // A DaemonSet cannot replace its pod on a node with a taint that the DaemonSet does not tolerate. As in
-    // Kubernetes, that pod only counts as misscheduled, so that a rollout does not wait for it.
+    // If a node has a taint that a DaemonSet does not tolerate, the DaemonSet cannot replace its pod on that node.
+    // As in Kubernetes, such a pod counts only as misscheduled, so that a rollout does not wait for the pod.
     let is_misscheduled = |task: &&Task| {
         let node = task.node.and_then(|id| snapshot.view.nodes.get(&id));
         record.kind() == "DaemonSet"

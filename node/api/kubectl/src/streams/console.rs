@@ -18,16 +18,16 @@ use super::spdy_link::SpdyLink;
 use crate::call::Call;
 use crate::reply::Error;
 
-/// The names of the streams in SPDY. Their positions are the numbers of the channels in a WebSocket.
+/// The names of the streams in SPDY. The index of each name is the number of the corresponding WebSocket channel.
 const STREAMS: [&str; 5] = ["stdin", "stdout", "stderr", "error", "resize"];
 const STDIN: u8 = 0;
 const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
 const STATUS: u8 = 3;
 const RESIZE: u8 = 4;
-/// The channel on which a client names the channels that it closes.
+/// A client uses this channel to announce that it closes another channel.
 const CLOSED: u8 = 255;
-/// Maximum number of chunks that wait for the program.
+/// Maximum number of input chunks that are queued for the program.
 const CHUNKS_MAX: usize = 4;
 /// Size limit of the JSON object with the size of a terminal.
 const SIZE_MAX: usize = 256;
@@ -43,7 +43,7 @@ pub(super) struct Wanted {
     pub(super) tty: bool,
 }
 
-/// A client, as a program sees it.
+/// The program's handle to a client.
 pub(super) struct Console {
     /// The client's input, the end of that input, and the sizes of the client's terminal.
     pub(super) input: mpsc::Receiver<Chunk>,
@@ -183,7 +183,7 @@ impl Screen {
         self.write(if self.is_terminal { STDOUT } else { STDERR }, bytes).await;
     }
 
-    /// Shows a line of the server on stderr.
+    /// Shows a message from the server on the client's stderr.
     pub(super) async fn note(&self, line: &str) {
         let end = if self.is_terminal { "\r\n" } else { "\n" };
         self.stderr(format!("{line}{end}").as_bytes()).await;
@@ -196,7 +196,7 @@ impl Screen {
     }
 }
 
-/// The `Status` object with which a session ends. kubectl takes its own exit code from it.
+/// The `Status` object that is sent at the end of a session. kubectl exits with the code in this object.
 fn status(result: Result<u8, Error>) -> Value {
     match result {
         Ok(0) => json!({"metadata": {}, "status": "Success"}),

@@ -21,7 +21,8 @@ use crate::pods::{Container, Located};
 use crate::reply::{Error, Reply};
 use crate::resource::Target;
 
-/// Version 5 is version 4 plus a signal for the end of the input. SPDY can signal that in any version.
+/// Version 5 is version 4 plus a signal for the end of the input. SPDY can signal the end of the input in any
+/// version.
 const PROTOCOLS: [Protocol; 3] = [
     (Transport::WebSocket, "v5.channel.k8s.io"),
     (Transport::WebSocket, "v4.channel.k8s.io"),
@@ -112,8 +113,8 @@ async fn relay(
     }
 }
 
-/// Connects a client to a container's program, if the client sends input and the container accepts it. In all
-/// other cases, shows the new lines of the container's log, and fails as soon as the client sends input.
+/// Connects a client to a container's program if the client wants to send input and the container accepts input.
+/// In all other cases, shows the new lines of the container's log, and fails as soon as the client sends input.
 ///
 /// # Errors
 /// When the container does not exist or does not run, or when the client wants a terminal but the container's
@@ -141,7 +142,7 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
     })
 }
 
-/// As in Kubernetes, the result is not the program's exit code. kubectl reads that from the pod.
+/// As in Kubernetes, the result is not the program's exit code. kubectl reads the exit code from the pod.
 async fn join(console: &mut Console, node: Node, task: TaskId) -> Result<u8, Error> {
     let session = session::open(&node, &format!("/v1/tasks/{task}/attach"), Bytes::new()).await?;
     match relay(console, None, session).await? {

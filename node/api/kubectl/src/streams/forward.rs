@@ -29,7 +29,7 @@ const PROTOCOLS: [Protocol; 3] = [
     (Transport::Spdy, "portforward.k8s.io"),
     CHANNELS,
 ];
-/// Maximum number of concurrent connections of one client. Further ones are refused.
+/// Maximum number of concurrent connections of one client. Further connections are refused.
 const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of ports in one request. Each port needs two channels, and a channel number is one byte.
 const PORTS_MAX: usize = 127;
@@ -109,8 +109,8 @@ async fn over_spdy(from: &mut Reader, pod: Pod) {
     }
 }
 
-/// Passes the client's events to their connections. For each new connection, sends the future that relays its data
-/// to `relays`.
+/// Passes each event from the client to the connection that the event belongs to. For each new connection, creates
+/// a future that relays the connection's data, and sends this future to `relays`.
 async fn dispatch(mut link: SpdyLink<'_>, pod: Pod, relays: mpsc::Sender<BoxFuture<'static, ()>>) {
     // The error streams whose data streams are not open yet, by the id of their connection.
     let mut waiting = BTreeMap::<String, Outlet>::new();
@@ -182,7 +182,7 @@ impl Pod {
         let path = format!("/v1/tasks/{}/forward?port={port}", self.task);
         let (mut to, mut from) = session::open(&self.node, &path, Bytes::new()).await?;
         let upload = async {
-            // If the session has ended, the other direction reports that.
+            // Send errors are ignored. If the session has ended, `download` reports the end.
             while let Some(bytes) = pieces.recv().await {
                 to.send(&Chunk::Input(bytes)).await.ok();
             }

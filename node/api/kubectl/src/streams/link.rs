@@ -15,13 +15,15 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use super::spdy;
 use super::websocket::{self, Event};
 
-/// Maximum number of frames that wait for the client.
+/// Maximum number of frames that are queued for the client.
 const FRAMES_MAX: usize = 8;
-/// The interval of keep-alives while a program does not read its input. During that time the client's pings go
-/// unread too, and kubectl gives up after a minute without a pong.
+/// The interval of keep-alives while a program does not read its input. During that time, the server does not read
+/// the client's pings either. The keep-alives stand in for the missing pongs, because kubectl gives up after a
+/// minute without a pong.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// While all input has been read, a keep-alive is sent only once in this many intervals. That is enough to notice
-/// a lost client. More frequent keep-alives would prevent kubectl from timing out when it can no longer write.
+/// When no input is pending, a keep-alive is sent only once in this many intervals. This rate is enough to notice
+/// a lost client. More frequent keep-alives would prevent kubectl from timing out when kubectl can no longer
+/// write.
 const SPARSE: u32 = 18;
 /// How long to wait for a silent client to close the connection after its session has ended.
 const LINGER: Duration = Duration::from_secs(30);
@@ -42,7 +44,7 @@ pub(super) struct Reader {
     decoder: websocket::Decoder,
     /// The channel of the current message.
     channel: u8,
-    /// Whether everything that the client has sent is read.
+    /// Whether the server has read everything that the client has sent.
     is_idle: Arc<AtomicBool>,
     pub(super) writer: Writer,
 }
@@ -79,7 +81,7 @@ pub(super) async fn serve(
         protocol(&mut reader).await;
         let Reader { mut io, writer, .. } = reader;
         drop(writer);
-        // Closing a socket with unread data resets it, and the client could then lose the last output.
+        // Closing a socket with unread data resets the connection, and the client could then lose the last output.
         let mut ignored = vec![0; DATA_MAX];
         while let Ok(Ok(1..)) = timeout(LINGER, io.read(&mut ignored)).await {}
         Ok(())
@@ -128,7 +130,7 @@ async fn write(
     io.shutdown().await
 }
 
-/// The event of a decoder. A violation of the protocol ends the session.
+/// The event that a decoder has returned. A protocol violation gives `None`, which ends the session.
 pub(super) fn decoded<T>(result: Result<T, &'static str>) -> Option<T> {
     result.inspect_err(|error| tracing::debug!(error, "a kubectl client sent invalid data")).ok()
 }
@@ -196,7 +198,8 @@ impl Outlet {
         }
     }
 
-    /// Tells the client that nothing more follows. Channels only end together with their connection.
+    /// Tells the client that no more data follows. A WebSocket channel cannot be closed on its own, and ends only
+    /// with the connection.
     pub(super) async fn close(self) {
         if let Self::Stream(to, id) = self {
             to.send(&[&spdy::data_head(id, spdy::FIN, 0)]).await;

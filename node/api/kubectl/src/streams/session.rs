@@ -19,7 +19,7 @@ use crate::reply::Error;
 pub(super) const LOST: &str = "the session with the pod was lost";
 
 type Io = TokioIo<Upgraded>;
-/// Both halves of a session. It stays open until both are dropped.
+/// The two halves of a session. The session stays open until both halves are dropped.
 pub(super) type Session = (ChunkWriter<WriteHalf<Io>>, ChunkReader<ReadHalf<Io>>);
 
 /// Opens a session.

@@ -1,4 +1,4 @@
-//! The frames of SPDY/3.1, as far as clients of Kubernetes use them. No I/O.
+//! The SPDY/3.1 frames that Kubernetes clients use. No I/O.
 //!
 //! There is no flow control, because these clients neither send nor obey window updates.
 
@@ -79,7 +79,7 @@ impl Decoder {
         Ok((count > 0).then(|| Event::Data(self.stream, buffer.split_to(count).freeze())))
     }
 
-    /// The event of a control frame. Settings, window updates and GOAWAY have none.
+    /// The event for a control frame. Settings, window updates and GOAWAY produce no event.
     fn control(&mut self, kind: u8, flags: u8, body: &[u8]) -> Result<Option<Event>, &'static str> {
         const SHORT: &str = "a SPDY control frame is too short";
         let number = body.first_chunk().map(|it| u32::from_be_bytes(*it)).ok_or(SHORT);

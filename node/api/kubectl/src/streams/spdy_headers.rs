@@ -8,10 +8,11 @@ use flate2::{Decompress, FlushDecompress};
 pub(super) const BLOCK_MAX: usize = 16 << 10;
 /// The start of a zlib stream without a dictionary.
 pub(super) const STREAM_START: &[u8] = &[0x78, 0x01];
-/// A block without headers: four zeros in a stored block, and the empty block that flushes them.
+/// A compressed header block without headers: four zero bytes in a stored deflate block, followed by an empty
+/// deflate block as a flush.
 pub(super) const NO_HEADERS: &[u8] = &[0, 4, 0, 0xfb, 0xff, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
-/// The dictionary of SPDY/3 (section 2.6.10.1) begins with these words, each after its length.
+/// The dictionary of SPDY/3 (section 2.6.10.1) begins with these words. Each word is preceded by its length.
 const WORDS: &str = "options,head,post,put,delete,trace,accept,accept-charset,accept-encoding,accept-language,\
     accept-ranges,age,allow,authorization,cache-control,connection,content-base,content-encoding,\
     content-language,content-length,content-location,content-md5,content-range,content-type,date,etag,expect,\
@@ -26,7 +27,7 @@ const TEXT: &str = "100101201202205206300302303304305306307402405406407408409410
     Jan Feb Mar Apr May Jun Jul Aug Sept Oct Nov Dec 00:00:00 Mon, Tue, Wed, Thu, Fri, Sat, Sun, GMT\
     chunked,text/html,image/png,image/jpg,image/gif,application/xml,application/xhtml+xml,text/plain,\
     text/javascript,publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,utf-,*,enq=0.";
-/// The Adler-32 checksum, by which a zlib stream names the dictionary.
+/// The Adler-32 checksum that identifies the dictionary in a zlib stream.
 pub(super) const DICTIONARY_ID: [u8; 4] = [0xe3, 0xc6, 0xa7, 0xc2];
 /// The flag of a zlib stream that has a dictionary.
 const HAS_DICTIONARY: u8 = 0x20;
@@ -43,14 +44,14 @@ impl Inflater {
     /// Reads the next block.
     ///
     /// # Errors
-    /// When it is damaged or too long. Later blocks cannot be read then.
+    /// When the block is damaged or too long. After such an error, later blocks cannot be read.
     pub(super) fn read(&mut self, mut block: &[u8]) -> Result<Headers, &'static str> {
         let is_first = self.0.is_none();
         let state = self.0.get_or_insert_with(|| Decompress::new(false));
         if is_first && block.split_off(..2).ok_or(DAMAGED)?[1] & HAS_DICTIONARY != 0 {
             block = block.strip_prefix(&DICTIONARY_ID).ok_or(DAMAGED)?;
-            // The backend of flate2 cannot set a dictionary. Feeding it the dictionary as a stored block fills the
-            // window in the same way.
+            // The backend of flate2 cannot set a dictionary. Decompressing the dictionary as a stored block fills
+            // the window in the same way.
             let dictionary = dictionary();
             let [low, high, ..] = dictionary.len().to_le_bytes();
             inflate(state, &[&[0, low, high, !low, !high], &dictionary[..]].concat())?;

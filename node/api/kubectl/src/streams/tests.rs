@@ -32,7 +32,7 @@ fn masked(first: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Header blocks with one header each, which refer to the dictionary and to each other.
+/// Header blocks with one header each. The blocks contain back-references to the dictionary and to earlier blocks.
 fn blocks(headers: &[(&str, &str)]) -> Vec<Vec<u8>> {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     let mut compress = |plain: &[u8]| {

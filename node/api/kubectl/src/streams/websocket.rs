@@ -14,8 +14,7 @@ pub(super) const PONG: u8 = 10;
 /// The bit of the last frame of a message.
 const FIN: u8 = 0x80;
 const MASKED: u8 = 0x80;
-/// The longest payload whose length fits into the second byte of a frame. This is also the limit for control
-/// frames.
+/// The longest payload whose length fits into the second byte of a frame. Control frames have the same limit.
 const SHORT_MAX: u8 = 125;
 
 /// What a client has sent.

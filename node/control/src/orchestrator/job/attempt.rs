@@ -39,7 +39,8 @@ pub(super) fn assess<'a>(
         match stance(facts, service, task) {
             // Users cannot request moves of a job's tasks.
             Stance::Good | Stance::Evicted { .. } => plan.offer(task),
-            // The task has an earlier template of the job. It is kept if it has a node, and recreated if not.
+            // The task has an earlier template of the job. The task is kept if it has a node, and is recreated
+            // otherwise.
             Stance::Outdated if task.node.is_some() => plan.offer(task),
             Stance::Drained { deadline } => {
                 let expired = deadline.is_some_and(|at| at <= facts.now);
@@ -55,8 +56,8 @@ pub(super) fn assess<'a>(
     plan
 }
 
-/// The next step for a slot without a task. A second task is never created while another one may be running on a
-/// reachable node.
+/// The next step for a slot without a task. No task is created while an earlier task of the slot may still be
+/// running on a reachable node.
 fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], stop: &[&Task]) -> Next {
     let asked = tasks.iter().any(|task| slot::is_stopping(facts, task));
     if asked || stop.iter().any(|task| still_there(facts.view, task)) {

@@ -1,6 +1,6 @@
 //! Ends runs that cannot succeed, or that are waiting only for removed nodes.
 //!
-//! A successful run needs no decision here: the state machine ends it when its last slot succeeds.
+//! A successful run needs no decision here: the state machine ends a run when the run's last slot succeeds.
 
 use std::time::Duration;
 
@@ -44,8 +44,8 @@ pub(super) fn end_of(
         return Some(failure(format!("task {}{said}; {why}", plan.slot)));
     }
     if run.open_slots().all(|(_, slot)| is_gone(round.facts, slot)) {
-        // All open slots are on removed nodes. The state machine only ends a run when its last slot succeeds,
-        // which can no longer happen, so end the run here.
+        // All open slots are on removed nodes. The state machine ends a run only when the last slot succeeds, but
+        // these slots can never succeed. The run must therefore be ended here.
         let none = run.succeeded.count() == 0;
         let reason = "all its nodes were removed from the cluster".to_owned();
         return Some(if none { RunPhase::Failed { reason } } else { RunPhase::Complete });
@@ -55,7 +55,8 @@ pub(super) fn end_of(
     let (due, now) = (run.started_at.after(deadline), round.facts.now);
     if due <= now {
         if let Some(heard) = heard_at(round.facts, run.started_at) {
-            // The run's tasks may have ended in time while there was no leader.
+            // Wait for the nodes' reports: the run's tasks may have finished before the deadline while there was
+            // no leader.
             round.wake(heard);
             return None;
         }
@@ -67,7 +68,8 @@ pub(super) fn end_of(
             "its deadline has passed, and {left} of {of} tasks have not succeeded{why}"
         )));
     }
-    // A start time in the future was recorded with a different clock.
+    // If the start time is in the future, it was recorded with a different clock. Wait no longer than one deadline
+    // from now.
     round.wake(due.min(now.after(deadline)));
     None
 }

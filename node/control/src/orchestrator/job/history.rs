@@ -15,8 +15,8 @@ use crate::facts::recency;
 /// Number of ended tasks kept per job, as a multiple of the cluster's limit per slot.
 const KEPT_FACTOR: usize = 40;
 
-/// Removes the oldest ended tasks of all runs. The newest task of each slot in `needed` is kept, because it
-/// carries the number of attempts.
+/// Removes the oldest ended tasks of all runs. The newest task of each slot in `needed` is kept, because that task
+/// records the number of attempts.
 pub(super) fn trim(round: &mut Round<'_, '_>, tasks: &[&Task], needed: &BTreeSet<Slot>) {
     // A standalone container keeps its last task, because that task holds the exit code.
     let least = u32::from(round.service.template.standalone().is_some());

@@ -1,8 +1,8 @@
 //! Jobs: creates the tasks that active runs still need, and ends runs that cannot succeed.
 //!
 //! The state machine counts a success when it records the task's end. A job's task is never replaced because of a
-//! new template or a drain: it runs to completion, unless its node is lost or the task is no longer allowed on
-//! that node.
+//! new template or a drain. The task runs to completion, unless its node is lost or the task is no longer allowed
+//! on that node.
 
 mod attempt;
 mod end;
@@ -30,8 +30,8 @@ use crate::holds;
 use crate::schedule::{Due, Schedule};
 use crate::scheduler::Wish;
 
-/// Maximum number of tasks of a run that wait for a node. The limit keeps a job of 100,000 tasks from creating
-/// them all at once as pending tasks.
+/// Maximum number of tasks of a run that wait for a node. Without this limit, a job with 100,000 tasks would
+/// create all of them at once as pending tasks.
 const WAITING_MAX: usize = 256;
 
 /// A slot of a run and its tasks.
@@ -82,7 +82,7 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
     let active = round.facts.view.runs_of(service.id).filter(|run| run.is_active());
     let busy = active.map(|run| run.started_at).max();
     if let Some(heard) = busy.and_then(|began| heard_at(round.facts, began)) {
-        // The active run may have ended while there was no leader.
+        // Wait for the nodes' reports: the active run may have ended while there was no leader.
         round.wake(heard);
         return false;
     }
@@ -160,7 +160,8 @@ fn plan_run<'a>(
     create_missing(round, run, needed, free.min(WAITING_MAX.saturating_sub(waiting)));
 }
 
-/// Whether `task` may still be working although its run has ended. The run may no longer be stored.
+/// Whether `task` may still be working although its run has ended. The run may already have been removed from the
+/// state.
 fn ends_for_next(view: &View, task: &Task) -> bool {
     // Most tasks of a job have ended.
     if !still_there(view, task) {
@@ -171,7 +172,7 @@ fn ends_for_next(view: &View, task: &Task) -> bool {
     !run.is_some_and(|run| run.is_active() && run.index_of(task.slot).is_some())
 }
 
-/// The tasks of ended runs that have to end before the next run of `service` starts its own tasks.
+/// The remaining tasks of ended runs. These tasks must end before the next run of `service` starts its own tasks.
 fn held_up_by<'a>(view: &'a View, service: &Service) -> Vec<&'a Task> {
     if !service.spec.mode.is_job() || may_overlap(service) {
         return Vec::new();

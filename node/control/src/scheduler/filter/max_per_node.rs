@@ -1,4 +1,4 @@
-//! Limits the number of tasks of a service on one node, including those that are still ending.
+//! Limits the number of tasks of a service on one node. Tasks that are still ending count too.
 
 use super::{Candidate, Refusal};
 

@@ -1,4 +1,4 @@
-//! Filters: each one decides whether a node is suitable for a task, or returns the reason why not.
+//! Filters. Each filter accepts a node for a task, or returns the reason why the node is not suitable.
 //!
 //! A filter considers one node only; `preferences` and `tree` compare nodes.
 

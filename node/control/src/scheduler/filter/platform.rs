@@ -1,4 +1,4 @@
-//! Refuses a node if an image of the task is known not to exist for its platform.
+//! Refuses a node if an image of the task is known not to support the node's platform.
 
 use super::{Candidate, Refusal};
 

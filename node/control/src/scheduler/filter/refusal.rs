@@ -16,7 +16,7 @@ use crate::taints::Taint;
 pub(crate) struct Candidate<'a> {
     /// The node.
     pub(crate) node: &'a Node,
-    /// Whether it is reachable and accepts tasks.
+    /// Whether the node is reachable and accepts tasks.
     pub(crate) open: bool,
     /// Whether a taint keeps new tasks of the service away.
     pub(crate) barred: bool,
@@ -28,7 +28,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) held: u32,
     /// The template of the task.
     pub(crate) template: &'a TaskTemplate,
-    /// The machines that cannot run the task's images.
+    /// The architectures that cannot run the task's images.
     pub(crate) lacks: &'a Lacks<&'a str>,
 }
 
@@ -45,19 +45,20 @@ impl Candidate<'_> {
 pub(crate) enum Refusal<'a> {
     /// It is down.
     Down,
-    /// It has not been reached since it joined, or its state is currently unknown.
+    /// The node has not been reached since it joined, or its state is currently unknown.
     NotHeard,
-    /// It accepts no new tasks.
+    /// The node accepts no new tasks.
     Closed(Availability),
-    /// It does not meet a constraint.
+    /// The node does not meet a constraint.
     Constraint(&'a Constraint),
-    /// It has a taint that the task does not tolerate.
+    /// The node has a taint that the task does not tolerate.
     Taint(Taint<'a>),
-    /// The node needs images for this platform, and one of the task's images does not support it.
+    /// The node has this platform, and one of the task's images does not support the platform.
     Platform(&'a str),
-    /// It has the maximum number of tasks of the service.
+    /// The node has the maximum number of tasks of the service.
     MaxPerNode(u32),
-    /// It rejected this version of the service. `explain` reports it; the scheduler ranks such nodes last.
+    /// The node rejected this version of the service. Only `explain` reports this refusal. The scheduler does not
+    /// exclude such nodes, but ranks them last.
     Rejected(&'a str),
     /// Too little memory can be reserved.
     Memory {

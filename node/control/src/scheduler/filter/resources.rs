@@ -1,4 +1,4 @@
-//! Accepts a node only if it has enough unreserved resources for the task, and the task's ports are free on it. No
+//! Accepts a node only if the node has enough unreserved resources for the task, and the task's ports are free. No
 //! resource is reserved twice.
 
 use super::{Candidate, Refusal};
