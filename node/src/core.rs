@@ -50,7 +50,7 @@ pub struct Core {
     pub cluster_id: ClusterId,
     /// The incarnation of this process.
     pub incarnation: Incarnation,
-    /// The address at which peers reach it; see [`Core::addr`].
+    /// The address at which peers reach this node; see [`Core::addr`].
     pub(crate) place: watch::Sender<SocketAddr>,
     /// Its data directory.
     pub data_dir: PathBuf,
@@ -80,11 +80,11 @@ pub struct Core {
     pub runtimes: Registry,
     /// The proxy for the networks of nodes without root.
     pub(crate) proxy: Proxy,
-    /// The images of its containers; `None` if there is no disk for them.
+    /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
-    /// The volumes that have data here.
+    /// The volumes that have data on this node.
     pub volumes: Arc<Volumes>,
-    /// The statuses of this node's tasks, once its agent runs.
+    /// The statuses of this node's tasks. Set once the agent runs.
     pub(crate) board: Late<Arc<StatusTable>>,
     /// Replaces the program of this node; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
@@ -96,9 +96,10 @@ pub struct Core {
     pub disk: DiskGuard,
     /// Runs the blocking access to small files and the agent's table.
     pub work: Blocking,
-    /// Cancelled when this node no longer belongs to the cluster: the daemon then ends with all its tasks.
+    /// Cancelled when this node no longer belongs to the cluster. The daemon then stops all tasks and exits.
     pub dismissed: CancellationToken,
-    /// Cancelled when a sync of a table fails, because only a restart can establish what is on the disk.
+    /// Cancelled when a table cannot be synced to disk. The content of the disk is then unknown until the node
+    /// restarts and reads it again.
     pub broken_disk: CancellationToken,
     /// The disk's error, if a sync has failed.
     pub disk_fault: DiskFault,
@@ -112,8 +113,8 @@ pub struct Core {
     /// Whether this node has met a node of another epoch, and does not know yet whether it still belongs to the
     /// cluster. See [`crate::recovery::epoch`].
     pub(crate) epoch_unclear: watch::Sender<bool>,
-    /// A message about a rival cluster, which is a cluster that was split off from this cluster by a second
-    /// recovery. The timestamp is this node's last contact with a node of the rival cluster.
+    /// A message about a rival cluster, with the time of this node's last contact with that cluster. A rival
+    /// cluster has split off from this cluster through a second recovery.
     pub(crate) rival: watch::Sender<Option<(Timestamp, String)>>,
     /// A message about replicas with different histories, set while none of the histories has a majority. See
     /// [`crate::recovery::divergence`].
@@ -122,7 +123,7 @@ pub struct Core {
     pub loss: Option<Loss>,
     /// Instructions for the next start, if a user decided to continue without a majority.
     pub(crate) order: Mutex<Option<Order>>,
-    /// The newest incarnations of other nodes that announced their start to this one.
+    /// For each other node, the newest incarnation that has announced its start to this node.
     pub(crate) peer_incarnations: PeerIncarnations,
 }
 
@@ -141,7 +142,7 @@ impl Core {
         self.consensus.status().borrow().leader
     }
 
-    /// The nodes that gossip can reach, without this one.
+    /// The other nodes that gossip can reach.
     pub(crate) fn heard(&self) -> BTreeSet<NodeId> {
         let members = self.gossip.members();
         let members = members.borrow();
@@ -178,7 +179,8 @@ impl Core {
         others.filter_map(|node| Some((node.id, node.status.addr.parse().ok()?))).collect()
     }
 
-    /// Sends a response to another node, until that node disconnects or this node stops.
+    /// Runs `send`, which sends a response to another node. Stops early if that node disconnects or this node
+    /// stops.
     pub(crate) async fn answer(&self, mut asker: MessageReceiver, send: impl Future<Output = ()>) {
         let hung_up = async { while let Ok(Some(_)) = asker.recv().await {} };
         let stop = self.tasks.token();
@@ -194,7 +196,7 @@ impl Core {
         self.ids.lock().unwrap_or_else(PoisonError::into_inner).draw()
     }
 
-    /// Creates a command of the cluster itself.
+    /// Creates a command that the cluster issues itself, not on behalf of a user.
     pub fn own_command(&self, op: Op) -> Command {
         let actor = Actor { node: self.id, uid: None };
         Command { request: None, at: self.clock.now(), actor, op, if_revision: None }

@@ -1,4 +1,5 @@
-//! `swarm daemon`: runs the node of a data directory, restarting it when necessary, until it is stopped.
+//! `swarm daemon`: runs the node of a data directory until the daemon is stopped. Restarts the node when
+//! necessary.
 //!
 //! [`crate::lifecycle`] is a single run of the node.
 
@@ -38,28 +39,28 @@ const PORT_PATIENCE: Duration = Duration::from_secs(10);
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
 /// How long to wait until the data directory's file system is mounted.
 const MOUNT_PATIENCE: Duration = Duration::from_secs(30);
-/// Interval for logging again that the daemon still waits for the same reason.
+/// Interval between repeated log messages while the daemon keeps waiting for the same reason.
 const REMINDER: Duration = Duration::from_secs(60);
 
-/// Why a daemon does not start, or stopped.
+/// Why a daemon did not start, or why it stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
-    /// Its settings are invalid.
+    /// The node's settings are invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Its keys are invalid.
+    /// The node's keys are invalid.
     #[error(transparent)]
     Keys(#[from] KeyError),
     /// The identity or the address cannot be used.
     #[error(transparent)]
     Net(#[from] swarm_net::Error),
-    /// Its tables are damaged, in use, or belong to another node.
+    /// The tables are damaged, in use, or belong to another node.
     #[error(transparent)]
     Store(#[from] store::Error),
-    /// Its tables must not be opened.
+    /// The tables must not be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Its identity belongs to another node.
+    /// The identity in the data directory belongs to another node.
     #[error(
         "the identity in {} belongs to another node and does not match the settings: \
          restore both from one backup, or join the cluster as a new node", dir.display()
@@ -74,7 +75,7 @@ pub enum DaemonError {
     /// The node could not be assembled.
     #[error(transparent)]
     Assembly(#[from] AssemblyError),
-    /// Its socket cannot be served.
+    /// The API cannot be served on the node's socket.
     #[error(transparent)]
     Api(#[from] api::BindError),
     /// A system call failed.
@@ -103,16 +104,16 @@ pub enum DaemonError {
 /// How a daemon ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// It was stopped. Its tasks keep running.
+    /// The daemon was stopped. The node's tasks keep running.
     Stopped,
-    /// Its node left or was removed: its tasks have ended, and the directory is empty.
+    /// The node left the cluster or was removed. Its tasks have ended, and the data directory is empty.
     Left,
 }
 
-/// Runs the node in `dir` until `stop`. A start that fails for a temporary reason is retried. If the node has run
-/// before, every failed start is retried, because the machine may be unattended. `offers` are stored in the node's
-/// settings. `upgrader` replaces the program when a manager sends a new program. `translators` are the APIs that
-/// are served in addition to the native API.
+/// Runs the node in `dir` until `stop` is cancelled. A start that fails for a temporary reason is retried. If the
+/// node has run before, every failed start is retried, because the machine may be unattended. `offers` are stored
+/// in the node's settings. `upgrader` replaces the program when a manager sends a new program. `translators` are
+/// the APIs that are served in addition to the native API.
 ///
 /// # Errors
 /// See [`DaemonError`]. Tasks keep running in any case.
@@ -123,7 +124,7 @@ pub fn run<'a>(
     translators: Vec<Arc<dyn Translator>>,
     stop: CancellationToken,
 ) -> BoxFuture<'a, Result<Ended, DaemonError>> {
-    // Boxed, so that the program's own crate does not compile the whole node again.
+    // The future is boxed, so that the binary's crate does not compile the node's code a second time.
     Box::pin(live_on(dir, offers, upgrader, translators, stop))
 }
 
@@ -203,7 +204,7 @@ fn keep_core_files_away() {
     }
 }
 
-/// Logs why the node does not run: at once, and again at intervals.
+/// Logs why the node does not run: immediately, and then again at intervals.
 #[derive(Debug, Default)]
 struct Reminder(Option<(String, Instant)>);
 

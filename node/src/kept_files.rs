@@ -16,7 +16,7 @@ use crate::standalone_options::StandaloneOptions;
 /// Pause before a failed deletion is repeated.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Deletes the files of removed containers, until the daemon ends.
+/// Deletes the files of removed containers, until the daemon exits.
 pub(crate) async fn run(core: Arc<Core>) {
     LocalContainers(core.clone()).end_commit().await;
     let mut views = core.consensus.views();

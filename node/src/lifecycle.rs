@@ -1,4 +1,5 @@
-//! Runs a node once on this machine: opens its data directory, serves its socket, and shuts it down.
+//! A single run of a node on this machine: opens the data directory, serves the API socket, and shuts the node
+//! down.
 
 use std::fs;
 use std::io;
@@ -54,8 +55,8 @@ const SHUTDOWN: Duration = Duration::from_secs(5);
 const WRITE_TRIAL: Duration = Duration::from_secs(2);
 
 /// Runs the node in `dir` once. If `read_only` is set, it holds the reason why the disk cannot be written. A
-/// read-only node does not communicate with other nodes. It answers reads from its disk and keeps its tasks
-/// running. This run ends when the disk is writable again.
+/// read-only node does not communicate with other nodes. It serves reads from its disk and keeps its tasks
+/// running. A read-only run ends when the disk is writable again.
 pub(crate) async fn live(
     dir: &Path,
     offers: &Offers,
@@ -95,7 +96,7 @@ pub(crate) async fn live(
     ended
 }
 
-/// Stops all tasks of a node that is no longer a member, and empties its directory.
+/// Stops all tasks of a node that is no longer a member, and empties the node's data directory.
 pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
     end_tasks(&dir).await;
@@ -190,7 +191,7 @@ async fn serve(
     ended
 }
 
-/// The file with this process's id. It is removed when this value is dropped.
+/// The file with this process's id. The file is removed when this value is dropped.
 struct PidFile(PathBuf);
 
 impl PidFile {
@@ -206,7 +207,8 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // The next daemon may have started already.
+        // The next daemon may already have written its own id to the file, so check the content before removing
+        // the file.
         let own =
             fs::read_to_string(&self.0).is_ok_and(|pid| pid == std::process::id().to_string());
         if own && let Err(error) = fs::remove_file(&self.0) {
@@ -228,8 +230,8 @@ async fn writable_again(dir: PathBuf, least: u64) {
     }
 }
 
-/// If this node leads, hands over the leadership to another voter, so that the others need not wait for an
-/// election timeout.
+/// If this node is the leader, hands over the leadership to another voter, so that the other nodes need not wait
+/// for an election timeout.
 async fn hand_over(core: &crate::core::Core) {
     let status = core.consensus.status_now();
     if !status.is_leader() || status.voters.len() < 2 || core.dismissed.is_cancelled() {
@@ -250,7 +252,7 @@ fn restart_reason(core: &crate::core::Core) -> DaemonError {
     order.map_or(DaemonError::Restart, DaemonError::Recovering)
 }
 
-/// Starts the node. Without write access it has no mesh.
+/// Starts the node. A node without write access to its disk starts without a mesh.
 async fn start(
     given: Given<'_>,
     tasks: &TaskGroup,
@@ -321,8 +323,8 @@ async fn start(
     }
 }
 
-/// Opens the tables, and updates the files beside them. `peers` tells whether the node knows other nodes. If
-/// nothing can be written, all changes of the tables stay in memory. Blocks on the disk.
+/// Opens the tables, and updates the other files in the data directory. `peers` tells whether the node knows other
+/// nodes. If the disk is not writable, all changes to the tables stay in memory. Blocks on the disk.
 fn open_store(given: Given<'_>, peers: bool) -> Result<(Store, Given<'_>), DaemonError> {
     let (dir, config) = (given.dir, &given.config);
     if given.read_only.is_some() {
@@ -339,7 +341,7 @@ fn open_store(given: Given<'_>, peers: bool) -> Result<(Store, Given<'_>), Daemo
     Ok((store, Given { config, ..given }))
 }
 
-/// Opens the images in `dir`. `read_only` is the reason why they are not writable, and `None` if they are. If the
+/// Opens the images in `dir`. If `read_only` is set, it holds the reason why the images cannot be written. If the
 /// images cannot be opened, the node still runs, but starts no containers.
 fn open_images(dir: &Path, read_only: Option<&str>) -> Option<NodeImages> {
     let opened = match read_only {

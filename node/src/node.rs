@@ -60,7 +60,7 @@ impl Node {
         Self { core }
     }
 
-    /// What the other nodes say about themselves by gossip.
+    /// The status that each other node publishes by gossip under `key`.
     fn told(&self, key: StatusKey) -> BTreeMap<NodeId, String> {
         let members = self.core.gossip.members();
         let members: Vec<NodeId> = members.borrow().keys().copied().collect();

@@ -153,7 +153,7 @@ async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
     }
 }
 
-/// Returns [`Attempt::Unsure`]. The only exception is a bug planted for tests, which makes the leader treat the
+/// Returns [`Attempt::Unsure`]. The only exception is a bug that tests can inject: the leader then treats the
 /// command as committed.
 fn unknown_outcome(core: &Core) -> Attempt {
     if planted(Mistake::AnswerBeforeCommit) {
@@ -213,7 +213,8 @@ async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) 
     }
 }
 
-/// Waits for an answer of `leader`, but only while that node is the leader, because a dead leader never answers.
+/// Waits for a response from `leader`. Gives up when that node is no longer the leader, because a dead leader
+/// never responds.
 async fn while_leading<T>(
     core: &Core,
     leader: NodeId,
@@ -229,7 +230,7 @@ async fn while_leading<T>(
 /// Whether users of this node may store secrets.
 ///
 /// # Errors
-/// The reason, and which node's users may do so.
+/// A refusal that gives the reason and says on which nodes users may store secrets.
 pub(crate) fn may_store(core: &Core, from: Peer) -> Result<(), Refusal> {
     let removal = Op::remove_object(Kind::Secret, ObjectId::from_raw(0));
     permission::check(core, from, &removal)
@@ -302,7 +303,7 @@ pub(crate) async fn confirmed(core: &Core) -> Option<Revision> {
 /// Answers another node's [`Method::ReadIndex`].
 ///
 /// # Errors
-/// When this node does not lead, or cannot confirm that it does.
+/// When this node is not the leader, or cannot confirm its leadership.
 pub(crate) async fn serve_read_index(core: Arc<Core>) -> Result<Bytes, Refusal> {
     match core.consensus.read_index(READ_PATIENCE).await {
         Ok(revision) => Ok(frame::encode(&revision)),

@@ -1,5 +1,5 @@
-//! Routes calls from other nodes to the parts that answer them. The transport has already checked the caller
-//! against the method's rule.
+//! Routes calls from other nodes to their handlers. The transport has already checked the caller against the
+//! method's access rule.
 
 use std::sync::{Arc, Weak};
 
@@ -154,8 +154,8 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
     }
 }
 
-/// Serves `node` while it is a member. A removed node still has a valid certificate, but must not read the
-/// cluster's records.
+/// Serves `node` only while that node is a member. A removed node still has a valid certificate, but must not read
+/// the cluster's records.
 async fn while_member(
     mut views: watch::Receiver<Arc<View>>,
     node: NodeId,

@@ -1,15 +1,16 @@
-//! Reconnects containers that have mounted a socket of the API, like a proxy with `docker.sock`. The containers
-//! keep running when the daemon restarts, but the new daemon creates new sockets.
+//! Reconnects containers that have mounted an API socket, such as a proxy that mounts `docker.sock`. The
+//! containers keep running when the daemon restarts, but the new daemon creates new sockets.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use swarm_runtime::Registry;
 
-/// The delays before the passes. The later pass finds the containers that were starting during the first one.
+/// The delay before each pass over the containers. The second pass finds the containers that were still starting
+/// during the first pass.
 const DELAYS: [Duration; 2] = [Duration::ZERO, Duration::from_secs(15)];
 
-/// Mounts the new `sockets` in the containers that have the old ones.
+/// Mounts the new `sockets` into the containers that still have the old sockets mounted.
 pub(crate) async fn remount(runtimes: Registry, sockets: Vec<PathBuf>) {
     let Some(runtime) = runtimes.find("container") else { return };
     for delay in DELAYS {

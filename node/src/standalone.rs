@@ -1,6 +1,6 @@
 //! Operations on the standalone containers of this node: signals, attached clients, and access to their files.
 //!
-//! The cluster's state says which containers exist and run; `api/containers` changes it.
+//! The cluster's state records which containers exist and run. `api/containers` changes that state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::standalone_options::StandaloneOptions;
 /// Maximum number of queued messages of a session.
 const MESSAGES: usize = 4;
 /// The timeout can be long: both ends of a session are in this process, so each end notices at once when the other
-/// closes.
+/// end closes.
 const SILENCE: Duration = Duration::from_secs(3600);
 
 /// The containers of this node. Cheap to clone.
@@ -66,7 +66,7 @@ impl LocalContainers {
         self.runtime()?.signal(task, signal).await.map_err(|failure| failure.to_line())
     }
 
-    /// Pauses `task`, or lets it continue. Returns whether that changed anything.
+    /// Pauses or unpauses `task`. Returns whether the call changed anything.
     pub(crate) async fn set_paused(&self, task: TaskId, is_paused: bool) -> Result<bool, String> {
         self.runtime()?.set_paused(task, is_paused).await.map_err(|failure| failure.to_line())
     }
@@ -112,7 +112,7 @@ impl LocalContainers {
         }
     }
 
-    /// Those of `tasks` that are paused.
+    /// The subset of `tasks` that is paused.
     pub(crate) async fn paused(&self, tasks: Vec<TaskId>) -> BTreeSet<TaskId> {
         match self.runtime() {
             Ok(runtime) if !tasks.is_empty() => runtime.paused(tasks).await,
@@ -137,8 +137,9 @@ impl LocalContainers {
     /// The writable layer of a container; `None` if it has never started. Blocks on the disk.
     pub(crate) fn layer(&self, service: ServiceId) -> Result<Option<WritableLayer>, String> {
         let layer = KeptFiles::of(&self.0.data_dir).layer(service);
-        // Check this after opening the layer. Files are deleted only after their container has been removed from
-        // the replica, and never while the layer is open.
+        // Check that the container exists only after opening the layer. Files are deleted only after their
+        // container has been removed from the replica, and never while the layer is open. If the container still
+        // exists now, the opened layer is therefore complete.
         if !self.0.consensus.view().services.contains_key(&service) {
             return Err("the container was removed".to_owned());
         }
@@ -150,8 +151,8 @@ impl LocalContainers {
         self.runtime().is_ok_and(|runtime| runtime.can_listen(port))
     }
 
-    /// Attaches to the running program of a container. If none is running, attaches to the next one that starts.
-    /// No output after this call is missed.
+    /// Attaches to the running program of a container. If no program is running, attaches to the next program that
+    /// starts. No output that is written after this call is missed.
     pub(crate) async fn attach(&self, service: ServiceId) -> Result<MessageStream, String> {
         let (core, files) = (self.0.clone(), KeptFiles::of(&self.0.data_dir));
         let attachment = core.work.run(move || files.attach(service)).await;

@@ -1,7 +1,8 @@
-//! The settings of a standalone container that affect only the node that runs it. Pure.
+//! The settings of a standalone container that affect only the container's own node. Pure.
 //!
-//! They are stored as JSON in one annotation. Other members only replicate that text, so they need no upgrade
-//! when a setting is added. A node that cannot read the text neither starts the container nor publishes its ports.
+//! The settings are stored as JSON in one annotation. Other members only replicate that text, so they need no
+//! upgrade when a setting is added. A node that cannot read the text neither starts the container nor publishes
+//! the container's ports.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,7 +19,7 @@ const KEY: &str = "swarm.options";
 /// The annotation with the MAC address that a user has chosen for the container's interface.
 pub const MAC_ADDRESS: &str = "swarm.mac";
 
-/// The settings. Their fields are a stored format.
+/// The settings. The fields are part of a stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StandaloneOptions {
@@ -30,7 +31,7 @@ pub struct StandaloneOptions {
     pub log: Option<LogLimits>,
     /// The unnamed volumes that this container mounts from other containers.
     pub borrowed: Vec<Borrowed>,
-    /// The published ports that answer only at some addresses. A port occurs once for each of its addresses.
+    /// The published ports that are bound to specific addresses. A port occurs once for each of its addresses.
     pub bound: Vec<(Port, Ipv4Addr)>,
     /// The other containers that this container knows under an alias, keyed by the alias.
     pub links: BTreeMap<String, Link>,
@@ -48,7 +49,7 @@ pub struct Link {
 }
 
 impl StandaloneOptions {
-    /// The settings of a container; the default ones for `None`.
+    /// The settings of a container; the defaults if `spec` is `None`.
     ///
     /// # Errors
     /// When the settings were written by a newer version. The message is for users.
@@ -61,7 +62,7 @@ impl StandaloneOptions {
         })
     }
 
-    /// The settings in a template; the default ones if they cannot be read.
+    /// The settings in a template; the defaults if the settings cannot be read.
     pub fn of(template: &TaskTemplate) -> Self {
         Self::read(template.standalone()).unwrap_or_default()
     }
@@ -75,7 +76,8 @@ impl StandaloneOptions {
         }
     }
 
-    /// The settings for the ports of any task. Services name the addresses of their ports in their template.
+    /// The settings that affect the ports of a task. This also works for tasks of services, whose templates list
+    /// the addresses of their ports.
     ///
     /// # Errors
     /// When the settings cannot be read. No port may be published in that case.
@@ -85,7 +87,7 @@ impl StandaloneOptions {
         Ok(options)
     }
 
-    /// The addresses at which a `declared` port answers; empty if it answers at all addresses.
+    /// The addresses that a `declared` port is bound to; empty if the port is bound to all addresses.
     pub fn addresses(&self, declared: &Port) -> Vec<Ipv4Addr> {
         self.bound
             .iter()

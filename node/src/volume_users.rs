@@ -19,7 +19,7 @@ use crate::volumes;
 /// the time of the deletion.
 pub const RELEASED_LABEL: &str = "kubernetes.io/released";
 
-/// The services that mount a volume, without those that are being removed.
+/// The services that mount a volume, excluding services that are being removed.
 pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Service>> {
     view.services.values().filter(move |service| {
         let mut volumes = service.template.runtime.program().volumes();
@@ -27,8 +27,8 @@ pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Serv
     })
 }
 
-/// Whether `task` has not ended, and has access to a volume's data on its node. With `slot`, only the directory
-/// of that slot counts.
+/// Whether `task` is unfinished and has access to a volume's data on the task's node. With `slot`, only the
+/// directory of that slot counts.
 pub fn uses_data(task: &Task, volume: ObjectId, slot: Option<u32>) -> bool {
     let is_other = matches!((task.slot, slot), (Slot::Replica(own), Some(slot)) if own != slot);
     let is_own_directory = |mount: &VolumeSource| {

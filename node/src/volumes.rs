@@ -1,6 +1,7 @@
-//! Tells the cluster which volumes have data here, and deletes the data that a user removed.
+//! Tells the cluster which volumes have data on this node, and deletes the data that a user has removed.
 //!
-//! The directory of an unknown volume stays, because the replica may be behind or restored from a backup.
+//! The directory of a volume that the replica does not know is kept, because the replica may be behind or restored
+//! from a backup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use swarm_model::view::View;
 use crate::core::Core;
 use crate::{propose, volume_users};
 
-/// Pause between two rounds. It is usually long enough for reports to be recorded. Failed steps are repeated in
-/// the next round.
+/// Pause between two rounds. The pause is usually long enough for reports to be recorded. Failed steps are
+/// repeated in the next round.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Removes incomplete volumes that a crash left behind.
@@ -49,8 +50,8 @@ pub(crate) async fn run(core: Arc<Core>) {
     cancel.run_until_cancelled(futures::future::join3(forgotten, of_hooks, work)).await;
 }
 
-/// Tells the cluster about data that a `--pre` hook wrote before it failed. The state machine only records the
-/// volumes of tasks whose program has run.
+/// Tells the cluster about data that a `--pre` hook wrote before the hook failed. This is needed because the state
+/// machine records a task's volumes only if the task's main program has run.
 async fn announce_data_of_hooks(core: &Core) {
     let (mut views, mut handled) = (core.consensus.views(), BTreeSet::new());
     while views.changed().await.is_ok() {
@@ -69,9 +70,9 @@ async fn announce_data_of_hooks(core: &Core) {
     }
 }
 
-/// Pairs each failed task on `node` that has a `--pre` hook with its unrecorded volumes. A volume is skipped if
-/// any node already has recorded data for it, for example from an import. A second record could make the scheduler
-/// choose this node, which has only the hook's files.
+/// The unrecorded volumes of the failed tasks on `node` that have a `--pre` hook, as pairs of task and volume. A
+/// volume is skipped if the cluster has already recorded data for it on any node, for example from an import. A
+/// second record could make the scheduler choose this node, which has only the hook's files.
 fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
     let hooked = view.services.values().filter(|it| it.template.runtime.program().pre.is_some());
     let tasks = hooked.flat_map(|service| view.tasks_of(service.id));
@@ -107,7 +108,8 @@ pub(crate) async fn delete(core: &Core, id: ObjectId) {
     }
 }
 
-/// Deletes this node's data of a volume that stays in the cluster, or only the directory of `slot`.
+/// Deletes this node's data for a volume that stays in the cluster. With `slot`, deletes only the directory of
+/// that slot.
 ///
 /// # Errors
 /// The reason, for users. The call can be repeated.
@@ -118,7 +120,7 @@ pub(crate) async fn delete_unused(
     slot: Option<u32>,
 ) -> Result<(), String> {
     let before = core.volumes.unused(id);
-    // The requesting node has checked this, but a task may have started since.
+    // The requesting node has checked that the volume is unused, but a task may have started since.
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("the data of volume {name} cannot be deleted now: {error}"))?;
     let view = core.consensus.view();
@@ -154,7 +156,7 @@ pub(crate) async fn delete_unused(
 /// What the cluster knows about a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Existence {
-    /// The volume exists, and the cluster knows that this node has data of it.
+    /// The volume exists, and the cluster knows that this node holds data for the volume.
     Noted,
     /// The volume was removed.
     Removed,
@@ -171,7 +173,7 @@ pub(crate) fn uses(task: &Task, volume: ObjectId) -> bool {
     task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
 }
 
-/// Tells the cluster that this node has data of a volume. Retries until that succeeds.
+/// Tells the cluster that this node holds data for a volume. Retries until the report succeeds.
 pub(crate) async fn announce(core: &Core, id: ObjectId) -> Existence {
     loop {
         match note(core, id).await {

@@ -194,7 +194,7 @@ fn writes(leader: &Node, clients: usize, next: &Arc<AtomicU64>) {
     println!("{clients:4} clients: {per_second:6} writes/s, p50 {p50:?}, p99 {p99:?}");
 }
 
-/// Measures the disk's own limit: appends one record at a time and syncs each.
+/// Measures the disk's own limit: appends one record at a time, and syncs after each record.
 fn raw(dir: &Path) {
     let file = std::fs::File::create(dir.join("raw")).expect("a file");
     (&file).write_all(&vec![0; 16 << 20]).expect("room");

@@ -1,8 +1,8 @@
 //! Publishes the results of applying records to the rest of the node: the newest view and the events, once per
 //! batch.
 //!
-//! The newest events are kept here rather than by a listener. This preserves the events of records that are
-//! replayed at startup, before anyone listens. It also means that slow listeners lose no events.
+//! The newest events are stored here rather than by a listener. This preserves the events of records that are
+//! replayed at startup, before there are any listeners. Slow listeners lose no events either.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -25,7 +25,7 @@ pub enum News {
         /// The changes, in order; empty for records without effect.
         events: Vec<Arc<Event>>,
     },
-    /// A snapshot replaced the state. Events before it are not reported.
+    /// A snapshot replaced the state. The events before the snapshot are not reported.
     Replaced {
         /// The position of the snapshot.
         at: Revision,
@@ -76,8 +76,8 @@ pub(crate) fn channel() -> (Publisher, Published) {
 }
 
 impl Publisher {
-    /// The events are stored first, then the view is published, then listeners are notified. This order ensures
-    /// that a listener finds the change in the view, and that a reader of the view finds the view's events.
+    /// Stores the events, then publishes the view, then notifies the listeners. With this order, a notified
+    /// listener always finds the change in the view, and a reader of the view always finds the matching events.
     pub(crate) fn publish(&self, view: Arc<View>, news: News) {
         self.kept.add(&news);
         self.views.send_replace(view);

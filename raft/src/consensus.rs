@@ -1,5 +1,5 @@
-//! The handle to consensus on this node. It starts and observes consensus, and receives the messages of other
-//! members.
+//! The handle to consensus on this node. The handle starts and observes consensus, and receives the messages of
+//! other members.
 
 use std::fmt;
 use std::io;
@@ -218,7 +218,7 @@ impl Consensus {
         self.inner.node_id
     }
 
-    /// The newest applied state here. May be older than the leader's.
+    /// The newest state that this node has applied. It may be older than the leader's state.
     pub fn view(&self) -> Arc<View> {
         self.inner.published.view()
     }
@@ -233,9 +233,9 @@ impl Consensus {
         self.inner.published.news()
     }
 
-    /// The events after a revision, oldest first; all stored events for `None`. The stored events go back to the
-    /// snapshot that this node started from or received, unless there have been too many to keep. The events of a
-    /// view are available when the view is published.
+    /// The events after a revision, oldest first. With `None`, returns all stored events. The stored events go
+    /// back to the snapshot that this node started from or received, but the oldest events are dropped if there
+    /// are too many. By the time a view is published, its events are available.
     ///
     /// # Errors
     /// When the stored events do not go back to that revision.
@@ -244,8 +244,8 @@ impl Consensus {
     }
 
     /// The state of the group according to this node. The status is published when this node's Raft role, the
-    /// leader, the term or the members change. Its positions and times date from the moment of publication. Use
-    /// [`Consensus::status_now`] for the current values.
+    /// leader, the term or the members change. The log positions and times in the status are not updated in
+    /// between. Use [`Consensus::status_now`] for the current values.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.inner.status.clone()
     }
@@ -265,7 +265,7 @@ impl Consensus {
         &self.inner.gate
     }
 
-    /// Waits until data from a leader was rejected because it contradicts records that are committed here.
+    /// Waits until this node rejects data from a leader because the data contradicts locally committed records.
     pub async fn contradicted(&self) {
         self.inner.guard.contradicted().await;
     }
@@ -315,8 +315,8 @@ impl Consensus {
         self.inner.records.made(first)
     }
 
-    /// Ensures that the next start begins with the current view or a newer one, even after a power cut. Without
-    /// this call, the node may start with an empty view, or one that is a few seconds older. Blocks on the disk.
+    /// Ensures that the next start begins with the current view or a newer view, even after a power cut. Without
+    /// this call, the node may start with a view that is empty or a few seconds old. Blocks on the disk.
     ///
     /// # Errors
     /// [`Error::Stopped`], also when the disk cannot be written.

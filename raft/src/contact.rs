@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The time of the last contact. Clones share it.
+/// The time of the last contact. Clones share the time.
 #[derive(Debug, Clone)]
 pub(crate) struct Contact(Arc<Mutex<Times>>);
 
@@ -30,7 +30,7 @@ impl Contact {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Times { last: now, direct: now };
     }
 
-    /// Records that another replica heard from the leader; `ago` is the time since then.
+    /// Records that another replica heard from the leader. `ago` is the time since that contact.
     pub(crate) fn relayed(&self, ago: Duration) {
         let Some(then) = Instant::now().checked_sub(ago) else { return };
         let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);

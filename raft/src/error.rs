@@ -9,7 +9,8 @@ use crate::types::Fatal;
 /// Why a call to consensus failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another node leads, or none does. Nothing changed: ask the leader, or wait for one.
+    /// Another node is the leader, or there is no leader. Nothing changed: ask the leader, or wait for an
+    /// election.
     #[error("this node does not lead the cluster{}", led_by(.leader))]
     NotLeader {
         /// The leader, if known.
@@ -36,7 +37,7 @@ pub enum Error {
         /// The time limit.
         waited: Duration,
     },
-    /// The command is over the limit of one log record. Nothing changed: split it.
+    /// The command exceeds the size limit of one log record. Nothing changed: split the command.
     #[error("a command of {size} bytes is over the limit of {limit} bytes")]
     TooLarge {
         /// The command's size in bytes.
@@ -47,7 +48,7 @@ pub enum Error {
     /// A member runs a program that cannot read the command. Nothing changed: upgrade that node first.
     #[error("{reason}")]
     Unreadable {
-        /// The node, and the part that it cannot read.
+        /// The node, and the part of the command that the node cannot read.
         reason: String,
     },
     /// Another change of the members is under way. Nothing changed: retry shortly.

@@ -1,13 +1,13 @@
 //! Controls how far this node's replica takes part in the group. If the replica may have lost records, the node
 //! must neither answer other nodes nor campaign until it is readmitted.
 //!
-//! The gate decides nothing itself. The node sets it according to how far the replica can be trusted.
+//! The gate makes no decisions. The node opens or shuts the gate, depending on how far the replica can be trusted.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// The gate. Clones share it.
+/// The gate. Clones share its state.
 #[derive(Debug, Clone)]
 pub struct Gate(Arc<watch::Sender<Passage>>);
 

@@ -76,7 +76,8 @@ impl Consensus {
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(Id(node), ())]))).await.map(drop)
     }
 
-    /// Makes exactly `voters` the voters, through joint consensus. A node that loses its vote stays a learner.
+    /// Changes the voter set to exactly `voters`, through joint consensus. A node that loses its vote remains in
+    /// the group as a learner.
     ///
     /// A leader that would lose its vote hands over the leadership first and returns [`Error::NotLeader`]. The new
     /// leader then makes the change.
@@ -97,7 +98,7 @@ impl Consensus {
     }
 
     /// Removes `node` from the group. A leader that would remove itself hands over the leadership first and
-    /// returns [`Error::NotLeader`]. The new leader then removes it.
+    /// returns [`Error::NotLeader`]. The new leader then removes the former leader.
     ///
     /// # Errors
     /// The same as for [`Consensus::set_voters`].
@@ -116,14 +117,14 @@ impl Consensus {
 
     /// On the leader: this node, and the members that have answered it recently and in this term.
     ///
-    /// Only these nodes can be relied on. The recorded reachability of a node lags by seconds. It also cannot be
-    /// updated at all if the group has no majority without that node.
+    /// Only these nodes can be relied on. The reachability in the replicated state lags by seconds. Also, a node
+    /// cannot be recorded as down at all if the group has no majority without that node.
     pub fn answering(&self) -> BTreeSet<NodeId> {
         leader_transfer::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
     }
 
-    /// Transfers the leadership to another voter, and waits until this node no longer leads. Among the voters that
-    /// are `fit` and [answer](Self::answering), it chooses the one with the newest log.
+    /// Transfers the leadership to another voter, and waits until this node no longer leads. The successor is the
+    /// voter with the newest log among the voters that satisfy `fit` and [answer](Self::answering).
     ///
     /// # Errors
     /// [`Error::NotLeader`]; [`Error::NoSuccessor`]: this node continues to lead. [`Error::Deadline`] if no node
@@ -143,7 +144,7 @@ impl Consensus {
     }
 
     /// Reports that the leader seems to be gone, so that this node campaigns as soon as Raft allows. A wrong hint
-    /// costs nothing, since a majority that still hears from the leader refuses to vote.
+    /// is harmless, because voters that still hear from the leader refuse to vote.
     pub fn campaign_hint(&self) {
         self.inner.hint.notify_one();
     }
@@ -175,8 +176,8 @@ impl Consensus {
         }
     }
 
-    /// Waits for any membership change that is under way, then makes `change`. Returns the record that committed
-    /// it.
+    /// Waits for any membership change that is under way, then makes `change`. Returns the id of the record that
+    /// committed `change`.
     pub(crate) async fn change(&self, change: ChangeMembers<Id, ()>) -> Result<LogId, Error> {
         let deadline = Instant::now() + CHANGE_DEADLINE;
         loop {

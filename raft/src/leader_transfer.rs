@@ -18,7 +18,7 @@ pub(crate) fn answering(metrics: &RaftMetrics<Types>, timing: Timing) -> BTreeSe
     recent.map(|(id, _)| id.0).chain([metrics.id.0]).collect()
 }
 
-/// Among the other voters that answer and are `fit`, the one with the newest log.
+/// The best successor: the voter with the newest log among the other voters that answer and satisfy `fit`.
 pub(crate) fn successor(
     metrics: &RaftMetrics<Types>,
     timing: Timing,

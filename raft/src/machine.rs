@@ -91,7 +91,7 @@ impl StateMachine {
     }
 }
 
-/// Answers to proposals. They are sent when the view with the changes is published.
+/// Answers to proposals. The answers are sent when the view that contains the changes is published.
 type Answers = Vec<(ApplyResponder<Types>, Answer)>;
 
 impl RaftStateMachine<Types> for StateMachine {
@@ -147,7 +147,8 @@ impl RaftStateMachine<Types> for StateMachine {
         let work = self.snapshots.work();
         let machine =
             work.try_run(move || Machine::restore(&kept).map_err(io::Error::other)).await?;
-        // Restore first, then store: bytes that are not a valid state must not replace the old snapshot.
+        // The snapshot is stored only after the state has been restored from it, so that invalid bytes never
+        // replace the old snapshot.
         self.snapshots.save(meta.clone(), bytes).await?;
         self.machine = machine;
         self.last = meta.last_log_id;

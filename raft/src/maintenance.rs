@@ -1,5 +1,5 @@
-//! Background tasks of the group. They publish its status and complete any change of the voters that a leader left
-//! unfinished. If that change removes this node's vote, they also hand over the leadership.
+//! Background tasks of the group. The tasks publish the group's status, and complete any change of the voters that
+//! a leader left unfinished. If such a change removes this node's vote, the tasks also hand over the leadership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::status::{Part, Status};
 use crate::timing::Timing;
 use crate::types::{Id, Types};
 
-/// How long a change of the voters may be unfinished before this node completes it. The leader that started the
-/// change needs only one round trip.
+/// How long a change of the voters may stay unfinished before this node completes the change. Normally, the leader
+/// that started the change finishes it within one round trip.
 const SETTLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Publishes the status until cancelled, or until openraft has stopped.
@@ -52,9 +52,9 @@ pub(crate) async fn run(
     status.send_replace(Status { part: Part::Stopped, fault, ..last });
 }
 
-/// Returns the status once openraft's short report `server` and its full report `all` agree. openraft updates the
-/// short report first. A status must not be built from a full report that still lags, because no further status is
-/// published until the short report changes again.
+/// Returns the status once openraft's short metrics report `server` and its full report `all` agree. openraft
+/// updates the short report first. A status that is built from a lagging full report would stay wrong, because the
+/// next status is published only when the short report changes again.
 fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<Status> {
     let same = all.state == server.state
         && all.vote == server.vote
@@ -76,7 +76,7 @@ pub(crate) async fn take_snapshots(
     }
 }
 
-/// Completes a joint membership, with a change that adds no node.
+/// Completes a joint membership by proposing a membership change that adds no node.
 async fn settle(raft: &Raft) {
     tracing::info!("finishing a change of the voters that an earlier leader began");
     let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
@@ -88,8 +88,8 @@ async fn settle(raft: &Raft) {
     }
 }
 
-/// Whether this node still leads although the record that removes its vote is committed. Until that record is
-/// committed, this node may be the only one that can commit it.
+/// Whether this node still leads although the record that removes its vote is committed. The node must not resign
+/// earlier, because it may be the only node that can commit that record.
 fn leads_without_a_vote(server: &RaftServerMetrics<Types>) -> bool {
     let mut voters =
         server.membership_config.voter_ids().chain(server.committed_membership_config.voter_ids());

@@ -1,8 +1,8 @@
 //! Chooses the voters among the managers. The choice is a pure function, and is repeated whenever a manager joins
 //! or leaves.
 //!
-//! It proposes nothing and calls no node. The leader compares the result with the current voters and starts a
-//! membership change if they differ.
+//! This module proposes nothing and calls no node. The leader compares the result with the current voters, and
+//! starts a membership change if the two sets differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub const MAX_VOTERS: usize = 7;
 /// Default number of voters.
 pub const DEFAULT_VOTERS: usize = 5;
 /// How long a voter must be unreachable before another manager replaces it. This is also how long a manager must
-/// be reachable before it can take over the seat of a reachable voter in another zone.
+/// be reachable before it can replace a reachable voter in another zone.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
 /// What is known about a manager or worker as a potential voter.
@@ -25,15 +25,15 @@ pub struct Candidate {
     pub node: NodeId,
     /// Workers never vote.
     pub role: Role,
-    /// Whether it answers now.
+    /// Whether the node responds now.
     pub reachable: bool,
-    /// Its failure domain, if its labels name one.
+    /// The node's failure domain, if a label names one.
     pub zone: Option<String>,
-    /// Whether it votes now.
+    /// Whether the node is a voter now.
     pub is_voter: bool,
-    /// Whether it leads now.
+    /// Whether the node is the leader now.
     pub is_leader: bool,
-    /// For how long it has been reachable, or unreachable.
+    /// How long the node has been in its current state, reachable or unreachable.
     pub steady_for: Duration,
 }
 
@@ -46,11 +46,12 @@ impl Candidate {
 
 /// The nodes that should vote: an odd number of managers, at most `max` (and [`MAX_VOTERS`]).
 ///
-/// A manager that is the leader keeps its seat. Voters keep their seats until they have been unreachable for
-/// [`REPLACE_AFTER`] and a reachable manager can take over. An unreachable manager never becomes a voter. Free
-/// seats go to the zone with the fewest voters. When all voters are reachable, one seat at a time moves to balance
-/// the zones ([`exchange`]). The set does not shrink because voters are unreachable: a smaller set would survive
-/// fewer failures. The result is empty only if no manager can vote. The caller then keeps the current voters.
+/// A seat is a place in the voter set. A manager that is the leader keeps its seat. Other voters keep their seats
+/// until they have been unreachable for [`REPLACE_AFTER`] and a reachable manager can take over. An unreachable
+/// manager never becomes a voter. Free seats go to the zone with the fewest voters. When all voters are reachable,
+/// one seat at a time moves to balance the zones ([`exchange`]). Unreachable voters never make the set shrink,
+/// because a smaller set would survive fewer failures. The result is empty only if no manager can vote. The caller
+/// then keeps the current voters.
 pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let managers = candidates.iter().filter(|candidate| match candidate.role {
         Role::Manager => true,
@@ -58,7 +59,8 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     });
     let (voters, others): (Vec<_>, Vec<_>) = managers.partition(|manager| manager.is_voter);
     let (gone, steady): (Vec<_>, Vec<_>) = voters.into_iter().partition(|voter| voter.is_gone());
-    // Among the voters that are not gone, the reachable ones come first. This matters when the set must shrink.
+    // Reachable voters get their seats before voters that are briefly unreachable. The order matters when the set
+    // must shrink.
     let (answering, silent): (Vec<_>, Vec<_>) =
         steady.into_iter().partition(|voter| voter.reachable);
     let fresh: Vec<_> = others.into_iter().filter(|manager| manager.reachable).collect();
@@ -99,7 +101,8 @@ fn exchange(candidates: &[Candidate], voters: &BTreeSet<NodeId>) -> Option<(Node
     let others = zoned().filter(|(_, one)| !one.is_voter && one.role == Role::Manager);
     let steady = others.filter(|(_, one)| one.reachable && one.steady_for >= REPLACE_AFTER);
     let (empty, to) = steady.min_by_key(|(zone, one)| (seats[zone], one.node))?;
-    // A zone with two voters has at least one that is not the leader.
+    // The leader never has to give up its seat: a zone with two voters has at least one voter that is not the
+    // leader.
     let seated = zoned().filter(|(_, one)| one.is_voter && !one.is_leader);
     let (full, from) = seated.max_by_key(|(zone, one)| (seats[zone], one.node))?;
     (seats[full] >= seats[empty] + 2).then_some((from.node, to.node))
@@ -110,7 +113,7 @@ fn largest_odd(limit: usize) -> usize {
     if limit == 0 { 0 } else { limit - (limit + 1) % 2 }
 }
 
-/// The voters chosen so far and how many each zone has.
+/// The voters chosen so far, and the number of voters in each zone.
 struct VoterSelection<'a> {
     free: usize,
     taken: BTreeSet<NodeId>,
@@ -122,8 +125,8 @@ impl<'a> VoterSelection<'a> {
         Self { free, taken: BTreeSet::new(), zones: BTreeMap::new() }
     }
 
-    /// Gives the free seats to nodes of `group`. Prefers the zone with the fewest voters, then the leader, then
-    /// goes by id.
+    /// Gives the free seats to nodes of `group`. Nodes in the zone with the fewest voters are preferred. Ties are
+    /// broken in favour of the leader, and then by id.
     fn fill(&mut self, group: Vec<&'a Candidate>) {
         let mut group: BTreeMap<NodeId, &Candidate> =
             group.into_iter().map(|candidate| (candidate.node, candidate)).collect();

@@ -31,8 +31,9 @@ pub struct Options {
     pub node_id: NodeId,
     /// The timeouts of elections.
     pub timing: Timing,
-    /// Number of records between two snapshots. It applies only until the replicated state contains the cluster's
-    /// settings. Each snapshot allows older records to be purged, but the log keeps a quarter of this number.
+    /// Number of records between two snapshots. This value applies only until the replicated state contains the
+    /// cluster's settings. Each snapshot allows older records to be purged, but the log keeps a quarter of this
+    /// number.
     pub snapshot_interval: u64,
     /// The tables on disk; consensus is their only user.
     pub tables: Tables,
@@ -78,13 +79,15 @@ impl Options {
             // The pacemaker sends the heartbeats instead.
             enable_tick: false,
             enable_pre_vote: Some(true),
-            // A restarted leader must be elected again: records that it had committed may not be on its disk.
+            // A restarted leader must be elected again, because records that it committed before the restart may
+            // not have reached its own disk.
             enable_leader_restore: Some(false),
-            // A leader that receives no answers (a one-way link) stops its heartbeats, so that another node
-            // can lead.
+            // A leader that receives no responses, for example on a one-way link, stops its heartbeats, so that
+            // another node can be elected.
             quorum_loss_probe_interval: Some(3 * election_max),
-            // If a follower's disk has lost acknowledged records, the leader sends them again. By default,
-            // openraft panics on the leader instead, so one bad disk would take down one node after another.
+            // If a follower's disk has lost acknowledged records, the leader sends those records again. By
+            // default, openraft panics on the leader instead. One bad disk would then crash each new leader in
+            // turn.
             allow_log_reversion: Some(true),
             // Followers write at the same time as the leader.
             broadcast_submitted_on_append: Some(true),

@@ -1,6 +1,6 @@
-//! Raft's timers. They send heartbeats while this node leads, and start a campaign when the leader has been silent
-//! for a whole lease. openraft's own ticker is disabled, because that ticker wakes up five times per heartbeat and
-//! adds a random wait after the lease.
+//! Raft's timers. The timers send heartbeats while this node leads, and start a campaign when the leader has been
+//! silent for a whole lease. openraft's own ticker is disabled, because that ticker wakes up five times per
+//! heartbeat and adds a random wait after the lease.
 //!
 //! Campaigns begin with a pre-vote, so a campaign against a leader that is still alive does no harm. Voters take
 //! turns: the voter with the lowest id campaigns when the lease expires, and the next voter after the `stagger`
@@ -22,9 +22,10 @@ use crate::machine::Raft;
 use crate::timing::Timing;
 use crate::types::Id;
 
-/// Slack for the difference between two nodes' leases, which is caused by message and wake-up latency.
+/// A margin for the fact that two nodes' leases expire at slightly different times, because of message and wake-up
+/// latency.
 const LEASE_SLACK: Duration = Duration::from_millis(10);
-/// After this many failed campaigns in a row, the wait between them no longer grows.
+/// After this many failed campaigns in a row, the wait between campaigns stops growing.
 const MAX_DOUBLINGS: u32 = 6;
 
 /// Drives one node's part in elections.
@@ -47,7 +48,7 @@ enum Duty {
     Watch { rank: u32 },
     /// This node is the only voter: become the leader.
     Rule,
-    /// Nothing: this node has no vote, or no peers.
+    /// Do nothing, because this node has no vote or no peers.
     Rest,
 }
 
@@ -67,12 +68,12 @@ impl Pacemaker {
         let mut was = Duty::Rest;
         let mut wake = Instant::now();
         loop {
-            // A replica that takes no part never leads, so it needs no timers.
+            // A replica behind a shut gate never leads, so it needs no timers.
             self.gate.opened().await;
             let duty = duty(&server.borrow_watched());
             if duty != was {
                 if was == Duty::Lead {
-                    // A deposed leader waits as long as every other node.
+                    // A deposed leader waits for a whole lease before it campaigns, like every other node.
                     self.contact.touch();
                 }
                 was = duty;
@@ -110,7 +111,7 @@ impl Pacemaker {
     }
 
     /// When this node may campaign, based on its own last contact with a leader. Contacts that other nodes report
-    /// do not count. If they did, a leader that reaches only a few nodes could prevent an election.
+    /// do not count. Otherwise a leader that reaches only a few nodes could prevent an election.
     fn lease_end(&mut self, rank: u32) -> Instant {
         let jitter = self.random.up_to(self.timing.stagger / 4);
         let lease = self.timing.election_max + LEASE_SLACK;
@@ -146,8 +147,8 @@ impl Pacemaker {
         }
     }
 
-    /// The wait after a failed campaign. It doubles, so that nodes without a majority do not drain their
-    /// batteries.
+    /// The wait after a failed campaign. The wait doubles with each failure, so that nodes without a majority do
+    /// not drain their batteries.
     fn retry(&mut self, failures: &mut u32) -> Duration {
         let doubled = self.timing.stagger * 2u32.pow((*failures).min(MAX_DOUBLINGS));
         *failures = failures.saturating_add(1);
@@ -168,8 +169,8 @@ fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> D
         ServerState::Follower | ServerState::Candidate | ServerState::Learner => {
             if !voters.contains(&server.id) {
                 // The newest membership record removes this node's vote, but the node must still campaign. Until
-                // the record is committed, this node may be the only one that has the record, and therefore the
-                // only one that can win an election (Raft dissertation, section 4.2.2). This node campaigns last.
+                // the record is committed, this node may be the only node that has the record. No other node could
+                // then win an election (Raft dissertation, section 4.2.2). This node campaigns last.
                 let mut former = server.committed_membership_config.voter_ids();
                 if former.any(|id| id == server.id) {
                     return Duty::Watch { rank: u32::try_from(voters.len()).unwrap_or(u32::MAX) };

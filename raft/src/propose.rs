@@ -19,7 +19,7 @@ use crate::consensus::Consensus;
 use crate::error::{Error, stopped};
 use crate::types::{Encoded, Types};
 
-/// Time limit of a proposal: a client learns of a lost majority within ten seconds.
+/// Time limit of a proposal, chosen so that a client learns of a lost majority within ten seconds.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(8);
 /// The initial retry delay of a new leader that has not heard from a majority yet. The delay doubles with each
 /// retry.
@@ -37,8 +37,8 @@ pub struct Applied {
 }
 
 impl Consensus {
-    /// Proposes `command` and waits until it is committed and applied here. Its effect is then in
-    /// [`Consensus::view`].
+    /// Proposes `command` and waits until it is committed and applied on this node. [`Consensus::view`] then shows
+    /// the command's effect.
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::TooLarge`] and [`Error::Unreadable`]: nothing changed.
@@ -101,8 +101,8 @@ impl Consensus {
     /// The revision that a read must see to be linearizable. When this function returns, that revision has been
     /// applied locally.
     ///
-    /// Call this only on the leader. It costs one round of heartbeats, which concurrent reads share, and does not
-    /// rely on clocks.
+    /// Call this only on the leader. The call costs one round of heartbeats, and concurrent reads share that
+    /// round. It does not rely on clocks.
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Deadline`], [`Error::Stopped`].
@@ -127,9 +127,9 @@ impl Consensus {
         Ok(revision)
     }
 
-    /// Waits until the view contains all records of this node's log. On a new leader, these include the records
-    /// inherited from earlier leaders. Later, they also include proposals with an unknown outcome. Decisions based
-    /// on an older view would miss these records.
+    /// Waits until the view contains all records of this node's log. On a new leader, the log includes records
+    /// inherited from earlier leaders. Later, it may include proposals with an unknown outcome. Decisions based on
+    /// an older view would miss such records.
     ///
     /// The call keeps waiting while there is no majority, and never returns if another node has become the leader.
     ///

@@ -1,7 +1,7 @@
 //! Readmits a member that lost its replica: the leader's part and the member's part.
 //!
-//! docs/design/recovery.md proves that no vote counts twice and no committed record is lost. The node decides when
-//! to readmit a member.
+//! docs/design/recovery.md proves that no vote counts twice and no committed record is lost. The `node` crate
+//! decides when to readmit a member.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,8 +23,8 @@ const MAJORITY: Duration = Duration::from_secs(2);
 /// Interval at which a member checks whether it has enough records, even without a notification.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The condition for a removed member's return: the member must have a certain record. A majority committed that
-/// record without the member's help.
+/// The condition for a removed member's return: the member must have received a certain record. That record was
+/// committed by a majority that did not include the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readmission {
     /// The term of the leader that removed the member. This is also the term of the record.
@@ -37,7 +37,7 @@ impl Consensus {
     /// Removes `node` from the group. Returns a record and its term. The record is durable on a majority of the
     /// voters, not counting `node`.
     ///
-    /// A member that lost its replica may return when it has recorded a vote of that term
+    /// A member that lost its replica may return once it has recorded a vote in that term
     /// ([`Consensus::adopt_vote`]) and has received that record. At that point, the member has every record that
     /// the lost replica acknowledged. Until then, `node` must take no part in the group (see [`crate::Gate`]).
     /// Call this only on the leader. Repeating the call is not an error.
@@ -46,12 +46,14 @@ impl Consensus {
     /// [`Error::NoQuorum`] when the other voters do not form a majority: nothing changed. [`Error::NotLeader`],
     /// [`Error::ChangeInProgress`], [`Error::Unknown`]: ask again.
     pub async fn expel(&self, node: NodeId) -> Result<Readmission, Error> {
-        // Check for a majority first: a change that can never be committed would block all others.
+        // Check for a majority first, because a membership change that can never be committed would block all
+        // later changes.
         self.read_index(MAJORITY).await?;
         let term = self.leading()?;
         self.remove(node).await?;
-        // An earlier removal may have been committed with the help of the lost replica's acknowledgements. To be
-        // safe, commit one more record that leaves the members unchanged.
+        // The removal itself may have been committed earlier, with the help of acknowledgements from the lost
+        // replica. Commit one more record, which leaves the members unchanged and is certain not to depend on that
+        // replica.
         let record = self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await?;
         let status = self.status_now();
         let still_in = status.voters.contains(&node) || status.learners.contains(&node);
@@ -70,8 +72,8 @@ impl Consensus {
     }
 
     /// Durably records a vote for `leader` in `term`. Afterwards, this node votes for no other node in that term,
-    /// and does not vote in earlier terms. Call it on the empty replica of an expelled member before it takes part
-    /// again.
+    /// and does not vote in earlier terms. Call this on the empty replica of an expelled member, before the member
+    /// takes part again.
     ///
     /// # Errors
     /// [`Error::Unknown`] when this node has already cast a higher vote; [`Error::Stopped`].
@@ -83,9 +85,9 @@ impl Consensus {
         Err(Error::Unknown { reason: "this node has already promised its vote".into() })
     }
 
-    /// Lets this node receive records, and waits until the record that `grounds` names is durable here. Only then
-    /// may the node take part fully. The node must not vote earlier, because it may still lack records that the
-    /// lost replica had acknowledged. Its vote could then elect a leader that also lacks those records.
+    /// Lets this node receive records, and waits until the record named in `grounds` is durable on this node. Only
+    /// then may the node take part fully. Until then, the node may lack records that its lost replica had
+    /// acknowledged, so its vote could elect a leader that also lacks those records.
     ///
     /// # Errors
     /// [`Error::Stopped`].

@@ -1,8 +1,8 @@
-//! Works on the replica of a stopped node: reads the whole replica, and uses it to found a new group with one
-//! voter.
+//! Operations on the replica of a stopped node: reading the whole replica, and founding a new group with one voter
+//! from that replica.
 //!
-//! No other process may use the tables meanwhile. A person decides whether the loss is acceptable; see
-//! docs/design/recovery.md.
+//! No other process may use the tables meanwhile. Founding a group can lose records, and a user decides whether
+//! that is acceptable; see docs/design/recovery.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,9 +25,9 @@ use crate::snapshot;
 use crate::types::{self, Id, Membership, Payload, SnapshotMeta, StoredMembership};
 use crate::wire::{Ballot, LogAt, SnapshotHead};
 
-/// The gap between the highest term and log index that a founder knows and the first term and log index of its new
-/// group. The lost members may have committed records that the founder never received. The gap ensures that no new
-/// record gets the same term or index as one of those records.
+/// How far a new group's first term and log index jump beyond the highest values that the founder knows. The lost
+/// members may have committed records that the founder never received. The jump ensures that no new record gets
+/// the same term or index as one of those records.
 pub const LEAP: u64 = 1 << 20;
 /// Bytes of log records read at once.
 const CHUNK: usize = 4 << 20;
@@ -44,7 +44,7 @@ pub struct Replica {
     newest: Option<Timestamp>,
 }
 
-/// Called for each command of the log with its revision and the events that it caused.
+/// Called for each command in the log, with the command's revision and the events that the command caused.
 pub type OnCommand<'a> = dyn FnMut(Revision, &Command, &[Event]) + 'a;
 
 impl Replica {
@@ -185,10 +185,10 @@ pub fn beyond(last: Position) -> Position {
 /// Makes `founder` the only voter of a new group. The group starts at position `at` with the state `machine`.
 /// Discards the old group. Blocks on the disk.
 ///
-/// Writing the new snapshot is the commit point. Before that point, the replica belongs to the old group, and the
-/// only change is the founder's vote for itself in a term that no other node reaches. After that point, the
-/// replica belongs to the new group. The call can therefore be repeated after a crash, and the next start removes
-/// the rest of the old log.
+/// Writing the new snapshot is the commit point. Before that point, the replica belongs to the old group. The only
+/// change until then is that the founder votes for itself, in a term too high for any other node to reach. After
+/// that point, the replica belongs to the new group, and the next start removes the rest of the old log. The call
+/// can therefore be repeated after a crash.
 ///
 /// # Errors
 /// When the disk fails. The replica then belongs to either the old group or the new one, and is complete in both

@@ -17,7 +17,7 @@ use crate::wire::SnapshotHead;
 /// Bytes written at once.
 const CHUNK: usize = 256 * 1024;
 
-/// The snapshots of this node. Clones share them.
+/// The snapshots of this node. Clones share the snapshots.
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshots {
     table: SnapshotTable,
@@ -37,7 +37,7 @@ impl Snapshots {
         self.work
     }
 
-    /// Stores a snapshot durably, unless the stored one is at least as new. Waits while the disk is full.
+    /// Stores a snapshot durably, unless the stored snapshot is at least as new. Waits while the disk is full.
     pub(crate) async fn save(&self, meta: SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         loop {
             let (table, stored) = (self.table.clone(), self.stored.clone());

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 /// After this many intervals a snapshot is due in any case, because a restart has to replay the log.
 const INTERVALS_MAX: u64 = 20;
 
-/// Counts what was applied since the last snapshot. Clones share it.
+/// Counts the records and bytes applied since the last snapshot. Clones share the counts.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotSchedule {
     count: Arc<Mutex<Count>>,
@@ -24,8 +24,8 @@ struct Count {
     interval: u64,
     records: u64,
     bytes: u64,
-    /// Size of the last snapshot. It is unknown at first, so the first snapshot depends only on the number of
-    /// records.
+    /// Size of the last snapshot. The size is unknown at first, so the first snapshot depends only on the number
+    /// of records.
     snapshot_bytes: u64,
 }
 
@@ -65,7 +65,8 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Notes that a snapshot begins: records that are applied from now on count for the next one.
+    /// Records that a snapshot has begun. Log records that are applied from now on count towards the next
+    /// snapshot.
     pub(crate) fn begun(&self) {
         self.with(|count| {
             count.records = 0;

@@ -45,7 +45,7 @@ pub struct Status {
     pub learners: BTreeSet<NodeId>,
     /// Whether a change of the voters is under way.
     pub joint: bool,
-    /// On the leader: the lag of each other member in records, if the leader has heard from it in this term.
+    /// On the leader: the lag in records of each other member that has responded in this term.
     pub lag: BTreeMap<NodeId, u64>,
     /// On the leader: the time since a majority last acknowledged its leadership.
     pub quorum_acked: Option<Duration>,

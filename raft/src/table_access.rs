@@ -27,7 +27,7 @@ pub(crate) async fn wait_for_room(error: &io::Error) {
 #[derive(Debug, Clone)]
 pub(crate) struct User(#[expect(dead_code, reason = "dropping is its use")] Arc<DropGuard>);
 
-/// The first user, and a token that is cancelled when the last of its clones is dropped.
+/// The first user, and a token that is cancelled when the last clone of that user is dropped.
 pub(crate) fn users() -> (User, CancellationToken) {
     let unused = CancellationToken::new();
     (User(Arc::new(unused.clone().drop_guard())), unused)

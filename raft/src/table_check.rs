@@ -1,5 +1,5 @@
-//! Checks that vote, log and snapshot of a data directory belong together. One of them may be an old but
-//! internally consistent copy.
+//! Checks that the vote, the log and the snapshot in a data directory belong together. Any of the three files may
+//! be an old copy that is consistent in itself.
 //!
 //! Checks that do not depend on the meaning of the stored data are made by the tables themselves.
 
@@ -128,7 +128,8 @@ mod tests {
         assert_eq!(check(2, 9), None);
         assert_eq!(check(3, 9), Some(Table::Snapshots));
         assert_eq!(check(3, 4), Some(Table::Snapshots));
-        // This snapshot came from the leader, and the log is truncated after it.
+        // A snapshot beyond the end of the log is valid: it came from the leader, and the log is truncated
+        // afterwards.
         assert_eq!(check(3, 10), None);
     }
 }

@@ -16,7 +16,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// For nodes that reach each other in a few milliseconds.
+    /// Timeouts for nodes that reach each other within a few milliseconds.
     ///
     /// A lost leader is replaced after 0.5 to 0.8 s. A leader loses the leadership only if it stalls for half a
     /// second, which does not happen even on a busy two-core machine. Heartbeats are the largest cost of an idle

@@ -35,7 +35,7 @@ pub(crate) const COMMAND: u8 = 1;
 /// First byte of a log record's payload: a membership follows.
 pub(crate) const MEMBERSHIP: u8 = 2;
 
-/// A command as it is stored in the log and sent to followers. Its proposer encodes it once.
+/// A command as it is stored in the log and sent to followers. The command is encoded only once, by its proposer.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Encoded(Bytes);
 

@@ -10,8 +10,8 @@ use swarm_model::id::NodeId;
 use crate::consensus::Consensus;
 use crate::types;
 
-/// The sets of voters in the newest membership record of a log. There is normally one set. There are two during a
-/// change, and none if the log is empty.
+/// The sets of voters in the newest membership record of a log. There is normally one set. There are two sets
+/// during a change, and no set if the log is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Voters {
     /// The old set comes first.

@@ -2,9 +2,9 @@
 //!
 //! `bench_store DIR [ROUNDS]` prints the table of docs/design/storage.md. It measures durable commits of 1, 8 and
 //! 64 entries, with 256 bytes per entry. Each commit is a group commit with one entry per waiting writer. The
-//! engines take turns. Afterwards, the benchmark flips single bits and shows how each engine reacts. Bytes are
-//! counted at the device, so they are exact only if DIR is a file system of its own. The ratio is relative to a
-//! raw append + `fdatasync`.
+//! engines take turns. Afterwards, the benchmark flips single bits and shows how each engine reacts. Written bytes
+//! are counted at the block device, so the count is exact only if DIR is on a dedicated file system. The ratio is
+//! relative to a raw append + `fdatasync`.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -33,7 +33,7 @@ const PAYLOAD: usize = 256;
 const FLIPS: u64 = 200;
 
 trait Engine: Send {
-    /// Writes the payloads; they are durable when it returns.
+    /// Writes the payloads, and returns once they are durable.
     fn commit(&mut self, first: u64, payloads: &[Bytes]);
 }
 
@@ -225,7 +225,7 @@ fn flips(engine: &str, dir: &Path) {
             Some(_) => silent += 1,
         }
         if engine == "sled" {
-            // The engine may have written: start with a fresh copy.
+            // The engine may have modified the store, so start with a fresh copy.
             fresh(dir);
             let mut sled = Sled::open(&dir.join("sled")).unwrap();
             sled.commit(0, &payloads);

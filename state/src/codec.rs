@@ -81,7 +81,7 @@ fn decode<T: DeserializeOwned>(first: u8, limit: usize, bytes: &[u8]) -> Result<
 /// The stored form of a command.
 ///
 /// # Errors
-/// When it is larger than [`COMMAND_BYTES_MAX`].
+/// When the encoded command is larger than [`COMMAND_BYTES_MAX`].
 pub fn encode_command(command: &Command) -> Result<Vec<u8>, CodecError> {
     encode_command_from(Format::First, command)
 }
@@ -107,8 +107,8 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
     decode(COMMANDS, COMMAND_BYTES_MAX, bytes)
 }
 
-/// The stored form of a snapshot, in a format that is not older than `oldest`. Passing `oldest` skips attempts in
-/// older formats. Each failed attempt would cost as much as writing the whole snapshot.
+/// The stored form of a snapshot, in a format that is not older than `oldest`. Passing `oldest` avoids failed
+/// attempts in older formats. Each failed attempt would cost as much as writing the whole snapshot.
 pub(crate) fn encode_snapshot<T: Serialize>(
     oldest: Format,
     value: &T,
@@ -445,7 +445,8 @@ mod tests {
         }
     }
 
-    /// Checks that each of the `edits` is written in `format`, as the matching line of `golden`.
+    /// Checks that each of the `edits` is written in `format`, and that the bytes equal the matching line of
+    /// `golden`.
     fn check_golden_edits(edits: &str, format: Format, golden: &str) {
         let mut text = String::new();
         for edit in serde_json::from_str::<Vec<Edit>>(edits).expect("are edits") {

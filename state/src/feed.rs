@@ -1,7 +1,7 @@
 //! The newest events, kept in memory, so that a watcher can resume.
 //!
-//! The number of events is limited. A watcher that was away for too long gets an error, and starts from a new
-//! view.
+//! The number of events is limited. A watcher that was away for too long gets an error, and has to start again
+//! from a new view.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

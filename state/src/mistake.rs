@@ -1,5 +1,5 @@
-//! Typical mistakes of systems like this one. Planting them shows that the test suite finds them:
-//! `chaos-tests/mistakes` runs the suite against each mistake.
+//! Bugs that are typical of distributed systems, called mistakes here. Planting a mistake shows whether the test
+//! suite detects it: the script `chaos-tests/mistakes` runs the suite against each mistake.
 //!
 //! The mistakes are compiled only with the feature `mistakes`, which only that script enables. The feature does
 //! not compile without debug assertions. Each mistake is a call of [`plant`] or [`planted`] on a separate line, so
@@ -47,7 +47,7 @@ pub enum Mistake {
     FillSlotTwice,
     /// Plans that are unaware of each other overcommit a node's resources.
     PromiseTwice,
-    /// If a job's successful task is reported again, it counts again, for another slot.
+    /// A repeated report of a job's successful task is counted again, for another slot.
     CountTwice,
     /// A due time that was handled is handled again.
     FireTwice,
@@ -59,7 +59,7 @@ pub enum Mistake {
     ForgetGeneration,
     /// An agent does not store its assignments.
     ForgetAssignments,
-    /// An agent keeps running tasks that its leader no longer names.
+    /// An agent does not stop tasks that the leader no longer assigns to it.
     KeepUnnamed,
 }
 

@@ -8,14 +8,14 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Node;
 use swarm_model::view::View;
 
-/// All members must have been able to read a new kind of record for this long before the leader writes such a
-/// record on its own initiative. Until then, an upgrade may still revert a node to the old program, which would
+/// Before the leader writes a new kind of record on its own initiative, all members must have been able to read
+/// that kind for this long. Until then, a failed upgrade may still revert a node to the old program, which would
 /// stop at such a record.
 pub const SETTLED: Duration = Duration::from_secs(600);
 
-/// Why `value` must not be stored in `format`: a member runs a program that cannot read that format. Members that
-/// are down are included, because they would stop at the record when they come back. This node, `own`, is
-/// excluded, because it can read what it writes.
+/// The reason why `value` must not be stored in `format`, if a member runs a program that cannot read that format.
+/// Members that are down are included, because they would stop at the record when they come back. This node,
+/// `own`, is excluded, because a node can read what it writes.
 pub fn unreadable<T: Serialize>(
     view: &View,
     own: NodeId,

@@ -1,5 +1,5 @@
-//! Detects a full disk before the log runs out of space: clients' writes are refused while the node can still
-//! write its own records. Also distinguishes a read-only disk from other failures.
+//! Detects a full disk before the log runs out of space, so that clients' writes can be refused while the node can
+//! still write its own records. Also distinguishes a read-only disk from other failures.
 
 use std::error::Error;
 use std::fs::{self, OpenOptions};
@@ -19,7 +19,7 @@ pub(crate) mod reserve;
 /// Below this much free space, clients' writes are refused. The log allocates space in steps of 4 MiB, and a
 /// snapshot needs as much space as the state.
 pub(crate) const RESERVE_BYTES: u64 = 24 << 20;
-/// Approximate amount of data that a start writes.
+/// Approximate amount of data that a node writes when it starts.
 const START_BYTES: u64 = 2 << 20;
 /// How long the free space reported by the file system is cached.
 const FRESH: Duration = Duration::from_millis(200);
@@ -69,7 +69,8 @@ impl DiskGuard {
     }
 }
 
-/// The free space for the user of this process on the disk of `dir`; unlimited if the system does not report it.
+/// The space that this process's user may still use on the disk of `dir`; unlimited if the system does not report
+/// the free space.
 pub(crate) fn free_bytes(dir: &Path) -> u64 {
     rustix::fs::statvfs(dir).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
@@ -83,7 +84,7 @@ pub fn is_unwritable(error: &(dyn Error + 'static)) -> bool {
         }
         next = match error.downcast_ref::<io::Error>() {
             Some(error) if is_refusal(error.kind()) => return true,
-            // The `source` of an `io::Error` skips the error that it wraps, so look inside.
+            // `io::Error::source` skips the wrapped error, so get that error with `get_ref`.
             Some(error) => error.get_ref().map(|inner| inner as &(dyn Error + 'static)),
             None => error.source(),
         };
@@ -96,8 +97,8 @@ fn is_refusal(kind: io::ErrorKind) -> bool {
     matches!(kind, QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
-/// A directory in memory for the node in `data_dir`, for files that its disk cannot store. The directory's name
-/// need not be secret.
+/// An in-memory directory for the node in `data_dir`. It holds the files that the node's disk cannot store. The
+/// directory's name need not be secret.
 pub fn memory_dir(data_dir: &Path) -> PathBuf {
     let user = rustix::process::geteuid();
     let run = match user.is_root() {
@@ -110,7 +111,7 @@ pub fn memory_dir(data_dir: &Path) -> PathBuf {
     run.join(name.collect::<String>())
 }
 
-/// Whether the disk of `dir` has space for the data that a start writes. Tests this by writing one block. Blocks
+/// Whether the disk of `dir` has space for the data that a starting node writes. The test writes one block. Blocks
 /// on the disk.
 pub(crate) fn takes_writes(dir: &Path) -> bool {
     if free_bytes(dir) < START_BYTES {

@@ -1,5 +1,5 @@
-//! Disk pressure: a node with a full disk tells the others, and hands over the leadership to a node with free
-//! space.
+//! Disk pressure: a node with a full disk informs the other nodes, and hands over the leadership to a node with
+//! free space.
 //!
 //! [`crate::disk`] refuses clients' writes. This module notices when a user has freed space.
 
@@ -16,8 +16,8 @@ use crate::leader;
 
 /// Interval between checks.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long the disk must be full before the leadership is handed over. A new snapshot fills the disk for a
-/// moment, until the old one is removed.
+/// How long the disk must be full before the leadership is handed over. The delay is needed because a new snapshot
+/// can fill the disk briefly, until the old snapshot is removed.
 const LASTING: Duration = Duration::from_secs(1);
 /// Pause between two attempts to hand over the leadership, because the disk of the next leader may fill up, too.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -1,5 +1,5 @@
-//! A file that reserves disk space, so that the node can start on a full disk. It is allocated while there is
-//! enough space.
+//! A file that reserves disk space, so that the node can start on a full disk. The file is allocated while there
+//! is still enough space.
 //!
 //! A starting node must write data: its start number, the next records of its journals, and the run directories of
 //! its tasks. If the machine reboots while the disk is full, the node deletes this file to make room for that

@@ -11,10 +11,10 @@ use swarm_model::view::View;
 
 /// Approximate size of the assignments in one message: well below the frame limit.
 const MESSAGE_BYTES: usize = 1 << 20;
-/// Size of an assignment without its texts.
+/// Size of an assignment, not counting its strings.
 const BASE_BYTES: usize = 512;
 
-/// The last assignments that were sent to one node, so that only differences are sent.
+/// The assignments that were last sent to one node. They are remembered so that only differences have to be sent.
 #[derive(Debug)]
 pub struct AssignmentSet {
     node: NodeId,
@@ -41,7 +41,7 @@ impl AssignmentSet {
         AssignmentMessage::Full { generation: self.next_generation(), tasks }
     }
 
-    /// The changes of the node's secrets. They are sent before the assignment changes that need them.
+    /// The changes to the node's secrets. A secret is sent before the assignments that need it.
     pub fn secrets(
         &mut self,
         contents: Vec<SecretContent>,

@@ -1,4 +1,5 @@
-//! Sends assignments from the leader to the agents: each node gets its part of the view, as differences.
+//! Sends assignments from the leader to the agents. Each node gets its own part of the view, in incremental
+//! updates.
 //!
 //! `session` is the leader's end of a session; the agent's end is in `agent`.
 

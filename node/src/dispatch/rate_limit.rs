@@ -11,7 +11,7 @@ const MESSAGE: u32 = 20;
 /// The sustained cost per second that one agent may incur. This allows about 95 reports per second if each is sent
 /// alone, or 1,900 if the messages are full.
 const RATE: u32 = 2000;
-/// Burst cost that is allowed for one agent: enough for several hundred tasks that start together.
+/// The cost that one agent may incur in a burst: enough for several hundred tasks that start together.
 const BURST: u32 = 10_000;
 
 /// The rate limit of one agent.

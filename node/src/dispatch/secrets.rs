@@ -23,7 +23,7 @@ pub(super) struct News {
     pub(super) forgotten: Vec<(ObjectId, Version)>,
 }
 
-/// The secrets of all tasks of `node` that have not ended.
+/// The secrets that the unfinished tasks of `node` use.
 fn needed(view: &View, node: NodeId) -> BTreeMap<(ObjectId, Version), &Data> {
     let tasks = view.tasks_on(node).filter(|task| !task.status.state.is_terminal());
     let uses = tasks.flat_map(|task| task.template.runtime.program().uses());
@@ -35,7 +35,7 @@ fn needed(view: &View, node: NodeId) -> BTreeMap<(ObjectId, Version), &Data> {
 }
 
 impl Told {
-    /// Compares the secrets that the node needs with those that were sent.
+    /// Compares the secrets that the node needs with the secrets that were already sent.
     pub(super) fn compare(&self, view: &View, node: NodeId) -> News {
         // Avoids the search in clusters without secrets.
         let may_need = view.cluster.as_ref().is_some_and(|cluster| cluster.sealing_key.is_some());

@@ -34,8 +34,8 @@ const DESCRIPTION_PAUSE: Duration = Duration::from_millis(500);
 /// Delay before a secret that could not be decrypted is tried again.
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
 
-/// Serves the agent of `node` until its session breaks or this node no longer leads. `key` is the public key in
-/// the node's certificate.
+/// Serves the agent of `node` until the session breaks or this node is no longer the leader. `key` is the public
+/// key in the certificate of `node`.
 pub async fn serve(
     core: Arc<Core>,
     node: NodeId,
@@ -149,7 +149,7 @@ async fn overwritten(mut views: watch::Receiver<Arc<View>>, node: NodeId, life: 
     drop(views.wait_for(|view| view.nodes.get(&node).is_some_and(is_old)).await);
 }
 
-/// Whether the record already contains everything in `hello`. In that case nothing is proposed.
+/// Whether the node's record already contains everything in `hello`. In that case nothing is proposed.
 fn is_known(known: &Node, hello: &Hello) -> bool {
     known.status.incarnation == hello.incarnation
         && known.status.reachability == Reachability::Ready
@@ -157,7 +157,8 @@ fn is_known(known: &Node, hello: &Hello) -> bool {
         && known.description == hello.description
 }
 
-/// Whether the description of a reachable node has just changed. The agent may try again a little later.
+/// Whether the description of a reachable node changed too recently to be changed again. The agent may retry a
+/// little later.
 fn is_too_soon(known: &Node, now: Timestamp) -> bool {
     let at = known.meta.updated_at;
     // A timestamp in the future comes from another node's clock, so it is ignored.
@@ -221,7 +222,8 @@ fn concerns(new: &View, old: &View) -> bool {
     !new.tasks.ptr_eq(&old.tasks)
         || !new.nodes.ptr_eq(&old.nodes)
         || !new.services.ptr_eq(&old.services)
-        // Some tasks get each new version of a config or secret.
+        // Some tasks receive every new version of a config or secret, so a changed object can change an
+        // assignment.
         || !new.objects.ptr_eq(&old.objects)
 }
 
@@ -382,8 +384,8 @@ mod tests {
         sent
     }
 
-    /// Scenario 62 of the catalogue: if one agent sends reports too fast, they wait in its stream, so that the
-    /// reports of other agents are recorded at once.
+    /// Scenario 62 of the catalogue: if one agent sends reports too fast, the reports wait in that agent's stream.
+    /// The reports of other agents are still recorded at once.
     #[tokio::test(start_paused = true)]
     async fn a_flood_of_reports_waits_in_its_stream_and_does_not_delay_other_agents() {
         const OTHER: NodeId = NodeId::from_raw(2);

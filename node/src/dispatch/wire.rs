@@ -1,4 +1,4 @@
-//! The messages of a session besides assignments.
+//! The messages of a session, other than assignments.
 
 use serde::{Deserialize, Serialize};
 use swarm_model::command::{REPORTS_MAX, StatusReport};
@@ -14,7 +14,7 @@ pub const REPORTS_PER_MESSAGE: usize = REPORTS_MAX;
 pub struct Hello {
     /// The incarnation of the agent's process.
     pub incarnation: Incarnation,
-    /// The description of its node.
+    /// The description of the agent's node.
     pub description: NodeDescription,
     /// The listening address of the node.
     pub addr: String,

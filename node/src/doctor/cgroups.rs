@@ -4,7 +4,7 @@
 use super::Finding;
 use swarm_runtime::cgroup::{Cgroups, Limitable};
 
-/// The name of the groups that are created briefly for the check.
+/// The name of the temporary cgroups that the check creates.
 const TRIAL: &str = "swarm-doctor";
 
 pub(super) fn check() -> [Finding; 2] {

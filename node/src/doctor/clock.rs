@@ -1,4 +1,4 @@
-//! Checks whether the wall clock is set, and agrees with those of the other members.
+//! Checks whether the wall clock is set, and whether it agrees with the clocks of the other members.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use super::Finding;
 use crate::doctor::peer_clocks::PeerClock;
 use crate::membership::join::CLOCK_TOLERANCE;
 
-/// 2025-01-01. Boards without a battery start with a time long before this one.
+/// 2025-01-01. An earlier time means that the clock was never set: boards without a battery boot with a date long
+/// before 2025.
 const NOT_SET: Timestamp = Timestamp::from_millis(1_735_689_600_000);
 /// If clocks differ by more than this, logs from several nodes appear out of order, and the nodes disagree on when
 /// schedules are due.
@@ -16,7 +17,8 @@ const NOTABLE: Duration = Duration::from_secs(1);
 
 const FIX: &str = "synchronize the clocks with NTP: systemd-timesyncd, chrony, or ntpd";
 
-/// `issued_at`: when this node's certificate was signed, if there is a node.
+/// Checks the clock. `issued_at` is the time at which this node's certificate was signed, if the machine has a
+/// node.
 pub(super) fn check(
     now: Timestamp,
     issued_at: Option<Timestamp>,

@@ -17,7 +17,7 @@ const SYNCS: usize = 20;
 const BLOCK: [u8; 4096] = [0x5a; 4096];
 /// If a leader's median sync takes longer than this, the disk slows down every change.
 const SLOW: Duration = Duration::from_millis(30);
-/// If a leader's sync takes longer than this, its followers time out waiting for the leader.
+/// If a leader's sync takes longer than this, the followers time out while they wait for the leader.
 const STALLS: Duration = Duration::from_millis(500);
 /// Below this much free space, the log and some snapshots still fit, but not for long.
 const ROOMY_BYTES: u64 = 1 << 30;

@@ -15,7 +15,7 @@ use super::peer_clocks::PeerClock;
 pub struct Inputs {
     /// The data directory, which need not exist yet.
     pub data_dir: PathBuf,
-    /// The listening address, existing or planned.
+    /// The address on which the node listens, or will listen.
     pub listen: SocketAddr,
     /// Whether the node's daemon is running, and therefore uses the port.
     pub is_running: bool,
@@ -26,7 +26,7 @@ pub struct Inputs {
     /// Members whose certificate the daemon recently refused, because the certificate's key differed from the
     /// member's recorded key.
     pub impersonated: Vec<NodeId>,
-    /// The daemon's message about a rival cluster, if it has met one.
+    /// The daemon's message about a rival cluster, if the daemon has had contact with such a cluster.
     pub rival: Option<String>,
 }
 
@@ -35,7 +35,7 @@ pub struct Inputs {
 pub enum Verdict {
     /// No problem.
     Ok,
-    /// It works, but not as well as possible.
+    /// The checked feature works, but not as well as it could.
     Warn,
     /// A feature does not work, or acknowledged data may be lost.
     Bad,
@@ -51,7 +51,7 @@ pub struct Finding {
     pub verdict: Verdict,
     /// The result, for users.
     pub found: String,
-    /// How to fix it; may be empty.
+    /// How to fix the problem; may be empty.
     #[serde(default)]
     pub fix: String,
 }

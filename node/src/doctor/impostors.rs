@@ -5,7 +5,7 @@ use swarm_model::id::NodeId;
 
 use super::Finding;
 
-/// A finding if the daemon recently refused such certificates.
+/// A finding if the daemon recently refused certificates that tried to impersonate a member.
 pub(super) fn check(impersonated: &[NodeId]) -> Option<Finding> {
     if impersonated.is_empty() {
         return None;

@@ -10,10 +10,10 @@ use super::Finding;
 /// The first kernel that starts a program inside its cgroup (`clone3` with `CLONE_INTO_CGROUP`). With older
 /// kernels, a program could fork before it is in its cgroup.
 const INTO_CGROUP: (u32, u32) = (5, 7);
-/// The first kernel in which a process can join the namespaces of another one through a pidfd (`setns`). With
-/// older kernels, `swarm exec` and probes' commands fail in tasks with private namespaces.
+/// The first kernel in which a process can join the namespaces of another process through a pidfd (`setns`). With
+/// older kernels, `swarm exec` and the commands of probes fail in tasks with private namespaces.
 const JOIN_BY_PIDFD: (u32, u32) = (5, 8);
-/// The first kernel that changes the attributes of a tree of mounts (`mount_setattr`).
+/// The first kernel that can change the attributes of a whole tree of mounts (`mount_setattr`).
 const CONTAINERS: (u32, u32) = (5, 12);
 
 fn release() -> String {

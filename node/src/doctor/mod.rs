@@ -1,7 +1,7 @@
 //! `swarm doctor`: checks whether this machine meets the requirements of a node, and explains how to fix problems.
 //!
-//! It checks only this machine, with or without a daemon; the clocks of other members are passed in. It writes a
-//! small file next to the data and removes it again.
+//! The command checks only this machine, with or without a daemon. The clocks of other members are passed in. One
+//! check writes a small temporary file next to the node's data.
 
 mod certificate;
 mod cgroups;

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, UdpSocket};
 
 use super::{Finding, Inputs};
 
-/// The minimum for QUIC: 1200 bytes, and the headers of UDP and IPv6.
+/// The minimum MTU for QUIC: 1200 bytes plus the UDP and IPv6 headers.
 const LEAST_MTU: u32 = 1248;
 
 pub(super) fn check(inputs: &Inputs) -> Vec<Finding> {
@@ -51,7 +51,7 @@ fn port(listen: SocketAddr, is_running: bool, bound: io::Result<()>) -> Finding 
     }
 }
 
-/// The active interfaces without the loopback, with their MTU.
+/// The active interfaces, except for loopback, each with its MTU.
 fn interfaces() -> Vec<(String, u32)> {
     let read = |name: &str, what: &str| {
         fs::read_to_string(format!("/sys/class/net/{name}/{what}")).unwrap_or_default()

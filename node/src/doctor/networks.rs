@@ -15,7 +15,7 @@ use swarm_network::requirements::{HostFirewall, Missing, closed_firewalls, missi
 use super::Finding;
 use crate::network::client;
 
-/// How long the data plane may take for an answer.
+/// Time limit for a response from the data plane.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The name prefix of the interfaces that belong to container networks.
 const OWN: &str = "swarm-";
@@ -106,7 +106,7 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
     }
 }
 
-/// Reports the steps that the data plane cannot perform, like IPv6 on a kernel without it.
+/// Reports the steps that the data plane cannot perform, such as setting up IPv6 on a kernel without IPv6 support.
 fn problems(status: &Status) -> Option<Finding> {
     let found = format!("cannot {}", status.problems.join("; cannot "));
     let fix = "remove the cause; the data plane tries again every 2 s";
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(firewall(Ok(Vec::new()), "swarm-1").verdict, Verdict::Ok);
     }
 
-    /// Numbers in this file have the byte order of the machine.
+    /// The numbers in `/proc/net/route` are in the machine's native byte order.
     #[cfg(target_endian = "little")]
     #[test]
     fn routes_to_addresses_of_containers_are_found() {

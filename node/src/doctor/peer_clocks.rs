@@ -1,4 +1,4 @@
-//! The differences between the other members' wall clocks and this node's, for `swarm doctor`.
+//! The differences between the other members' wall clocks and this node's clock, for `swarm doctor`.
 //!
 //! No decision of the cluster depends on these differences.
 
@@ -19,7 +19,7 @@ use crate::core::Core;
 /// Time limit for a member's answer.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// One member's clock, compared with this node's.
+/// One member's clock, compared with this node's clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct PeerClock {
@@ -28,7 +28,8 @@ pub struct PeerClock {
     pub node_id: NodeId,
     /// Its host name.
     pub hostname: String,
-    /// How far its clock is ahead of this node's, in milliseconds; negative if it is behind.
+    /// How far the member's clock is ahead of this node's clock, in milliseconds; negative if the member's clock
+    /// is behind.
     pub ahead_ms: i64,
     /// Round-trip time of the request. The measured offset may be wrong by up to half of this time.
     pub round_trip_ms: u64,
@@ -39,9 +40,9 @@ pub(crate) fn serve(core: &Core) -> Bytes {
     frame::encode(&core.clock.now())
 }
 
-/// Asks all members at the same time. A member that does not answer is left out, unless its certificate has
-/// expired according to the local clock. An expired certificate has two possible causes: the member has been off
-/// for a long time, or its clock is behind by at least the time since the expiry.
+/// Asks all members concurrently. A member that does not respond is left out, unless its certificate has expired
+/// according to the local clock. In that case, the expiry is used as the member's time: either the member has been
+/// off for a long time, or its clock has not reached the expiry yet.
 pub(crate) async fn ask(core: &Core) -> Vec<PeerClock> {
     let view = core.consensus.view();
     let others = view.nodes.values().filter(|node| node.id != core.id);

@@ -1,4 +1,4 @@
-//! Connects the images of this node with those of the others.
+//! Connects the images of this node with the images of the other nodes.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -12,8 +12,8 @@ use swarm_net::transport::Transport;
 use super::{Cluster, garbage_collection, login, scrub};
 use crate::core::Core;
 
-/// Connects this node's images with those of other nodes. Also starts the background work that removes unneeded
-/// images and verifies the remaining ones. Only the first call has an effect.
+/// Connects this node's images with the images of the other nodes. Also starts the background work that removes
+/// unneeded images and verifies the remaining images. Only the first call has an effect.
 pub(crate) fn join(core: &Arc<Core>) {
     let Some(images) = &core.images else { return };
     let cluster: Weak<Core> = Arc::downgrade(core);

@@ -29,7 +29,8 @@ impl NodeImages {
     }
 }
 
-/// `loaded` has the host names of nodes, and their images.
+/// Builds the warning. `loaded` has the host name of each node, with the digest of the image that is loaded on
+/// that node.
 fn warning(name: &Reference, used: Digest, mut loaded: Vec<(String, Digest)>) -> Option<String> {
     let first = loaded.first()?.1;
     if loaded.iter().all(|(_, digest)| *digest == first) {

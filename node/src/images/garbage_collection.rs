@@ -1,4 +1,4 @@
-//! Keeps the images that services may need, and removes others when they are old or the disk is nearly full.
+//! Keeps the images that services may need. Other images are removed when they are old or the disk is nearly full.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_secs(30);
 /// Number of rounds between two removals of unused images.
 const ROUNDS: u32 = 10;
 
-/// Runs until the daemon ends.
+/// Runs until the daemon exits.
 pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
     let cancel = core.tasks.token();
     images.builder().recover().await;

@@ -75,7 +75,8 @@ async fn ask(core: &Core, registry: &str) -> Result<Data, String> {
 /// Answers [`Method::RegistryLogin`].
 ///
 /// # Errors
-/// When the cluster has no such login, or the caller has no active task with an image of the registry.
+/// When the cluster has no login for the registry, or the caller has no active task with an image from that
+/// registry.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let LoginAsk { registry } = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
@@ -91,8 +92,8 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     Ok(frame::encode(&login))
 }
 
-/// Whether a task that runs or will run on the node uses an image of the registry. Ended tasks stay in the view
-/// for their history, and need no image.
+/// Whether a task that runs or will run on the node uses an image from the registry. Finished tasks do not count:
+/// they stay in the view only as history, and need no image.
 fn needs(view: &View, node: NodeId, registry: &str) -> bool {
     let active = view.tasks_on(node).filter(|task| task.is_active());
     let mut images = active.flat_map(|task| task.template.runtime.images());

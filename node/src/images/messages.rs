@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use swarm_images::{Digest, Images, Reference};
 
-/// A request of another node.
+/// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Ask {
     /// The image with this name.
@@ -15,7 +15,7 @@ pub(super) enum Ask {
 /// The image that a name refers to on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Named {
-    /// Whether the image came from a registry, which may have a newer one.
+    /// Whether the image came from a registry. If so, the registry may have a newer image under the same name.
     pub(super) is_pulled: bool,
     /// The digest of the image.
     pub(super) digest: Digest,
@@ -34,10 +34,10 @@ impl Named {
 pub(super) enum Has {
     /// Nothing.
     Nothing,
-    /// A part of the blob; the rest is arriving.
+    /// The node has a part of the blob, and is still receiving the rest.
     Part,
     /// The whole blob.
     Whole,
-    /// The image of that name.
+    /// The image with the requested name.
     Image(Named),
 }

@@ -1,4 +1,4 @@
-//! Registry mirrors for all nodes. They are declared in configs with a label that names the registry.
+//! Registry mirrors for all nodes. Mirrors are declared in a config whose label names the registry.
 
 use std::sync::Weak;
 
@@ -10,7 +10,8 @@ use swarm_model::view::View;
 
 use super::Connection;
 
-/// Finds mirrors in the newest state of the cluster. There are none until the node is connected.
+/// Finds mirrors in the newest state of the cluster. No mirrors are found until the node is connected to the
+/// cluster.
 pub(super) fn of(cluster: Connection) -> Mirrors {
     Mirrors::new(move |registry| {
         let cluster = cluster.get().and_then(Weak::upgrade);

@@ -1,5 +1,5 @@
-//! The container images of this node and of the cluster: each node can use the images of the others, so only one
-//! node has to download an image.
+//! The container images of this node and of the cluster. Each node can copy images from the other nodes, so only
+//! one node has to download an image.
 //!
 //! `swarm-images` has the store, the registries and all checks; this module makes other nodes available as
 //! sources.
@@ -58,7 +58,7 @@ pub(crate) trait Cluster: Send + Sync {
     /// This node.
     fn id(&self) -> NodeId;
 
-    /// The newest state that was applied here.
+    /// The newest state that this node has applied.
     fn view(&self) -> Arc<View>;
 
     /// The other nodes that can be reached now.
@@ -75,7 +75,7 @@ pub(crate) trait Cluster: Send + Sync {
 /// node's shared state owns the images.
 type Connection = Late<Weak<dyn Cluster>>;
 
-/// All images that are available to this node. Clones share them.
+/// All images that are available to this node. Clones of this handle share the images.
 #[derive(Debug, Clone)]
 pub struct NodeImages(Arc<Inner>);
 
@@ -90,7 +90,8 @@ struct Inner {
 fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
     let mut settings = Settings::default();
     settings.registries.mirrors = mirrors::of(cluster.clone());
-    // `docker login` stores logins in the home directory. systemd does not set HOME for services of root.
+    // `docker login` stores logins in the home directory. systemd does not set `HOME` for services that run as
+    // root, so root needs a default.
     let of_root = || rustix::process::geteuid().is_root().then(|| PathBuf::from("/root"));
     let home = std::env::var_os("HOME").map(PathBuf::from).or_else(of_root);
     settings.registries.docker_config = home.map(|home| home.join(".docker/config.json"));
@@ -130,8 +131,8 @@ impl NodeImages {
         Ok(Self(Arc::new(Inner { images, builder, cluster, suspects: Suspects::default() })))
     }
 
-    /// Connects this node's images with those of other nodes. Returns true for the first call; later ones have no
-    /// effect.
+    /// Connects this node's images with the images of the other nodes. Returns true for the first call; later
+    /// calls have no effect.
     fn connect(&self, cluster: Weak<dyn Cluster>) -> bool {
         self.0.cluster.set(cluster)
     }
@@ -181,8 +182,9 @@ impl NodeImages {
         }
     }
 
-    /// Pulls the image `name` to this node. If the registry does not provide the image, copies an image with that
-    /// name that was loaded on a manager. With `is_fresh`, an image that was loaded on this node does not count.
+    /// Pulls the image `name` to this node. If the registry does not provide the image, looks for a loaded image
+    /// with that name on a manager, and copies it. With `is_fresh`, the call fails instead of falling back to an
+    /// image that was loaded on this node.
     ///
     /// # Errors
     /// The registry's error, if no manager has such an image.
@@ -213,9 +215,9 @@ impl NodeImages {
     }
 
     /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
-    /// this node or a manager takes precedence. For other images, the registry is asked, using the login in `how`.
-    /// If the registry does not answer, an image that a node already has is used. As a last resort, the image that
-    /// an existing service runs under this name is used.
+    /// this node or a manager takes precedence. Otherwise the registry is asked, with the login in `how`. If the
+    /// registry does not respond, an image that a node already has is used. The last resort is the image that an
+    /// existing service runs under this name.
     ///
     /// # Errors
     /// The registry's error, if no node has the image.
@@ -265,7 +267,7 @@ impl NodeImages {
     }
 }
 
-/// Why neither a node nor the registry provides an image.
+/// Explains why an image is available neither from a node nor from the registry.
 pub(crate) fn not_provided(image: &Reference, error: &Error) -> String {
     match error {
         Error::Unreachable { .. } => format!(

@@ -1,4 +1,4 @@
-//! Another node as a source of images: the requesting end.
+//! The client side of fetching images from another node.
 
 use std::io;
 use std::sync::Arc;

@@ -24,7 +24,7 @@ pub(super) enum Reach {
     Only(BTreeSet<PathBuf>),
 }
 
-/// What is verified next.
+/// The schedule that decides which layers are verified next.
 #[derive(Debug)]
 pub(super) struct Schedule {
     /// When the next scrub of all layers is due; `None` during such a scrub.
@@ -36,12 +36,12 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// The schedule of a daemon that starts `now`.
+    /// The schedule of a daemon that starts at `now`.
     pub(super) fn new(now: Instant) -> Self {
         Self { all: Some(now + FIRST), used: None, read: BTreeMap::new() }
     }
 
-    /// Notes the layers of containers that start.
+    /// Records the layers of containers that are starting.
     pub(super) fn start(&mut self, layers: BTreeSet<PathBuf>, now: Instant) {
         let layers = self.suspicious(layers, now);
         if !layers.is_empty() {
@@ -65,7 +65,8 @@ impl Schedule {
         self.all.into_iter().chain(self.used.as_ref().map(|(at, _layers)| *at)).min()
     }
 
-    /// The scrub that begins `now`, if any. Scrubs for containers come first.
+    /// The scrub that is due at `now`, if any. Scrubs of containers' layers take priority over the scrub of all
+    /// layers.
     pub(super) fn next(&mut self, now: Instant) -> Option<Reach> {
         if let Some((_at, layers)) = self.used.take_if(|(at, _layers)| *at <= now) {
             return Some(Reach::Only(layers));
@@ -98,7 +99,7 @@ mod tests {
         let first = began + FIRST;
         assert_eq!(schedule.next(first), Some(Reach::All));
         assert_eq!(schedule.due(), None, "only one scrub runs at a time");
-        // A container starts during the scrub of all layers, and another one soon afterwards.
+        // A container starts during the scrub of all layers, and a second container starts soon afterwards.
         schedule.start(layers(&["a", "b"]), first);
         schedule.start(layers(&["b", "c"]), first + FIRST / 2);
         assert_eq!(schedule.due(), Some(first + FIRST));

@@ -1,8 +1,8 @@
 //! Verifies the files of unpacked layers while the node runs, and replaces damaged layers.
 //!
 //! Layers are read at a throttled rate. All layers are read once a day, and a container's layers are also read
-//! soon after it starts. Layers of a container that has failed are read at once, because a damaged file may be the
-//! reason. The next start of the container then uses a new layer.
+//! soon after the container starts. The layers of a failed container are read at once, because a damaged file may
+//! have caused the failure. If a layer is replaced, the container uses the new layer from its next start.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::core::Core;
 const PART: u64 = 2 << 20;
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs until the daemon ends.
+/// Runs until the daemon exits.
 pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
     let cancel = core.tasks.token();
     let mut schedule = Schedule::new(Instant::now());
-    // The scrubs in progress, as a stack. The last one is active, and the others resume when it ends.
+    // The scrubs in progress, as a stack. The top scrub is active. When it finishes, the scrub below it resumes.
     let mut begun: Vec<(Scrub, Reach)> = Vec::new();
     let mut rested = Instant::now();
     loop {
@@ -62,7 +62,7 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
     }
 }
 
-/// A scrub of these layers.
+/// Begins a scrub of the layers that `reach` selects.
 async fn begin(core: &Core, images: &NodeImages, reach: &Reach) -> Option<Scrub> {
     if let Reach::Only(layers) = reach {
         return Some(Scrub::of(layers.iter().map(PathBuf::as_path)));

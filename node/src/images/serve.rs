@@ -1,4 +1,4 @@
-//! Requests of other nodes for images: the answering end.
+//! The server side of other nodes' requests for images.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal>
     Ok(frame::encode(&core.work.run(find).await))
 }
 
-/// Sends a blob, even while it is still arriving.
+/// Sends a blob, even while this node is still receiving the blob.
 pub(crate) async fn blob(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok((digest, offset)) = frame::decode::<(Digest, u64)>(&hello) else { return };
     let Some(images) = &core.images else { return };
@@ -37,7 +37,7 @@ pub(crate) async fn blob(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let mut parts = images.here().serve(digest, offset);
     let send = async move {
         while let Some(part) = parts.next().await {
-            // The other end notices the broken stream.
+            // No error has to be sent, because the requesting node notices that the stream is broken.
             let Ok(part) = part else { return };
             if sender.send(part).await.is_err() {
                 return;

@@ -8,7 +8,7 @@ use swarm_runtime::process::containers;
 
 use crate::disk::memory_dir;
 
-/// The data directories with the run directories of a node: on the disk, and in memory.
+/// The two directories that contain a node's run directories: one on the disk, and one in memory.
 #[derive(Debug)]
 pub(super) struct RunDirs([PathBuf; 2]);
 

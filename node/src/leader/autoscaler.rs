@@ -1,6 +1,6 @@
 //! Autoscaling: asks nodes for the CPU use of scaled services, and proposes the resulting steps.
 //!
-//! swarm-control makes the decisions. Without scaled services this does nothing.
+//! swarm-control makes the decisions. This module does nothing if no service uses autoscaling.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -109,13 +109,13 @@ async fn look(core: &Core, term: Term, meters: &mut Meters) -> Result<(), Error>
     }
     for changes in changes.chunks(CHANGES_MAX) {
         let op = Op::ApplyPlan { term, base: view.revision, changes: changes.to_vec() };
-        // If the step is refused, the next measurement leads to a new one.
+        // A refused step is not retried, because the next measurement produces a new step.
         core.consensus.propose(&core.own_command(op)).await?;
     }
     Ok(())
 }
 
-/// The working tasks of a service, with their nodes. Other tasks do not reflect its load.
+/// The working tasks of a service, with their nodes. Other tasks do not reflect the service's load.
 fn working(view: &View, service: ServiceId) -> Vec<(NodeId, TaskId)> {
     let heard = |node: &NodeId| {
         let node = view.nodes.get(node);

@@ -10,7 +10,7 @@ use swarm_model::id::TaskId;
 use swarm_model::units::MilliCpu;
 use tokio::time::Instant;
 
-/// CPU time of tasks in microseconds, and when it was measured.
+/// The CPU time of each task in microseconds, with the time of the measurement.
 pub(super) type Times = BTreeMap<TaskId, (u64, Instant)>;
 
 /// One leader's measurements of one service.

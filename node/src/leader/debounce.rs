@@ -39,9 +39,9 @@ impl Debounce {
         for (node, reports) in reports {
             for report in reports {
                 let StatusReport { task, status } = &report;
-                // A node may report on a task that runs on another node. The recorder drops such reports, but only
-                // after this step. They must not replace the delayed reports from the node that actually runs the
-                // task.
+                // A node may report on a task that runs on another node. The recorder drops such false reports,
+                // but only after this step. Here they must not replace a delayed report from the node that really
+                // runs the task.
                 let known = view.tasks.get(task).filter(|known| known.node == Some(node));
                 let Some(known) = known else {
                     admitted.entry(node).or_default().push(report);

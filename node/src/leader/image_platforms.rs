@@ -16,13 +16,13 @@ use tokio::time::Instant;
 use crate::core::Core;
 use crate::images::platforms::is_mixed;
 
-/// Maximum number of images whose platforms are requested at the same time. Tasks with further images are placed
-/// without waiting.
+/// Maximum number of images whose platforms are requested at the same time. Tasks that use any further image are
+/// placed without waiting for its platforms.
 const ASKED_MAX: usize = 16;
 /// Delay before an unanswered request for an image's platforms is repeated.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// An image and the platforms that it does not support; `None` if they are unknown.
+/// An image and the platforms that it does not support; `None` if those platforms are unknown.
 type Answer = (String, Option<Lacks<String>>);
 
 /// The known platforms of images during one term of a leader.
@@ -49,8 +49,9 @@ impl ImagePlatforms {
         self.known.clone()
     }
 
-    /// Removes from `scope` the services whose images have unknown platforms, and requests these platforms.
-    /// [`Self::answered`] returns the removed services once the answer arrives, which takes at most a second.
+    /// Finds the services in `scope` whose images have unknown platforms, removes those services from `scope`, and
+    /// requests the platforms. [`Self::answered`] returns the removed services once the answer arrives, which
+    /// takes at most a second.
     pub(super) fn hold_back(&mut self, core: &Core, view: &View, scope: &mut Scope) {
         let Some(images) = &core.images else { return };
         let asks = self.questions(view, scope);

@@ -30,6 +30,6 @@ pub struct Leadership {
 pub(crate) struct ReadmissionRequest {
     /// The node.
     pub(crate) node: NodeId,
-    /// Receives the proof of the removal.
+    /// The channel for the response, which proves that the node was removed from the group.
     pub(crate) answer: oneshot::Sender<Result<Readmission, swarm_raft::Error>>,
 }

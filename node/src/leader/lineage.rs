@@ -30,7 +30,7 @@ async fn is_due(core: &Core) -> bool {
     let mut views = core.consensus.views();
     let readable = |view: &Arc<View>| all_read(view, core.id, &Op::MarkLineage { mark: 1 });
     loop {
-        // This fails only if consensus has stopped, and then the daemon ends.
+        // This fails only if consensus has stopped, and then the daemon exits.
         if views.wait_for(readable).await.is_err() {
             return false;
         }

@@ -16,8 +16,8 @@ use crate::core::Core;
 
 /// How long a new leader waits for first contact with a node before it declares the node down.
 const FIRST_WORD: Duration = Duration::from_secs(3);
-/// A leader may declare another node down only if a majority has answered it within this time, which is several
-/// heartbeats long.
+/// A leader may declare another node down only if a majority has responded to the leader within this time. The
+/// time spans several heartbeats.
 const MAJORITY_PROVED: Duration = Duration::from_secs(2);
 /// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade does not
 /// cause the tasks to be replaced.
@@ -123,15 +123,15 @@ fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
     }
 }
 
-/// Whether this leader itself is wrongly recorded as unreachable. That happens if a previous leader's proposal is
-/// committed only after this node's agent has described the node. Pure.
+/// Whether this leader itself is wrongly recorded as unreachable. That happens if a previous leader proposed to
+/// declare this node down, and the proposal was committed after this node's agent had reported in. Pure.
 fn is_wrongly_unreachable(own: &Node, life: Incarnation) -> bool {
     own.status.incarnation == life && own.status.reachability != Reachability::Ready
 }
 
-/// Whether this leader may declare nodes down now. A partitioned leader reaches no node. If it proposed to declare
-/// the other nodes down, those proposals would be committed as soon as the partition heals, before gossip reaches
-/// the other nodes again.
+/// Whether this leader may declare nodes down now. To a leader that is cut off by a partition, all other nodes
+/// look down. If the leader proposed to declare them down, those proposals would be committed as soon as the
+/// partition heals, before gossip could show that the nodes are alive.
 fn may_condemn(core: &Core, heard: &MemberView) -> bool {
     let status = core.consensus.status_now();
     let heard_for = |id: &NodeId| {
@@ -142,8 +142,8 @@ fn may_condemn(core: &Core, heard: &MemberView) -> bool {
     is_majority(others, status.quorum_acked)
 }
 
-/// Whether this leader has a majority of the voters, counting itself. Gossip must have reached that majority for
-/// long enough, and the majority must have answered Raft recently. Pure.
+/// Whether this leader is in contact with a majority of the voters, counting itself. Gossip must have seen a
+/// majority alive for long enough, and a majority must have acknowledged a Raft message recently. Pure.
 fn is_majority(
     others: impl Iterator<Item = Option<Duration>>,
     quorum_acked: Option<Duration>,
@@ -243,7 +243,7 @@ mod tests {
         check(&[None, None], Some(0), false);
         check(&[Some(60), Some(60)], Some(3), false);
         check(&[Some(60), Some(60)], None, false);
-        // The links are back, and consensus has noticed this before gossip has.
+        // The partition has healed. Consensus has noticed, but gossip has not noticed yet.
         check(&[Some(1), None], Some(0), false);
         check(&[Some(1), Some(1)], Some(0), false);
         check(&[Some(3), None], Some(0), true);
@@ -277,7 +277,8 @@ mod tests {
         // The node has just come back, and gossip still refers to its previous incarnation.
         check(Some((Gone, 8)), Ready, 0, "wait");
         check(Some((Gone, 8)), Ready, 3, "down");
-        // The node was not reached yet. A new leader, or a node that has just joined, gets some time.
+        // Gossip has not reached the node yet. There is a grace period, because the leader may be new or the node
+        // may have just joined.
         check(None, Ready, 0, "wait");
         check(None, Ready, 3, "down");
         check(None, Down, 9, "same");
@@ -290,7 +291,7 @@ mod tests {
         assert!(is_wrongly_unreachable(&node(Reachability::Down), life));
         assert!(is_wrongly_unreachable(&node(Reachability::Unknown), life));
         assert!(!is_wrongly_unreachable(&node(Reachability::Ready), life));
-        // The node's agent has not reported this incarnation yet, and will do so.
+        // The node's agent has not reported this incarnation yet. Its report will correct the record.
         assert!(!is_wrongly_unreachable(&node(Reachability::Down), Incarnation::from_raw(8)));
     }
 }

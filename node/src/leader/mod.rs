@@ -60,7 +60,7 @@ pub async fn run(core: Arc<Core>) {
         });
         core.leadership.send_replace(Some(leadership.clone()));
         let work = async {
-            // If one of these tasks ends, the whole term ends, because all of them are needed.
+            // All of these tasks are needed, so the whole term ends as soon as one task exits.
             tokio::select! {
                 () = reconciler::run(&core, term) => {}
                 () = recorder::run(&core, waiting) => {}
@@ -81,7 +81,8 @@ pub async fn run(core: Arc<Core>) {
         ended.cancel();
         core.leadership.send_replace(None);
         tracing::info!(term = term.0, "no longer leading the cluster");
-        // After a failed hand-over this node still leads: continue, but not in a tight loop.
+        // After a failed hand-over, this node is still the leader. Resume the leader's work, but pause first to
+        // avoid a tight loop.
         if cancel.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_none() {
             return;
         }

@@ -27,8 +27,8 @@ const SWEEP: Duration = Duration::from_secs(60);
 /// The parts of the view to reconcile, now and later.
 struct Agenda {
     now: Scope,
-    /// The due times of schedules, delays and deadlines. Each entry names a single service, even if it was found
-    /// in a round with a larger scope.
+    /// The due times of schedules, delays and deadlines. Each entry names a single service, even if the round that
+    /// found the due time had a larger scope.
     later: BTreeSet<(Timestamp, ServiceId)>,
     /// The time of the last round.
     looked: Timestamp,
@@ -124,7 +124,8 @@ pub(super) async fn run(core: &Core, term: Term) {
                     tracing::warn!(%error, "a plan was not committed, trying again");
                     agenda.now.merge(scope);
                     tokio::time::sleep(RETRY).await;
-                    // The plan may still be applied.
+                    // The plan may be committed despite the error, so wait until the log has settled before
+                    // planning again.
                     if core.consensus.settled().await.is_err() {
                         return;
                     }

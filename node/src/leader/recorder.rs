@@ -1,5 +1,5 @@
-//! Records agents' reports. All reports that arrive during one proposal go into the next one, and frequent changes
-//! of health are debounced.
+//! Records agents' reports. All reports that arrive during one proposal go into the next proposal, and frequent
+//! changes of health are debounced.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(super) async fn run(core: &Core, mut waiting: mpsc::Receiver<(NodeId, Vec<St
     }
 }
 
-/// Combines batches. Of several reports about a task, the newest one is kept.
+/// Combines batches, keeping only the newest report about each task.
 fn newest(batches: Vec<(NodeId, Vec<StatusReport>)>) -> BTreeMap<NodeId, Vec<StatusReport>> {
     let mut newest: BTreeMap<NodeId, BTreeMap<TaskId, TaskStatus>> = BTreeMap::new();
     for (node, reports) in batches {
@@ -164,7 +164,8 @@ mod tests {
         check(&[], &[]);
         check(&[batch(1, &[(1, Preparing), (1, Running)])], &[(1, 1, Running)]);
         check(&[batch(1, &[(1, Failed)]), batch(1, &[(1, Running)])], &[(1, 1, Failed)]);
-        // A node's report about another node's task is kept separate: the state machine ignores it.
+        // A node's report about another node's task is kept separate from the real report. The state machine
+        // ignores the false report.
         let lie = [batch(1, &[(1, Running)]), batch(2, &[(1, Failed), (2, Running)])];
         check(&lie, &[(1, 1, Running), (2, 1, Failed), (2, 2, Running)]);
     }

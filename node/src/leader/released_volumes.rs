@@ -28,7 +28,7 @@ pub(super) async fn run(core: &Core) {
             tokio::time::sleep(RETRY).await;
             continue;
         }
-        // This fails only if consensus has stopped, and then the daemon ends.
+        // This fails only if consensus has stopped, and then the daemon exits.
         if views.changed().await.is_err() {
             return std::future::pending().await;
         }

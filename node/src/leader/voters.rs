@@ -19,8 +19,8 @@ use crate::leader::leadership::ReadmissionRequest;
 const RETRY: Duration = Duration::from_millis(500);
 /// Pause before another attempt to add a node as a learner.
 const FOLLOW_AGAIN: Duration = Duration::from_secs(5);
-/// A learner that lags by more records than this does not become a voter yet: it would count towards the majority
-/// without being able to acknowledge new records.
+/// A learner that lags by more records than this does not become a voter yet. Such a voter would count when the
+/// size of the majority is computed, but could not acknowledge new records.
 const CAUGHT_UP: u64 = 4096;
 /// Interval for checking whether a learner has caught up.
 const LOOK: Duration = Duration::from_millis(50);
@@ -42,7 +42,7 @@ enum Step {
     Wait,
 }
 
-/// What the leader knows besides the replicated state and the group.
+/// The leader's own knowledge, in addition to the replicated state and the consensus group.
 #[derive(Debug)]
 struct Leader {
     id: NodeId,
@@ -50,7 +50,7 @@ struct Leader {
     places: usize,
     /// The members that answer, including the leader.
     answering: BTreeSet<NodeId>,
-    /// The nodes that recently failed to be added as learners.
+    /// The nodes that recently could not be added as learners.
     left_alone: BTreeSet<NodeId>,
     now: Timestamp,
 }
@@ -148,7 +148,7 @@ fn someone_is_gone(view: &View) -> bool {
     view.nodes.values().any(|node| node.status.reachability == Reachability::Down)
 }
 
-/// Whether any manager is a learner that may become a voter for its zone once it has been reachable long enough.
+/// Whether any learner is a manager that may become a voter for its zone after being reachable for long enough.
 fn someone_stands_by(view: &View, group: &Status) -> bool {
     let mut managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     managers.any(|node| group.learners.contains(&node.id))
@@ -188,8 +188,8 @@ fn next_step(leader: &Leader, view: &View, group: &Status) -> Option<Step> {
     if voters.contains(&me) {
         return Some(vote(leader, voters));
     }
-    // Only a voter can take over the leadership. If none of the new voters has a vote yet, they are added first,
-    // and this node keeps its vote until they have been added.
+    // Only a voter can take over the leadership. If none of the chosen nodes is a voter yet, they are made voters
+    // first. This node keeps its vote during that step.
     if voters.is_disjoint(&group.voters) {
         return Some(vote(leader, voters.into_iter().chain([me]).collect()));
     }
@@ -210,15 +210,16 @@ fn candidate(leader: &Leader, group: &Status, node: &Node) -> Candidate {
     }
 }
 
-/// The step that switches to `voters`, provided that a majority of them answers. Without that majority, the change
-/// would stall the cluster and could be neither completed nor undone.
+/// The step that makes `voters` the new voter set, provided that a majority of that set responds. Without such a
+/// majority, the change would stall the cluster and could be neither completed nor undone.
 fn vote(leader: &Leader, voters: BTreeSet<NodeId>) -> Step {
     let answering = voters.intersection(&leader.answering).count();
     if 2 * answering > voters.len() { Step::Vote(voters) } else { Step::Wait }
 }
 
-/// The next learner: managers first, because they may become voters. If the group is full, a worker makes room for
-/// a manager. Nodes outside the group read the log from another replica.
+/// The next step that adds or removes a learner. Managers are added first, because they may become voters. If the
+/// group is full, a worker is removed to make room for a manager. Nodes outside the group read the log from
+/// another replica.
 fn next_follower(
     leader: &Leader,
     view: &View,
@@ -242,9 +243,9 @@ fn next_follower(
     worker.filter(|_| !is_worker(stranger))
 }
 
-/// Returns `chosen`, with one exception: if `chosen` only drops a voter and another manager is about to join, the
-/// current voters are kept. Dropping the voter would leave each acknowledged record with one copy fewer until that
-/// manager has joined.
+/// Returns `chosen`, with one exception: if `chosen` only drops a voter and another manager is about to become a
+/// voter, the current voters are kept. Dropping the voter now would reduce the number of copies of each
+/// acknowledged record until the other manager is a voter.
 fn without_shrinking(
     view: &View,
     group: &Status,
@@ -263,7 +264,8 @@ async fn take(core: &Core, view: &View, step: &Step) -> Result<(), swarm_raft::E
     match step {
         Step::Follow(node) => {
             let addr = view.nodes.get(node).and_then(|node| node.status.addr.parse().ok());
-            // An address that the transport already knows may be newer than the recorded one.
+            // Do not overwrite an address that the transport already knows, because that address may be newer than
+            // the recorded address.
             if let Some(addr) = addr.filter(|_| core.transport.address(*node).is_none()) {
                 core.transport.set_address(*node, addr);
             }
@@ -279,7 +281,7 @@ async fn take(core: &Core, view: &View, step: &Step) -> Result<(), swarm_raft::E
     }
 }
 
-/// Hands over the leadership to a reachable manager that is `fit`.
+/// Hands over the leadership to a reachable manager that satisfies `fit`.
 pub(crate) async fn hand_over(
     core: &Core,
     fit: impl Fn(NodeId) -> bool,

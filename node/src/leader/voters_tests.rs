@@ -70,7 +70,7 @@ fn the_group_follows_the_members_step_by_step() {
     check("1m", &[], &[1], &[], None);
     check("1m 2w", &[], &[1], &[], follow(2));
     check("1m 2w", &[], &[1], &[2], None);
-    // One more voter would not tolerate more failures.
+    // With a second voter, the cluster would not tolerate more failures than with a single voter.
     check("1m 2m", &[], &[1], &[2], None);
     check("1m 2m 3m", &[], &[1], &[2], follow(3));
     check("1m 2m 3m", &[], &[1], &[2, 3], vote(&[1, 2, 3]));

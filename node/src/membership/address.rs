@@ -1,5 +1,5 @@
-//! The address at which peers reach this node. This is the configured address as long as the machine has it. If
-//! the machine loses that address, the current address of the same network interface is used.
+//! The address at which peers reach this node. The node uses its configured address while the machine has that
+//! address. If the machine loses the address, the node uses the current address of the same network interface.
 //!
 //! If the machine never had the configured address, that address is kept. An example is the address of a router
 //! with port forwarding. Peers are identified by their keys; gossip and the agent's session announce the new
@@ -24,8 +24,8 @@ const ADDRESS_FILE: &str = "address.json";
 /// Interval for checking the machine's addresses.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Changes the address of the stopped node in `dir` to `ip`, with the same port unless another one is given. Takes
-/// effect at its next start. Blocks on the disk.
+/// Changes the address of the stopped node in `dir` to `ip`. The port stays the same unless a new port is given.
+/// The change takes effect at the node's next start. Blocks on the disk.
 ///
 /// # Errors
 /// See [`ConfigError`].
@@ -56,7 +56,7 @@ struct Place {
     advertise: SocketAddr,
 }
 
-/// The configured addresses, and the current ones on this machine.
+/// The node's configured addresses, and its current addresses on this machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Addresses {
     dir: PathBuf,
@@ -111,7 +111,8 @@ impl Addresses {
     }
 }
 
-/// The interface with `ip`. A loopback address is never replaced.
+/// The interface that has the address `ip`. Returns `None` for a loopback address, because such an address is
+/// never replaced.
 fn owner(ip: IpAddr, machine: &[InterfaceAddress]) -> Option<Noted> {
     let of = machine.iter().find(|address| address.ip == ip && !ip.is_loopback())?;
     Some(Noted { interface: of.interface.clone() })
@@ -153,7 +154,8 @@ fn segments(own: SocketAddr, peers: &Peers) -> Vec<SocketAddr> {
     all.flat_map(|ip| ports.iter().map(move |port| SocketAddr::from((ip, *port)))).collect()
 }
 
-/// Whether this node must search for the other nodes: it hears from no leader, or leads without a majority.
+/// Whether this node must search for the other nodes: either it hears from no leader, or it is the leader but
+/// cannot reach a majority.
 fn is_lost(core: &Core, peers: &Peers) -> bool {
     let alone = peers.is_empty() && core.gossip.members().borrow().is_empty();
     !alone && core.fence.is_none() && core.silence().is_none_or(|silent| silent >= LOOK)

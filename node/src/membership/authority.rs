@@ -37,10 +37,10 @@ fn unavailable(reason: impl ToString) -> ProposeError {
     ProposeError::Unavailable { reason: reason.to_string() }
 }
 
-/// Creates a new CA, gives its key to the managers, and begins to replace the present one.
+/// Creates a new CA, gives its key to the managers, and begins to replace the current CA.
 ///
 /// # Errors
-/// See [`ProposeError`]. Unless the result is uncertain, the present CA stays.
+/// See [`ProposeError`]. The current CA stays in use, unless the error says that the result is uncertain.
 pub(crate) async fn replace(
     core: &Core,
     caller: Actor,
@@ -61,7 +61,7 @@ pub(crate) async fn replace(
     let signer = keys.valid_ca(cluster).ok_or_else(|| unavailable(NO_KEY))?;
     let next = signer.successor(core.clock.now()).map_err(unavailable)?;
     if !is_older(&cluster.ca_certificate, next.cert_der()) {
-        // Nodes only accept a CA that is newer than the present one.
+        // Nodes only accept a CA that is newer than the current CA.
         return Err(unavailable(
             "this node's clock is earlier than the start of the current CA: set the clock, then \
              try again",
@@ -77,7 +77,7 @@ pub(crate) async fn replace(
         former: cluster.ca_certificate.clone(),
         certificate: next.cert_der().to_vec(),
         bridge: signer.vouch(&next).map_err(unavailable)?,
-        // Managers that do not answer may have received the key.
+        // List all managers as holders, because even a manager that does not respond may have received the key.
         holders: others.iter().copied().chain([core.id]).collect(),
         tokens: [Role::Worker, Role::Manager].map(token).to_vec(),
     }));
@@ -104,7 +104,7 @@ async fn keep(core: &Core, ca: Root) -> Result<(), String> {
 /// Answers [`Method::HoldCa`], which only managers may call.
 ///
 /// # Errors
-/// When this node is no manager, or it cannot store the key.
+/// When this node is not a manager, or cannot store the key.
 pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |why: String| Refusal::new(RefusalCode::Malformed, why);
     let pem: String = frame::decode(&body).map_err(|error| malformed(error.to_string()))?;
@@ -131,7 +131,7 @@ pub(crate) fn is_known(view: &View, identity: &Identity, renewed: &Identity) -> 
     renewed.ca_der() == identity.ca_der() || view.cluster.as_ref().is_none_or(is_present)
 }
 
-/// Brings a manager's keys up to date: the manager switches to the present CA, and forgets the keys of earlier
+/// Brings a manager's keys up to date: the manager switches to the current CA, and forgets the keys of earlier
 /// CAs.
 ///
 /// # Errors
@@ -163,8 +163,8 @@ async fn fetch(core: &Core, certificate: &[u8]) -> Option<Root> {
     None
 }
 
-/// Reports that this node has a certificate of the present CA, unless the cluster knows that
-/// already.
+/// Reports that this node has a certificate from the current CA, unless the cluster has already recorded that
+/// fact.
 ///
 /// # Errors
 /// When no leader has accepted the report yet.
@@ -197,7 +197,7 @@ pub(crate) fn authorities(cluster: &Cluster) -> Authorities {
     }
 }
 
-/// Tells the mesh which CAs are valid, and stores them for the next start. Runs until the daemon ends.
+/// Tells the mesh which CAs are valid, and stores them for the next start. Runs until the daemon exits.
 pub(crate) async fn follow(core: &Core) {
     let mut views = core.consensus.views();
     loop {
@@ -206,7 +206,7 @@ pub(crate) async fn follow(core: &Core) {
             view.cluster.as_deref().map(authorities).filter(|now| now.supersede(&known))
         };
         let changed = views.wait_for(|view| newer(view).is_some()).await;
-        // Without a view, the daemon is shutting down.
+        // A closed channel means that the daemon is shutting down.
         let Ok(now) = changed.map(|view| newer(&view)) else { return };
         let Some(now) = now else { continue };
         core.identity.send_modify(|identity| *identity = identity.clone().among(now.clone()));
@@ -234,7 +234,7 @@ pub(crate) async fn run(core: &Core) {
     let mut views = core.consensus.views();
     loop {
         let completed = views.wait_for(|view| complete(view).is_some()).await;
-        // Without a view, the daemon is shutting down.
+        // A closed channel means that the daemon is shutting down.
         let Ok(number) = completed.map(|view| complete(&view)) else { break };
         let Some(ca) = number else { continue };
         match core.consensus.propose(&core.own_command(Op::RetireCa { ca })).await {

@@ -1,8 +1,8 @@
 //! This node's certificate: when it is renewed, and who signs it. A manager signs its own certificate at startup
 //! if necessary. A node with an expired certificate presents that certificate to a manager, proves that it holds
-//! the key, and gets a new one.
+//! the matching key, and gets a new certificate.
 //!
-//! `swarm_net` decides which certificates the mesh accepts. docs/design/net.md, *Certificates*.
+//! `swarm_net` decides which certificates the mesh accepts. See docs/design/net.md, *Certificates*.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,7 +37,7 @@ const LEADERLESS: Duration = Duration::from_secs(3);
 pub(crate) struct Expired {
     /// Its certificate, DER.
     certificate: Vec<u8>,
-    /// A request for a new certificate (DER), signed with the same key.
+    /// A request for a new certificate (DER), signed with the key of the old certificate.
     request: Vec<u8>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Expired {
 enum Need {
     /// Not necessary yet.
     None,
-    /// Due, but the certificate is still valid.
+    /// Renewal is due, but the certificate is still valid.
     Due,
     /// No other node accepts the certificate.
     Expired,
@@ -86,7 +86,8 @@ pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) 
         Ok(renewed) => {
             tracing::warn!(%expired_at, "the certificate had expired: renewed with the CA's key");
             if let Err(error) = renewed.save(dir) {
-                // The renewed certificate is still used for this run. The next start renews the certificate again.
+                // This run still uses the renewed certificate from memory. The next start renews the certificate
+                // again.
                 tracing::warn!(%error, "cannot store the renewed certificate");
             }
             renewed
@@ -113,7 +114,7 @@ fn sign_own(
     identity.renewed(with_ca).map_err(|error| error.to_string())
 }
 
-/// Renews the certificate if necessary, because of its age or of `role`.
+/// Renews the certificate if its age or the node's `role` requires a renewal.
 ///
 /// # Errors
 /// The reason why the certificate could not be renewed yet.
@@ -136,7 +137,7 @@ pub(crate) async fn keep(core: &Core, role: Role) -> Result<(), String> {
                 }
             };
             let renewed = identity.renewed(certificate).map_err(|error| error.to_string())?;
-            // The replica of a node that was offline can lag briefly behind the leader's.
+            // The replica of a node that was offline can briefly lag behind the leader's replica.
             let mut views = core.consensus.views();
             let known = views.wait_for(|view| authority::is_known(view, &identity, &renewed));
             let known = tokio::time::timeout(DEADLINE, known).await;
@@ -178,8 +179,8 @@ pub(crate) enum Reaction {
     },
 }
 
-/// Requests a new certificate, because `by` has refused the current one as expired. This node may not have noticed
-/// the expiry, because its clock may be behind.
+/// Requests a new certificate, because `by` has refused the current certificate as expired. This node may not have
+/// noticed the expiry, because its clock may be behind.
 ///
 /// # Errors
 /// The reason why there is no new certificate.
@@ -199,8 +200,8 @@ fn is_believed(by: NodeId, leader: Option<NodeId>, silent: Option<Duration>) -> 
     leader.is_none_or(|leader| leader == by) || silent.is_none_or(|silent| silent >= LEADERLESS)
 }
 
-/// Installs a certificate if it is valid for longer than the current one. A new certificate can expire sooner if
-/// the signer's clock is wrong.
+/// Installs a new certificate if it expires later than the current certificate. The check is needed because a
+/// signer with a wrong clock can issue a certificate that expires sooner.
 async fn install(
     core: &Core,
     identity: &Identity,
@@ -267,7 +268,7 @@ async fn ask_managers(
     offers.decide()
 }
 
-/// The other managers; all nodes while the replica is empty.
+/// The other managers. While the replica is empty, the roles are unknown, so all nodes are returned.
 fn managers(core: &Core) -> Vec<NodeId> {
     let view = core.consensus.view();
     let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
@@ -279,9 +280,9 @@ fn managers(core: &Core) -> Vec<NodeId> {
     all
 }
 
-/// The start of validity for a new certificate, which is normally `now`. A clock that shows a time before the
-/// cluster was founded was never set. In that case, the result is the time from the signer's own certificate or
-/// the founding time, whichever is later. Pure.
+/// The start of validity for a new certificate, which is normally `now`. If `now` is before the founding of the
+/// cluster, the signer's clock was never set. In that case, the result is the issue time of the signer's own
+/// certificate or the founding time, whichever is later. Pure.
 fn issue_time(now: Timestamp, founded: Timestamp, own: Timestamp) -> Timestamp {
     if now.after(CLOCK_SKEW) < founded { own.max(founded) } else { now }
 }
@@ -318,7 +319,8 @@ fn sign(core: &Core, node: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
 /// # Errors
 /// When this node cannot sign.
 pub(crate) fn serve(core: &Core, from: Peer, request: &[u8]) -> Result<Bytes, Refusal> {
-    // A deposed leader may not know yet that a role was changed.
+    // Only the leader signs. Another node, such as a deposed leader, may not know yet that the caller's role has
+    // changed.
     if !core.consensus.status_now().is_leader() {
         return Err(Refusal::new(RefusalCode::NotLeader, "this node is not the leader"));
     }
@@ -341,7 +343,7 @@ pub(crate) fn serve_expired(core: &Core, body: &[u8]) -> Result<Bytes, Refusal> 
     })?;
     let (node, key) = holder(&ask.certificate, &ask.request)
         .map_err(|error| refuse(RefusalCode::Invalid, error.to_string()))?;
-    // A removed node may have a certificate of a former CA. It learns of its removal here.
+    // A removed node may have a certificate from a former CA. Such a node learns of its removal from this refusal.
     if core.members.membership(node) == Membership::Removed {
         let why = format!("node {node} was removed from the cluster");
         return Err(Refusal::removed(why, core.members.epoch()));

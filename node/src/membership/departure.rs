@@ -1,6 +1,6 @@
 //! The leader's side of a node's departure. The leader moves the node's tasks, then removes the node's vote, and
-//! finally removes its membership. The departure is completed or undone, even if the node that asked is gone in
-//! the meantime.
+//! finally removes its membership. The departure is always either completed or undone, even if the leaving node
+//! disconnects in the meantime.
 //!
 //! A leader that loses the leadership half-way cannot undo the departure. Instead, the leaving node asks the next
 //! leader to complete the departure.
@@ -23,7 +23,7 @@ use crate::core::Core;
 use crate::leader::leadership::Leadership;
 use crate::membership::departures::Ended;
 
-/// Time limit for moving tasks; after it, the node leaves anyway.
+/// Time limit for moving the node's tasks. When the limit has passed, the node leaves anyway.
 const MOVE_TASKS: Duration = Duration::from_secs(30);
 /// Time limit for removing the leaving node's vote.
 const GIVE_UP_VOTE: Duration = Duration::from_secs(20);
@@ -31,10 +31,11 @@ const GIVE_UP_VOTE: Duration = Duration::from_secs(20);
 const UNDO_ATTEMPT: Duration = Duration::from_secs(3);
 /// Maximum number of attempts to undo a departure.
 const UNDO_ATTEMPTS: u32 = 3;
-/// Maximum duration of a departure, including the time to undo it. Each of its three proposals may take 10 s.
+/// Maximum duration of a departure, including the time to undo it. Each of the departure's three proposals may
+/// take 10 s.
 pub(crate) const LONGEST: Duration = Duration::from_secs(30 + 20 + 30 + 9);
 
-/// The `detail` of a [`Refusal`] that tells a node that it cannot leave because it is the last manager.
+/// The `detail` of the [`Refusal`] for a node that cannot leave because it is the last manager.
 pub(crate) const LAST_MANAGER: &[u8] = b"last-manager";
 
 /// The request of a leaving node.
@@ -84,7 +85,7 @@ impl From<swarm_raft::Error> for Failed {
     }
 }
 
-/// Answers a leaving node once it has left, or once the departure has been undone.
+/// Responds to a leaving node once the node has left, or once the departure has been undone.
 ///
 /// # Errors
 /// [`RefusalCode::Conflict`] if the node did not leave and a retry is useless; other codes if another leader
@@ -139,7 +140,7 @@ pub(crate) fn spec_of(core: &Core, node: NodeId) -> Option<NodeSpec> {
     core.consensus.view().nodes.get(&node).map(|node| node.spec.clone())
 }
 
-/// Runs the three steps.
+/// Runs the three steps of a departure: moves the tasks, removes the vote, and removes the membership.
 async fn part(
     core: &Core,
     node: NodeId,
@@ -212,7 +213,7 @@ pub(crate) async fn undo(core: &Core, node: NodeId, actor: &Actor, before: &Node
     }
 }
 
-/// Changes the role and availability of `node`, and nothing else; a removed node is no error.
+/// Changes only the role and availability of `node`. It is not an error if the node has been removed.
 async fn update(
     core: &Core,
     node: NodeId,

@@ -1,9 +1,9 @@
-//! How a node learns that it was removed while it was off or cut off.
+//! How a node learns that it was removed while it was offline or partitioned from the cluster.
 //!
-//! The node's replica never receives the removal, because the other nodes stop sending it records. Usually the
-//! node finds out when the leader refuses the session of the node's agent ([`crate::session`]). However, a manager
-//! that was offline may never learn who leads, because the other nodes also refuse its votes. For that reason, a
-//! node without a leader asks all managers that it knows.
+//! The node's replica never receives the removal, because the other nodes stop sending records to a removed node.
+//! Usually the node finds out when the leader refuses the session of the node's agent ([`crate::session`]).
+//! However, a manager that was offline may never learn who the leader is, because the other nodes also refuse its
+//! votes. For that reason, a node without a leader asks all managers that it knows.
 
 use std::time::Duration;
 
@@ -48,7 +48,8 @@ async fn ask(core: &Core, manager: NodeId) {
     }
 }
 
-/// Handles a refusal by a manager. This node stops if it was removed from the epoch that it belongs to.
+/// Handles a refusal by a manager. This node stops if the refusal says that the node was removed in the node's own
+/// epoch.
 pub(crate) fn heed(core: &Core, by: NodeId, refusal: &Refusal) {
     if refusal.removed_in().is_some_and(|told| epoch::dismisses(core, told))
         && !core.dismissed.is_cancelled()

@@ -12,14 +12,14 @@ pub struct InterfaceAddress {
     pub interface: String,
     /// The address.
     pub ip: IpAddr,
-    /// Number of bits in its network prefix.
+    /// Number of bits in the network prefix.
     pub prefix: u8,
-    /// Whether it is valid beyond this machine and its link.
+    /// Whether the address has global scope, as opposed to host or link scope.
     pub is_global: bool,
 }
 
 impl InterfaceAddress {
-    /// The broadcast address of its network segment; only for IPv4.
+    /// The broadcast address of the network segment; only for IPv4.
     pub fn broadcast(&self) -> Option<Ipv4Addr> {
         let IpAddr::V4(ip) = self.ip else { return None };
         // A network with one or two addresses has no broadcast address.

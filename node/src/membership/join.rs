@@ -39,13 +39,13 @@ pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 /// The request of a new node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// The secret of its token.
+    /// The secret of the join token.
     pub secret: [u8; 16],
-    /// A certificate request for its key, DER.
+    /// A certificate request for the node's key (DER).
     pub certificate_request: Vec<u8>,
     /// Its own description.
     pub description: NodeDescription,
-    /// Whether it accepts tasks.
+    /// Whether the node accepts tasks.
     pub availability: Availability,
     /// The address at which peers reach the node. If the address is unspecified, the source address of the node's
     /// packets is used.
@@ -64,13 +64,13 @@ pub struct JoinGrant {
     pub cluster_id: ClusterId,
     /// Its id.
     pub node_id: NodeId,
-    /// Its role according to the token.
+    /// The node's role, according to the token.
     pub role: Role,
     /// Its certificate, DER.
     pub certificate: Vec<u8>,
     /// The CA's certificate, DER.
     pub ca_certificate: Vec<u8>,
-    /// The address at which peers reach it.
+    /// The address at which peers reach the node.
     pub addr: SocketAddr,
     /// The other members.
     pub peers: Peers,
@@ -209,8 +209,8 @@ fn open_token(
             return Ok((role, None));
         }
     }
-    // Check for a replaced permanent token before looking at the limited tokens, because generated permanent
-    // tokens are stored in the same list.
+    // Check for a replaced permanent token first. Generated permanent tokens are stored in the list of limited
+    // tokens, so the search below would mistake a replaced token for a limited token.
     if tokens::was_replaced(cluster, &secrets, secret) {
         let message = format!("the join token was replaced with --rotate: {GET_NEW}");
         return Err(refuse(RefusalCode::Invalid, message));

@@ -27,11 +27,11 @@ pub(crate) fn other_managers(core: &Core) -> Vec<NodeId> {
     others
 }
 
-/// Sends a key to `others`, with this method and body. Waits for a majority of the voters; the other managers may
-/// fetch the key later.
+/// Sends a key to `others`, using the given RPC method and body. Waits until a majority of the voters has the key.
+/// The remaining managers can fetch the key later.
 ///
 /// # Errors
-/// When there is no majority. Some managers may have the key.
+/// When no majority has stored the key. Some managers may have the key nevertheless.
 pub(crate) async fn hand_out(
     core: &Core,
     (method, body): (Method, Bytes),

@@ -16,14 +16,14 @@ const CA_FILE: &str = "ca.pem";
 const NEXT_FILE: &str = "ca-next.pem";
 const SECRET_FILE: &str = "cluster-secret";
 const SEALING_FILE: &str = "sealing-keys";
-/// Number of CAs that are kept for a replacement. There is more than one only if replacements have failed
-/// half-way.
+/// Maximum number of prepared CAs that are kept as candidates to replace the current CA. There is more than one
+/// candidate only if replacements have failed half-way.
 const NEXT_MAX: usize = 4;
 /// Why a manager cannot sign certificates for the cluster.
 pub(crate) const NO_KEY: &str = "this manager does not have the key of the current CA yet: \
      try again shortly; if all managers that had it are lost, run `swarm ca --rotate`";
 
-/// The keys of a cluster's managers. The debug form does not show them.
+/// The keys of a cluster's managers. The `Debug` output does not show the keys.
 #[derive(Debug)]
 pub struct ManagerKeys {
     /// The cluster's CA, which signs node certificates.
@@ -82,8 +82,8 @@ impl ManagerKeys {
         self.ca(&cluster.ca_certificate).ok_or(NO_KEY)
     }
 
-    /// The CA that signs the certificates of `cluster`. If its key is missing, returns the newest other CA that is
-    /// still valid. The key can be missing because all managers that had it were lost during a replacement.
+    /// The CA that signs the certificates of `cluster`. If that CA's key is missing, returns the newest other CA
+    /// that is still valid. The key is missing if all managers that had the key were lost during a replacement.
     pub fn valid_ca(&self, cluster: &Cluster) -> Option<&Root> {
         let mut former = cluster.authority.former.iter().filter(|former| former.trusted);
         let present = self.ca(&cluster.ca_certificate);
@@ -103,7 +103,7 @@ impl ManagerKeys {
         self.sealing.iter().find(|key| key.id() == id)
     }
 
-    /// These keys, plus the sealing keys from `more` that they lack.
+    /// A copy of these keys, with any missing sealing keys added from `more`.
     fn with(&self, more: &[SealKey]) -> Result<Self, String> {
         let mut all = self.copy()?;
         for key in more {
@@ -115,7 +115,7 @@ impl ManagerKeys {
     }
 }
 
-/// The storage for the keys while a node is a manager. Clones share it.
+/// The storage for the keys while a node is a manager. Clones share the storage.
 #[derive(Debug, Clone)]
 pub struct KeyRing {
     dir: PathBuf,
@@ -137,7 +137,7 @@ impl KeyRing {
     /// The keys in `dir`, if there are any. Blocks on the disk.
     ///
     /// # Errors
-    /// When there are keys but they cannot be read.
+    /// When keys exist but cannot be read.
     pub fn open(dir: &Path) -> Result<Self, KeyError> {
         let dir = dir.to_owned();
         let held = match dir.join(CA_FILE).exists() {
@@ -166,7 +166,7 @@ impl KeyRing {
     /// Stores keys. Existing sealing keys are kept. Blocks on the disk.
     ///
     /// # Errors
-    /// When they cannot be written.
+    /// When the keys cannot be written.
     pub fn store(&self, keys: ManagerKeys) -> Result<(), KeyError> {
         let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let known = self.keys().map(|held| held.sealing.clone()).unwrap_or_default();
@@ -176,7 +176,7 @@ impl KeyRing {
     /// Adds sealing keys; `false` on a node without manager keys. Blocks on the disk.
     ///
     /// # Errors
-    /// When they cannot be written.
+    /// When the keys cannot be written.
     pub fn add_sealing(&self, more: &[SealKey]) -> Result<bool, KeyError> {
         let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(held) = self.keys() else { return Ok(false) };
@@ -203,17 +203,17 @@ impl KeyRing {
         Ok(key)
     }
 
-    /// Records that a key is in use, so that the next call generates another one.
+    /// Records that a key is in use, so that the next call of `draw_sealing` generates a new key.
     pub(crate) fn sealing_in_use(&self, id: SealingKeyId) {
         let mut drawn = self.drawn.lock().unwrap_or_else(PoisonError::into_inner);
         drawn.take_if(|drawn| drawn.key.id() == id);
     }
 
-    /// Keeps a CA that may replace the present one; `false` on a node that has no manager's keys. Blocks on the
+    /// Stores a CA that may replace the current CA. Returns `false` on a node without manager keys. Blocks on the
     /// disk.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// When the CA cannot be written.
     pub fn prepare(&self, ca: Root) -> Result<bool, KeyError> {
         let _one_at_a_time = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(held) = self.keys() else { return Ok(false) };
@@ -270,7 +270,7 @@ impl KeyRing {
 /// Writes `keys` into `dir`. Blocks on the disk.
 ///
 /// # Errors
-/// When they cannot be written.
+/// When the keys cannot be written.
 pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
     let path = dir.join(SECRET_FILE);
     swarm_file::write_bytes(&path, keys.secret.expose())
@@ -282,8 +282,9 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
             .map_err(|source| KeyError::Sealing { path, source })?;
     }
     keys.root.save(&dir.join(CA_FILE))?;
-    // The list of CAs is written last. If the power fails between the two writes, a CA that was moved out of the
-    // list is in both files, and is not lost.
+    // The list of prepared CAs is written after the current CA. A promoted CA moves from the list to the file of
+    // the current CA. If the power fails between the two writes, the promoted CA is in both files instead of in
+    // neither.
     let path = dir.join(NEXT_FILE);
     if !keys.next.is_empty() || path.exists() {
         Root::save_all(&keys.next, &path)?;
@@ -291,7 +292,8 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
     Ok(())
 }
 
-/// Adds a checksum to the secret in `dir` if an older program wrote the file without one. Blocks on the disk.
+/// Adds a checksum to the secret's file in `dir`, if an older program wrote the file without a checksum. Blocks on
+/// the disk.
 pub(crate) fn renew(dir: &Path) {
     if let Err(error) = swarm_file::renew_bytes(&dir.join(SECRET_FILE)) {
         tracing::warn!(%error, "cannot add a checksum to the cluster secret");

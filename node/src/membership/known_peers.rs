@@ -1,8 +1,9 @@
 //! Decides which addresses a node keeps for its next start.
 //!
-//! The stored list may be newer than the replica. After a power cut, a replica does not know that its last records
-//! are committed. A new replica replays old member lists while it catches up. In both cases the replica may lack a
-//! peer, and that peer may be the only one whose address has not changed.
+//! The stored list may be newer than the replica, for two reasons. After a power cut, a replica does not know that
+//! its last records are committed. Also, a new replica replays old member lists while it catches up. In both cases
+//! the replica may lack a peer. That peer must not be forgotten, because it may be the only peer whose address has
+//! not changed.
 
 use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::view::View;

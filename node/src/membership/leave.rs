@@ -23,18 +23,19 @@ use crate::api::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::departure::{self, Failed, LeaveRequest};
 
-/// How long to search for a leader that completes the departure. This is long enough for two elections. It is
-/// shorter than ten seconds, the time after which a change fails if there is no majority.
+/// How long to search for a leader that completes the departure. The time is long enough for two elections, but
+/// shorter than the ten seconds after which a change fails without a majority.
 const FIND_LEADER: Duration = Duration::from_secs(8);
 /// How long a leaving node that became the leader waits for other leaving nodes. Without this wait, several
 /// leaving nodes would pass the leadership back and forth forever.
 const OTHERS_FIRST: Duration = Duration::from_secs(1);
-/// Time limit for one call to the leader, which answers when everything is complete or undone.
+/// Time limit for one call to the leader. The leader responds only when the departure has been completed or
+/// undone.
 const CALL_DEADLINE: Duration = departure::LONGEST.saturating_add(Duration::from_secs(5));
 /// Pause between two attempts.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Leaves the cluster. Continues when the caller no longer waits for the answer.
+/// Leaves the cluster. The departure continues even if the caller stops waiting for the result.
 ///
 /// # Errors
 /// Without `force`: when this is the last manager, or the cluster refuses. The error says whether any changes
@@ -46,8 +47,9 @@ pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result
         let cancel = leaving.tasks.token();
         let left = tokio::select! {
             biased;
-            // This node may learn of its removal from its replica or from a refusal before the leader's answer
-            // arrives. The daemon then shuts down, so it would never receive the answer.
+            // This node may learn of its removal from its replica or from a refusal, before the leader's response
+            // arrives. The daemon then shuts down and would never receive the response, so the dismissal itself
+            // counts as success.
             () = leaving.dismissed.cancelled() => Ok(()),
             () = cancel.cancelled() => return,
             left = leave_now(&leaving, actor, force) => left,
@@ -182,8 +184,8 @@ fn others_leave(core: &Core) -> bool {
     core.leadership.borrow().as_ref().is_some_and(|it| it.departures.any())
 }
 
-/// A leader cannot remove itself, so another voter must become the leader first. If no other voter answers, this
-/// node gives up its vote, so that another manager becomes a voter.
+/// Gives up the leadership, because a leader cannot remove itself. If no other voter responds, this node gives up
+/// its vote instead, so that another manager becomes a voter and can take over.
 async fn step_down(core: &Core) -> Result<(), Failed> {
     if core.consensus.transfer_leadership(|_| true).await.is_ok() {
         return Ok(());
@@ -230,7 +232,7 @@ fn meaning(refusal: Refusal) -> Answer {
     match refusal.code {
         // The leader removed this node before it could answer.
         RefusalCode::Removed => Answer::LetGo,
-        // The leader may know before this node that the other managers have left.
+        // The leader may learn sooner than this node that the other managers have left.
         RefusalCode::Conflict if refusal.detail == departure::LAST_MANAGER => {
             Answer::Refused(LeaveRefusal::LastManager)
         }

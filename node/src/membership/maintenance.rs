@@ -24,12 +24,13 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_secs(5);
 /// The initial and the maximum delay before a failed check is repeated. The delay doubles after each failure.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-/// How long to give other nodes to accept a renewed certificate, after one of them refused the previous
-/// certificate as expired.
+/// After a peer has refused this node's certificate as expired, the other nodes get this long to accept the
+/// renewed certificate.
 const PROBATION: Duration = Duration::from_secs(30);
 /// Time limit for one call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The logs of removed tasks are kept for this many checks, because the replica may be behind.
+/// The logs of a task that is missing from the state are kept for this many checks. The task may be missing only
+/// because the replica is behind.
 const LOOKS_BEFORE_PURGE: u32 = 3;
 
 /// Runs until cancelled. `peers` are the stored addresses, which the mesh and gossip already have.
@@ -46,7 +47,7 @@ pub(crate) async fn run(core: Arc<Core>, peers: Peers) {
     }
 }
 
-/// Tells the mesh and gossip the members' addresses, and stores them for the next start.
+/// Passes the members' addresses to the mesh and to gossip, and stores the addresses for the next start.
 async fn follow_members(core: &Core, mut kept: Peers) {
     let mut views = core.consensus.views();
     let mut known = View::default();
@@ -138,7 +139,7 @@ async fn renew_refused_certificate(core: &Core) {
 }
 
 async fn adjust(core: &Core, role: Role) -> Result<(), String> {
-    // A leader may need the key of a new CA for its own certificate.
+    // A leader signs its own certificate, so it may need the key of a new CA first.
     if let Err(error) = authority::keep_key(core).await {
         tracing::debug!(error, "this node does not have the key of the current CA yet");
     }
@@ -146,7 +147,7 @@ async fn adjust(core: &Core, role: Role) -> Result<(), String> {
     // given no keys.
     let certified = certificate::keep(core, role).await;
     match (role, core.keys.keys().is_some()) {
-        // A manager that leads needs the managers' keys for its own certificate.
+        // A manager needs the managers' keys to sign its own certificate when it is the leader.
         (Role::Manager, false) => fetch_keys(core).await?,
         (Role::Worker, true) => {
             let ring = core.keys.clone();

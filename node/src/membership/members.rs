@@ -18,13 +18,13 @@ use tokio::time::Instant;
 
 /// How long a report of an expired certificate stays valid. Peers redial at shorter intervals than this.
 const LATELY: Duration = Duration::from_secs(60);
-/// After being offline, a node waits up to this long to be accepted by the managers that its replica lists. After
-/// that, the node also trusts managers that its replica does not list.
+/// After being offline, a node waits up to this long to be accepted by the managers that its replica lists. Once
+/// this time has passed, the node also trusts managers that its replica does not list.
 const WARY: Duration = Duration::from_secs(10);
 /// How long `swarm doctor` reports an attempt to impersonate a member.
 const IMPOSTOR_SHOWN: Duration = Duration::from_secs(24 * 3600);
-/// Maximum number of queued meetings with nodes of other epochs. Further meetings are dropped, which is harmless
-/// because peers redial.
+/// Maximum number of queued meetings. A meeting is a contact with a node of another epoch. Further meetings are
+/// dropped, which is harmless because peers redial.
 const MEETINGS: usize = 64;
 
 /// The members according to the replica. The replica is attached later, because the mesh is bound before the
@@ -44,12 +44,13 @@ pub struct ReplicaMembers {
     /// The peer that last reported this node's certificate as expired.
     outdated: watch::Sender<Option<NodeId>>,
     /// Members whose certificates have expired according to the local clock. Each entry holds the certificate's
-    /// expiry and the time when it was presented.
+    /// expiry and the time when the member presented the certificate.
     expired: Mutex<BTreeMap<NodeId, (Timestamp, Instant)>>,
-    /// Members that were the target of an impersonation attempt, using a certificate for a different key. Each
-    /// entry holds the time of the last attempt.
+    /// Members that another party tried to impersonate with a certificate for a different key. Each entry holds
+    /// the time of the last attempt.
     impostors: Mutex<BTreeMap<NodeId, Instant>>,
-    /// The keys seen in the certificates of members that have no recorded key. At most two are kept per member.
+    /// For each member without a recorded key, the keys that were seen in its certificates. At most two keys are
+    /// kept per member.
     shown: Mutex<BTreeMap<NodeId, Vec<PublicKey>>>,
     /// When members reported that their daemons are stopping.
     stopped: Mutex<BTreeMap<NodeId, Instant>>,
@@ -61,22 +62,22 @@ impl ReplicaMembers {
         self.views.set(views);
     }
 
-    /// Reports that this node, `me`, was off: the cluster's CA may have been replaced meanwhile.
+    /// Records that this node, `me`, was offline. The cluster's CA may have been replaced meanwhile.
     pub(crate) fn came_back(&self, me: NodeId) {
         let _first_counts = self.back_since.set(Instant::now());
         self.accepted_by(me);
     }
 
-    /// Whether to distrust nodes that are not in `view`, because their certificates may come from a CA that was
-    /// replaced while this node was offline. The distrust ends when a majority of the managers has accepted this
-    /// node. A few managers may have been offline too and still accept the old CA, but a majority of them cannot
-    /// have missed the replacement. The distrust also ends after [`WARY`], because the listed managers may all
-    /// have been replaced. This node then has no choice but to trust the unlisted nodes.
+    /// Whether to distrust nodes that are not in `view`. Their certificates may come from a CA that was replaced
+    /// while this node was offline. The distrust ends when a majority of the managers has accepted this node's
+    /// certificate. That proves that the CA is still valid, because only a minority of the managers can have
+    /// missed a replacement. The distrust also ends after [`WARY`], because all managers in `view` may have been
+    /// replaced by new managers. This node then has no choice but to trust the unlisted nodes.
     fn is_wary(&self, view: &View) -> bool {
         if self.back_since.get().is_none_or(|since| since.elapsed() >= WARY) {
             return false;
         }
-        // The CA replacement may have finished while this node was offline.
+        // The view shows a CA replacement in progress, which may have finished while this node was offline.
         if view.cluster.as_ref().is_some_and(|cluster| cluster.authority.is_being_replaced()) {
             return true;
         }
@@ -92,7 +93,7 @@ impl ReplicaMembers {
         confirm * 2 <= all
     }
 
-    /// Sets the epoch that is used while the replica has none; only the first call has an effect.
+    /// Sets the epoch to use while the replica has no epoch; only the first call has an effect.
     pub fn note_epoch(&self, epoch: Epoch) {
         let _first_counts = self.noted.set(epoch);
     }
@@ -120,16 +121,16 @@ impl ReplicaMembers {
         stopped.get(&node).is_some_and(|at| at.elapsed() < time)
     }
 
-    /// The members that were the target of an impersonation attempt within the last day, using a certificate for a
-    /// different key.
+    /// The members that another party tried to impersonate within the last day, with a certificate for a different
+    /// key.
     pub(crate) fn impersonated(&self) -> Vec<NodeId> {
         let impostors = self.impostors.lock().unwrap_or_else(PoisonError::into_inner);
         let lately = impostors.iter().filter(|(_, at)| at.elapsed() < IMPOSTOR_SHOWN);
         lately.map(|(node, _)| *node).collect()
     }
 
-    /// Remembers the key that a member has presented, for members that have no recorded key. Returns false if
-    /// another key was seen for the same member.
+    /// Remembers the key that a member without a recorded key has presented. Returns false if a different key was
+    /// also seen for the same member.
     pub(crate) fn is_only_key(&self, node: NodeId, key: PublicKey) -> bool {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         let keys = shown.entry(node).or_default();

@@ -1,5 +1,5 @@
-//! The peers that this node asks for log records if the leader does not send any. These are the running peers,
-//! nearest first. swarm-raft makes the requests.
+//! The peers that this node asks for log records if the leader sends no records. All running peers are candidates,
+//! the nearest first. swarm-raft makes the requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use swarm_raft::Sources;
 
 use crate::config::Peers;
 
-/// The sources of log records for node `me`. Until gossip has reached a node, `peers` are used.
+/// The sources of log records for node `me`. `peers` are used until gossip has reached any other node.
 pub(crate) fn sources(
     me: NodeId,
     gossip: Gossip,

@@ -16,7 +16,7 @@ use crate::core::Core;
 /// Pause after a failure to record a key.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Returns `key` if all members can read a record that contains it. `own` is this leader.
+/// Returns `key` if all members can read a record that contains a key. `own` is the id of this node, the leader.
 pub(crate) fn readable(view: &View, own: NodeId, id: NodeId, key: PublicKey) -> Option<PublicKey> {
     all_read(view, own, &Op::PinKey { id, key }).then_some(key)
 }
@@ -31,7 +31,8 @@ fn lacks_key(view: &View, own: NodeId, node: NodeId, key: PublicKey) -> bool {
         && readable(view, own, node, key).is_some()
 }
 
-/// Runs on the leader while it has a session with `node`, which has shown a certificate with `key`.
+/// Records the key of `node` if necessary. Runs on the leader during a session with `node`, which has presented a
+/// certificate with `key`.
 pub(crate) async fn record(core: &Core, node: NodeId, key: PublicKey) {
     let mut views = core.consensus.views();
     let lacks = |view: &Arc<View>| lacks_key(view, core.id, node, key);

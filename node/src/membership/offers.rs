@@ -1,7 +1,7 @@
 //! Decides which new certificate authority (CA) a node accepts after it was offline during a CA replacement.
 //!
-//! A manager that the node still lists may have been removed since. Such a manager has the key of the former CA,
-//! so it can offer a CA of its own. Therefore several managers have to confirm a new CA.
+//! A manager that the node's replica still lists may have been removed in the meantime. Such a manager has the key
+//! of the former CA, so it can offer a CA of its own. Therefore several managers have to confirm a new CA.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use swarm_net::ca::Identity;
 pub(crate) struct Offers {
     /// The CA of the node's present certificate.
     known: Vec<u8>,
-    /// Number of managers that the node lists; 0 if its replica is empty.
+    /// Number of managers that the node's replica lists; 0 if the replica is empty.
     managers: usize,
     /// 1 if the node itself is one of these managers, otherwise 0.
     own: usize,
     /// For each CA, the number of offers with that CA and the first such offer.
     by_ca: BTreeMap<Vec<u8>, (usize, Identity)>,
-    /// The last failure of a manager.
+    /// The last error from a call to a manager.
     failure: String,
 }
 
@@ -63,10 +63,10 @@ impl Offers {
         is_confirmed.then(|| Accepted { identity: first.clone(), is_confirmed })
     }
 
-    /// The offer to accept once all managers have answered or failed. A new CA is accepted if it is the only new
+    /// The offer to accept once all managers have responded or failed. A new CA is accepted if it is the only new
     /// CA on offer and at least half of the listed managers confirm it, counting the node itself. The node's
-    /// current CA needs no confirmation, but is accepted only if no new CA was offered. The reason is that
-    /// managers that were offline during a replacement still offer the old CA.
+    /// current CA needs no confirmation. However, it is accepted only if no new CA was offered, because managers
+    /// that were offline during a replacement still offer the old CA.
     ///
     /// # Errors
     /// The reason why no offer is accepted.
@@ -148,7 +148,7 @@ mod tests {
         let refused = |id, managers, offers| takes(id, managers, offers).expect_err("no majority");
         assert!(refused(9, 3, &[1]).contains("only 1 of the 3 managers"));
         assert!(refused(9, 3, &[]).contains("no manager"));
-        // A node that is itself a listed manager counts its own confirmation, unless the others disagree.
+        // A node that is itself a listed manager counts its own confirmation, unless the other managers disagree.
         assert_eq!(takes(1, 3, &[1]), Ok(1));
         assert!(refused(1, 3, &[1, 2]).contains("different CAs"));
         assert!(refused(1, 5, &[1]).contains("only 1 of the 5 managers"));

@@ -54,8 +54,8 @@ struct SealingKeys {
     keys: Vec<[u8; 32]>,
 }
 
-/// The context of an encrypted secret. It binds the value to its object, so that the value cannot be decrypted if
-/// it is copied to another object.
+/// The context that a secret is encrypted with. The context binds the value to its object, so that a value copied
+/// to another object cannot be decrypted.
 fn context(cluster: ClusterId, secret: ObjectId) -> String {
     format!("secret {secret} of cluster {cluster}")
 }
@@ -234,7 +234,7 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
 /// Generates a new key. A majority of the voters stores the key before the cluster uses it.
 async fn draw(core: &Core) -> Result<SealKey, ProposeError> {
     let others = other_managers(core);
-    // Managers that do not answer may receive the key, too.
+    // List all managers as holders, because even a manager that does not respond may receive the key.
     let holders: Vec<_> = others.iter().copied().chain([core.id]).collect();
     let key = core.keys.draw_sealing(&holders).map_err(unavailable)?;
     if !keep(core, vec![key.clone()]).await.map_err(unavailable)? {
@@ -253,7 +253,7 @@ async fn draw(core: &Core) -> Result<SealKey, ProposeError> {
 /// Answers [`Method::HoldSealingKey`], which only managers may call.
 ///
 /// # Errors
-/// When this node is no manager, or it cannot store the key.
+/// When this node is not a manager, or cannot store the key.
 pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |why: String| Refusal::new(RefusalCode::Malformed, why);
     let SealingKeys { keys } =
@@ -293,7 +293,7 @@ pub(crate) fn lacks_key(core: &Core) -> bool {
 /// Fetches the current key from another manager.
 ///
 /// # Errors
-/// When no reachable manager has it.
+/// When no reachable manager has the key.
 pub(crate) async fn fetch(core: &Core) -> Result<(), String> {
     match sealing_key(&core.consensus.view()) {
         Some(key) => find(core, key.id).await.map(drop),

@@ -1,10 +1,11 @@
 //! Permanent join tokens: the secret that admits a node with a role, and the rotation that replaces it.
 //!
 //! A *drawn* token is a permanent token that was generated with a random id. It is stored as an entry among the
-//! cluster's limited tokens, but has no limits. Its secret is derived from a secret of the managers
-//! ([`TokenSecrets`]) and the entry's random id. Every manager can therefore show the token. A manager that was
-//! removed before the rotation cannot derive the token, because it does not know the id. If a role has no such
-//! entry, the role's token is derived as in version 0.1.0, from the managers' secret and the number of rotations.
+//! cluster's limited tokens, but has no limits. The token's secret is derived from the entry's random id and from
+//! a secret of the managers ([`TokenSecrets`]). Every manager can therefore show the token. A manager that was
+//! removed before the rotation cannot derive the token, because that manager does not know the id. If a role has
+//! no drawn token, the role's token is derived as in version 0.1.0: from the managers' secret and the number of
+//! rotations.
 
 use std::time::Duration;
 
@@ -76,10 +77,10 @@ impl TokenSecrets {
     }
 }
 
-/// The valid secrets for `role`; the first one is shown to users. There may be several after concurrent rotations.
-/// There may be none if a rotation coincided with a replacement of the CA, in which case [`draw`] creates a token.
-/// A secret that is derived only from the managers' secret and the rotation number is not valid after the CA has
-/// been replaced, because removed managers can compute it.
+/// The valid token secrets for `role`. Users are shown the first secret. Concurrent rotations can leave several
+/// secrets. A rotation that coincides with a replacement of the CA can leave no secret, and [`draw`] then creates
+/// a token. Once the CA has been replaced, a secret that is derived only from the managers' secret and the
+/// rotation number is invalid, because removed managers can compute that secret.
 pub(crate) fn standing(cluster: &Cluster, secrets: &TokenSecrets, role: Role) -> Vec<[u8; 16]> {
     let current = cluster.tokens.of(role);
     let drawn = unlimited(cluster, role);
@@ -152,7 +153,7 @@ fn steps(
     used_up.chain(new).collect()
 }
 
-/// Draws the token of `role` for rotation number `rotation`, unless that was done before.
+/// Draws the token of `role` for rotation number `rotation`, unless that token already exists.
 ///
 /// # Errors
 /// See [`ProposeError`].

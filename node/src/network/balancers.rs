@@ -13,7 +13,8 @@ use swarm_network::topology::{Endpoint, PublishedPort, Service, Topology};
 
 use super::hostname;
 
-/// Adds the balancers to a topology that has the networks and tasks. `is_ready` says whether a task can serve.
+/// Adds the balancers to a topology that already contains the networks and tasks. `is_ready` says whether a task
+/// can serve requests.
 pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task) -> bool) {
     let mut names: BTreeMap<ObjectId, Vec<Service>> = BTreeMap::new();
     for (id, spec) in view.balancers() {
@@ -41,8 +42,8 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
             topology.forwards.extend(address.map(|address| (address, forward)));
         }
         for port in spec.published() {
-            // The balancer's port replaces an existing entry for the same port. Such an entry can come from
-            // stopping tasks that still hold a port that their service no longer publishes.
+            // The balancer's port replaces an existing entry for the same port. Such an entry can exist if a
+            // service has stopped publishing the port, but its stopping tasks still hold the port.
             topology
                 .ports
                 .retain(|it| (it.protocol, it.published) != (port.protocol, port.published));
@@ -56,8 +57,8 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         names.entry(network).or_default().extend(names_of(spec, address, tasks));
     }
     for (id, network) in &mut topology.networks {
-        // Balancers go first, because the last entry that lists a task determines the name of the task's address.
-        // That entry must be the task's own service.
+        // Balancers go first in the list. The name of a task's address comes from the last entry that lists the
+        // task, and that entry must be the task's own service.
         network.services.splice(..0, names.remove(id).unwrap_or_default());
     }
 }
@@ -69,7 +70,8 @@ fn members(
     spec: &BalancerSpec,
     is_ready: &dyn Fn(&Task) -> bool,
 ) -> Vec<(TaskId, Endpoint)> {
-    // Members of a quorum have to find each other before they can become ready.
+    // Tasks that are not ready may have to be listed too: the members of a quorum have to find each other before
+    // they can become ready.
     let names_peers = spec.include_unready || spec.mode == EndpointMode::Dnsrr;
     let runs = |task: &Task| task.status.runs() || names_peers && task.awaits_readiness();
     let tasks = view.tasks.values().filter(|task| runs(task) && spec.selects(&task.template));

@@ -1,4 +1,4 @@
-//! The keys for frames between nodes. They are exchanged over the mesh, so only members get them.
+//! The keys for frames between nodes. The keys are exchanged over the mesh, so only members get them.
 //!
 //! Each pair of nodes agrees on its keys directly, without a leader. The keys stay valid until they are replaced,
 //! even while a daemon is down.
@@ -23,8 +23,8 @@ use crate::core::Core;
 
 /// Keys are replaced after this time.
 const LIFETIME: Duration = Duration::from_secs(3600);
-/// The first pause after a failure. It doubles up to a maximum, because calls to a node that never runs containers
-/// keep failing.
+/// The initial pause after a failure. The pause doubles up to a maximum, because calls to a node that never runs
+/// containers keep failing.
 const RETRY: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Deadline of a call to another node.

@@ -1,6 +1,8 @@
-//! The networks of containers on this node: runs their data plane, and tells it the state of the cluster.
+//! The container networks on this node. This module runs the data plane, and sends the state of the cluster to the
+//! data plane.
 //!
-//! The data plane is a process of its own ([`swarm_network`]), so packets and names do not depend on this daemon.
+//! The data plane is a separate process ([`swarm_network`]), so packet forwarding and name resolution do not
+//! depend on this daemon.
 
 mod balancers;
 mod closed;
@@ -40,7 +42,7 @@ pub(crate) use ports::of as published_ports;
 pub(crate) use taken_ports::{of as taken_ports_of, tell as tell_taken_ports};
 pub(crate) use topology::{addresses, takes_connections};
 
-/// How long the data plane may take for an answer.
+/// Time limit for a response from the data plane.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long the data plane may take to start.
 const STARTS_WITHIN: Duration = Duration::from_secs(5);
@@ -88,7 +90,7 @@ pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, S
     }
 }
 
-/// Runs until the node ends. `listen` is the listening address of the mesh.
+/// Runs until the node stops. `listen` is the listening address of the mesh.
 pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
     let cancel = core.tasks.token();
     let (told, hears) = watch::channel(0);
@@ -105,7 +107,7 @@ fn has_networks(view: &Arc<View>) -> bool {
 async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     let mut views = core.consensus.views();
     let mut members = core.gossip.members();
-    // The taken ports as last reported to the other nodes.
+    // The ports that other programs occupy, as last reported to the other nodes.
     let mut reported = String::new();
     loop {
         if views.wait_for(has_networks).await.is_err() {
@@ -196,7 +198,8 @@ async fn remove(core: &Core) {
 async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     match status(core).await {
         Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,
-        // End the older data plane. The new data plane takes over its devices, so connections continue.
+        // Stop the older data plane. The new data plane takes over the network devices, so existing connections
+        // survive.
         Some(_older) => drop(ask(core, Request::End).await),
         None => {}
     }

@@ -25,11 +25,11 @@ fn key(port: &Port) -> Key {
 /// may still answer.
 #[derive(Default)]
 struct Targets {
-    /// Whether the port number was declared. An undeclared number is not reserved: if another program takes the
-    /// port, the task gets a new port.
+    /// Whether the service declares the port number. A number that the node has chosen is not reserved: if another
+    /// program takes that port, the task gets a new port.
     is_reserved: bool,
     balance: Balance,
-    /// The node addresses that the port is published on; all of the node's addresses if this is empty.
+    /// The node addresses on which the port is published. An empty list means all addresses of the node.
     addresses: Vec<Ipv4Addr>,
     ready: Vec<SocketAddrV4>,
     all: Vec<SocketAddrV4>,
@@ -63,12 +63,13 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
         // Networks with IPv6 are preferred. Among the preferred networks, TCP uses the task's first network, like
         // `{{.Task.Address}}`.
         let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6.contains(id));
-        // UDP uses the source address of the task's default route, so replies come from the address that the
-        // request was sent to.
+        // UDP is forwarded to the source address of the task's default route. The task replies from that address,
+        // so replies come from the same address that the request was sent to.
         let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6.contains(id), *id));
         let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
-        // A port that the node has chosen has the same index in the list as the port's declaration.
+        // If the node has chosen a port's number, the chosen port is at the same list index as the port's
+        // declaration.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
             let (leads_there, is_ready) = match port.mode {
                 PublishMode::Host => (task.node == Some(own), true),

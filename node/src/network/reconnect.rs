@@ -21,7 +21,8 @@ pub(super) struct Interfaces {
 }
 
 impl Interfaces {
-    /// Adapts the containers of this node to `view`. Call it when the data plane has the rules for that view.
+    /// Updates the containers of this node to match `view`. Call this function only after the data plane has the
+    /// rules for `view`.
     pub(super) async fn follow(&mut self, core: &Core, view: &View) {
         let mut before = std::mem::take(&mut self.addresses);
         let ipv6 = super::ipv6::of(view);

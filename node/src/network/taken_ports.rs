@@ -23,7 +23,7 @@ fn lines(ports: &[TakenPort]) -> String {
     ports.iter().map(line).collect()
 }
 
-/// Publishes the ports if they have changed. `told` is what was published last.
+/// Announces the occupied ports by gossip if they have changed. `told` is the previous announcement.
 pub(crate) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
     let now = lines(ports);
     if now == *told {

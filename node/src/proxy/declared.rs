@@ -25,7 +25,7 @@ pub(crate) fn is_rootless(node: &Node) -> bool {
     node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
 }
 
-/// Whether `task` is a host program on a node without root. Only the proxy reaches such a task.
+/// Whether `task` is a host program on a node without root. Such a task can only be reached through the proxy.
 pub(crate) fn is_proxied(view: &View, task: &Task) -> bool {
     let node = task.node.and_then(|node| view.nodes.get(&node));
     node.is_some_and(|node| is_rootless(node)) && task.template.runtime.container().is_none()
@@ -64,7 +64,7 @@ pub(crate) fn obstacle(template: &TaskTemplate) -> Option<String> {
     Some(format!("a node without root cannot forward port {}/udp in a network: {fix}", udp.target))
 }
 
-/// Warnings about an invalid label, and about published ports at which nodes without root do not answer.
+/// Warnings about an invalid label, and about published ports that nodes without root cannot serve.
 pub(crate) fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     if labelled(spec).is_none() {

@@ -1,4 +1,4 @@
-//! Forwards an accepted connection to the first task that takes it, on any node.
+//! Forwards an accepted connection to the first task that accepts it, on any node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,14 +19,14 @@ use crate::core::Core;
 const TRIES_MAX: usize = 8;
 /// Time limit for a node to admit the stream.
 const OPEN_DEADLINE: Duration = Duration::from_secs(3);
-/// Time limit for the answer of the task's node. It is longer than the timeouts that apply on that node.
+/// Time limit for the response from the task's node. This limit is longer than that node's own timeouts.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(6);
 
 /// Why a task did not get the connection.
 enum Miss {
     /// Its node refused.
     Refused(String),
-    /// Its node did not answer, so the node's other tasks are not tried.
+    /// The task's node did not respond, so the other tasks on that node are not tried.
     Unreachable(String),
 }
 

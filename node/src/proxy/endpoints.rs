@@ -1,4 +1,5 @@
-//! The endpoints of a task, in the two forms in which the task gets them. Pure.
+//! The endpoints of a task. The task gets them in two forms: as lines of a file, and as environment variables.
+//! Pure.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
@@ -13,8 +14,8 @@ impl Endpoints {
         self.0.iter().map(|((name, port), at)| format!("{name}:{port} {at}\n")).collect()
     }
 
-    /// A variable like `SWARM_ENDPOINT_API_9000` for each endpoint. Names like `a-b` and `a.b` would share a
-    /// variable, so they get none.
+    /// A variable like `SWARM_ENDPOINT_API_9000` for each endpoint. Names that would map to the same variable,
+    /// such as `a-b` and `a.b`, get no variable.
     pub(super) fn variables(&self) -> BTreeMap<String, String> {
         let mut all: BTreeMap<String, Option<String>> = BTreeMap::new();
         for ((name, port), at) in &self.0 {

@@ -1,4 +1,4 @@
-//! The files in which tasks find their current endpoints. The daemon never reads them.
+//! The files in which tasks find their current endpoints. The daemon never reads these files.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};

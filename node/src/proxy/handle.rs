@@ -1,4 +1,5 @@
-//! The state of the proxy that other parts of a node use: its limits, and the variables for starting tasks.
+//! The part of the proxy's state that the rest of the node uses: the connection limits, and the environment
+//! variables for starting tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,23 +7,25 @@ use std::sync::Arc;
 use swarm_model::id::TaskId;
 use tokio::sync::{Semaphore, watch};
 
-/// Maximum number of connections of each kind in [`Limits`]. It is low enough that one mesh connection has a
-/// stream for every connection that enters at a node.
+/// Maximum number of connections of each kind in [`Limits`]. The limit is low enough that a single mesh connection
+/// has enough streams for all connections that enter at one node.
 const CONNECTIONS_MAX: usize = 512;
 /// Each connection limit is the daemon's file descriptor limit divided by this number. Including its listening
 /// sockets, the proxy uses at most half of the descriptors.
 const DESCRIPTORS_PER_CONNECTION: usize = 16;
 /// The limit of listening sockets is the daemon's file descriptor limit divided by this number.
 const DESCRIPTORS_PER_LISTENER: usize = 8;
-/// The cap on the file descriptor limit in these calculations. It also applies if the daemon has no limit.
+/// The cap on the file descriptor limit in these calculations. The cap is also used if the daemon has no limit.
 const DESCRIPTORS_MAX: usize = 1 << 17;
-/// Maximum number of connections to local tasks that are being opened. Each needs a thread for a moment.
+/// Maximum number of connections to local tasks that are being opened at the same time. Opening a connection
+/// briefly needs a thread.
 const OPENING_MAX: usize = 32;
 
 /// Environment variables.
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// Separate limits for the connections of tasks and those of outside clients, so the outside cannot block tasks.
+/// Separate limits for connections from tasks and connections from outside clients, so that outside clients cannot
+/// starve the tasks.
 #[derive(Debug, Clone)]
 pub(super) struct Limits {
     tasks: Arc<Semaphore>,
@@ -63,7 +66,8 @@ impl Default for Proxy {
 }
 
 impl Proxy {
-    /// Permits connections. Call it once, with the daemon's limit of open files, if it has one.
+    /// Starts to permit connections. Call this once. `descriptors` is the daemon's limit on open files, if there
+    /// is a limit.
     pub(super) fn open(&self, descriptors: Option<u64>) {
         let descriptors = descriptors.and_then(|count| usize::try_from(count).ok());
         let descriptors = descriptors.unwrap_or(usize::MAX).min(DESCRIPTORS_MAX);

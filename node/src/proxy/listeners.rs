@@ -23,7 +23,7 @@ const RELIEF: usize = 16;
 /// Number of connections that the kernel queues for a socket.
 const BACKLOG: i32 = 1024;
 
-/// Listening sockets. They close when the value is dropped.
+/// Listening sockets. The sockets close when this value is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Listeners {
     open: BTreeMap<SocketAddrV4, watch::Sender<Route>>,

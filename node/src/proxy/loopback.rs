@@ -1,17 +1,17 @@
 //! The loopback addresses of tasks and services on a node without root. Pure.
 //!
-//! Every user may listen on any address in 127.0.0.0/8. The addresses are hashes, so nothing has to be stored, and
-//! they stay the same after a restart of the daemon. Running tasks keep using the addresses that they got at their
-//! start, so the hash function must never change.
+//! Every user may listen on any address in 127.0.0.0/8. The addresses are derived from hashes, so they need not be
+//! stored, and they stay the same after a restart of the daemon. Running tasks keep using the addresses that they
+//! got at their start, so the hash function must never change.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ring::digest::{SHA256, digest};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 
-/// The port of all endpoints. The address alone identifies the service and the service's port. An endpoint cannot
-/// use the service's own port: ports below 1024 need root, and the endpoint would conflict with programs that
-/// listen on that port at all addresses.
+/// The port of all endpoints. An endpoint's address alone identifies the service and the service's port. An
+/// endpoint cannot use the service's own port: ports below 1024 need root, and the endpoint would conflict with
+/// programs that bind that port on the wildcard address.
 pub(super) const PORT: u16 = 12_377;
 /// The addresses of tasks are in 127.64.0.0/10.
 const TASKS: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);
@@ -30,14 +30,14 @@ fn within(range: Ipv4Addr, text: &str) -> Ipv4Addr {
     Ipv4Addr::from_bits(range.to_bits() | (hash(text) & HOST_MASK))
 }
 
-/// The address on which a task listens. If two tasks of a node get the same address and port, the second one
-/// fails, and its replacement gets another address.
+/// The address on which a task listens. If two tasks of a node get the same address and port, the second task
+/// fails. Its replacement has a new id, and therefore gets another address.
 pub(crate) fn task_address(task: TaskId) -> Ipv4Addr {
     within(TASKS, &task.to_string())
 }
 
-/// The possible addresses of an endpoint, in order of preference. They depend on the node, so that several nodes
-/// can run on one machine.
+/// The possible addresses of an endpoint, in order of preference. The addresses depend on the node, so that
+/// several nodes can run on one machine.
 pub(super) fn endpoint_addresses(
     node: NodeId,
     network: ObjectId,

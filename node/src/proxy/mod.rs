@@ -1,7 +1,8 @@
 //! The proxy: connects the host programs of nodes without root to the networks of the cluster.
 //!
-//! Such a node cannot create interfaces or rules. Its daemon listens on loopback addresses and on the published
-//! ports, and carries each TCP connection over a mesh stream to the node of a task. See docs/design/proxy.md.
+//! A node without root cannot create network interfaces or firewall rules. Its daemon instead listens on loopback
+//! addresses and on the published ports, and tunnels each TCP connection over a mesh stream to the target task's
+//! node. See docs/design/proxy.md.
 
 mod declared;
 mod dial;
@@ -41,7 +42,7 @@ pub(crate) use wire::{ASK, MESSAGE};
 
 /// Changes of the cluster within this time are applied together.
 const GATHER: Duration = Duration::from_millis(20);
-/// The first pause before a step is repeated. It doubles up to a maximum.
+/// The initial pause before a step is retried. The pause doubles up to a maximum.
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
@@ -66,7 +67,7 @@ async fn follow(core: &Arc<Core>, listen: SocketAddr) {
     if views.wait_for(is_needed).await.is_err() {
         return;
     }
-    // Tasks do not inherit the higher limit.
+    // Raise the daemon's limit on open files. Tasks do not inherit the higher limit.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
     core.proxy.open(getrlimit(Resource::Nofile).current);

@@ -28,8 +28,8 @@ pub(super) enum Denial {
     Outsider,
 }
 
-/// Checks a request that node `caller` has sent to node `own`. Returns the task's address in a network that the
-/// caller may use to reach the task.
+/// Checks a request that node `caller` has sent to node `own`. Returns the task's address in one of the networks
+/// through which the caller may reach the task.
 pub(super) fn check(
     view: &View,
     own: NodeId,
@@ -58,8 +58,9 @@ pub(super) fn check(
     shared.map(|(_, address)| address).or(is_published.then_some(first)).ok_or(Denial::Outsider)
 }
 
-/// Whether the task of `ask` accepts the connection now. `newest` is the agent's status of the task. The agent
-/// marks a task as not ready before it sends the stop signal, even if the cluster has no leader.
+/// Whether the task in `ask` accepts the connection now. `newest` is the local agent's status of the task. The
+/// agent marks a task as not ready before sending the stop signal, so this status is current even if the cluster
+/// has no leader.
 pub(super) fn is_welcome(view: &View, ask: Ask, newest: Option<&TaskStatus>) -> bool {
     view.tasks.get(&ask.task).is_some_and(|task| {
         let is_ready = newest.unwrap_or(&task.status).is_ready();

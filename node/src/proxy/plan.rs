@@ -24,7 +24,7 @@ pub(super) struct Plan {
     pub(super) services: BTreeMap<SocketAddrV4, Route>,
     /// The published TCP ports.
     pub(super) published: BTreeMap<u16, Route>,
-    /// The endpoints of each task of this node that is in a network.
+    /// The endpoints of each local task that is attached to a network.
     pub(super) tasks: BTreeMap<TaskId, Endpoints>,
 }
 
@@ -80,8 +80,9 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
     all
 }
 
-/// The route to a port of `services` in a network. If the replica knows no ready task, all running tasks are
-/// tried. This is needed because, without a leader, the replica does not learn that a task has become ready.
+/// The route to a port of `services` in a network. If the replica shows no ready task, all running tasks are
+/// tried. One of them may be ready anyway, because the replica does not learn of changes in readiness while there
+/// is no leader.
 fn route(
     view: &View,
     (network, port): (ObjectId, u16),
@@ -104,12 +105,12 @@ fn route(
     Route {
         balance: services.first().map(|it| it.spec.endpoint.balance).unwrap_or_default(),
         targets: tasks.into_iter().filter_map(target).collect(),
-        // Only programs of this machine reach an endpoint.
+        // An endpoint can only be reached by programs on this machine.
         inside: vec![Subnet::around(Ipv4Addr::LOCALHOST, 8)],
     }
 }
 
-/// The same published ports as on a node with root, but only those for TCP.
+/// The same published ports as on a node with root, restricted to TCP.
 fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16, Route> {
     let running = view.tasks.values().filter(|task| task.status.runs());
     let mut holders: BTreeMap<Ipv4Addr, &Task> = BTreeMap::new();
@@ -126,8 +127,8 @@ fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16
             Some(Target { task: task.id, node: task.node?, port: at.port(), only_if_ready })
         };
         let targets: Vec<Target> = port.targets.iter().filter_map(target).collect();
-        // If the node chose the port number, open the port only once it has a target. Opening it earlier would
-        // disturb the agent, which checks that the port is free until the task starts.
+        // If the node chose the port number, open the port only once it has a target. Until the task starts, the
+        // agent checks that the port is free, and an open port would fail that check.
         let is_due = port.is_reserved || !targets.is_empty();
         if port.protocol == Protocol::Tcp && port.addresses.is_empty() && is_due {
             routes.insert(

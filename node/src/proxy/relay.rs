@@ -29,7 +29,7 @@ struct Broken;
 
 impl Connection {
     pub(super) fn new(socket: TcpStream) -> Self {
-        // These only fail if the connection is already broken, which the first read reports.
+        // These calls fail only if the connection is already broken, and then the first read reports the error.
         socket.set_nodelay(true).ok();
         set_socket_linger(&socket, Some(Duration::ZERO)).ok();
         set_socket_keepalive(&socket, true).ok();
@@ -64,9 +64,9 @@ impl Connection {
     }
 }
 
-/// Waits until the socket has failed, and leaves the error for the next read. A program that has closed its socket
-/// looks like one that has only stopped sending. The difference shows when a keep-alive probe is answered with a
-/// reset.
+/// Waits until the socket has failed, and leaves the error for the next read. A peer that has closed its socket
+/// looks the same as a peer that has only stopped sending. The closed socket is detected only when the peer's
+/// kernel answers a keep-alive probe with a reset.
 async fn failure(socket: &WriteHalf<'_>) {
     socket.ready(Interest::ERROR).await.ok();
 }
@@ -87,8 +87,8 @@ async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
     }
 }
 
-/// Sends the socket's data. Ends without an error if the other node no longer reads, because that node may still
-/// have an answer to send.
+/// Sends the socket's data to the other node. Returns without an error if that node no longer reads, because it
+/// may still have a response to send.
 async fn send(
     mut from: ReadHalf<'_>,
     mut to: MessageSender,
@@ -126,7 +126,8 @@ async fn deliver(
         match received.ok().flatten().as_ref().and_then(Message::decode) {
             Some(Message::Data(data)) => {
                 if let Err(error) = to.write_all(&data).await {
-                    // The kernel reports a reset only once. Later reads look like the end of the data.
+                    // Remember the reset, because the kernel reports a reset only once. Later reads would look
+                    // like a clean end of the data.
                     was_reset.store(error.kind() != ErrorKind::BrokenPipe, Ordering::Relaxed);
                     return Ok(());
                 }
@@ -147,7 +148,7 @@ mod tests {
 
     use super::*;
 
-    /// A program's socket, and the proxy's end of it.
+    /// A connected pair of sockets: the program's end and the proxy's end.
     async fn pair() -> (TcpStream, Connection) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let program = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

@@ -19,7 +19,7 @@ use crate::core::Core;
 use crate::membership::interfaces;
 use crate::network::tell_taken_ports;
 
-/// The variable with the path of a task's file.
+/// The environment variable with the path of a task's endpoint file.
 const FILE_VARIABLE: &str = "SWARM_ENDPOINTS_FILE";
 
 /// The sockets and files of a node without root.
@@ -29,10 +29,10 @@ pub(super) struct Rootless {
     listen: IpAddr,
     services: Listeners,
     published: Listeners,
-    /// The content of the files; `None` if it is unknown.
+    /// The content of the endpoint files; `None` if the content is unknown.
     written: Option<BTreeMap<TaskId, Endpoints>>,
     write_failed: bool,
-    /// The taken ports as last reported to the other nodes.
+    /// The ports that other programs occupy, as last reported to the other nodes.
     reported: String,
 }
 
@@ -72,8 +72,8 @@ impl Rootless {
         has_ports || self.write_failed || !self.services.failed().is_empty()
     }
 
-    /// Listens at each address of the node separately. A socket for all addresses would conflict with tasks that
-    /// use the same port at their own loopback addresses.
+    /// Listens on each address of the node separately. A wildcard socket would conflict with tasks that use the
+    /// same port on their own loopback addresses.
     async fn publish(&mut self, core: &Arc<Core>, ports: BTreeMap<u16, Route>) {
         let mut addresses = vec![self.listen];
         if self.listen.is_unspecified() && !ports.is_empty() {

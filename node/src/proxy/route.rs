@@ -1,4 +1,4 @@
-//! Where the connections to one socket of the proxy go, and the order in which tasks are tried. Pure.
+//! The destinations of the connections to one proxy socket, and the order in which tasks are tried. Pure.
 
 use std::net::IpAddr;
 
@@ -24,7 +24,7 @@ pub(super) struct Target {
 pub(super) struct Route {
     pub(super) balance: Balance,
     pub(super) targets: Vec<Target>,
-    /// The subnets of the clients that are tasks. Other clients come from the outside.
+    /// Clients in these subnets are tasks. All other clients count as outside clients.
     pub(super) inside: Vec<Subnet>,
 }
 

@@ -1,4 +1,4 @@
-//! Connects to the tasks of this node: the answering end of [`Method::Proxy`].
+//! Connects to the tasks of this node: the server side of [`Method::Proxy`].
 //!
 //! [`Method::Proxy`]: swarm_net::rpc::Method::Proxy
 
@@ -17,7 +17,8 @@ use super::relay::Connection;
 use super::wire::{Ask, Message};
 use crate::core::Core;
 
-/// How long a denied request waits for this node's replica, which may not have the caller's task yet.
+/// How long a denied request waits for this node's replica to catch up. The replica may not contain the caller's
+/// task yet.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// Time limit for connecting to a task.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -49,7 +50,7 @@ pub(crate) async fn serve(
     core.tasks.token().run_until_cancelled(work).await;
 }
 
-/// Connects to a task of this node for node `caller`, which may be this node.
+/// Connects to a task of this node on behalf of node `caller`, which may be this node itself.
 ///
 /// # Errors
 /// The reason why there is no connection.

@@ -1,8 +1,8 @@
 //! Stand-ins: a node with root has a local network namespace for each task that runs on a node without root.
 //!
-//! A node without root cannot exchange IP packets. The local data plane therefore treats that node's tasks as
-//! local, and the proxy listens at their addresses. Names, virtual addresses, published ports and isolation
-//! therefore need no special rules.
+//! A node without root cannot exchange IP packets. The data plane of a node with root therefore treats the tasks
+//! of such a node as local, and the proxy listens on the addresses of those tasks. As a result, names, virtual
+//! addresses, published ports and isolation need no special rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -64,7 +64,8 @@ impl StandIns {
             }
             let Some((stand_in, listeners)) = self.open.get_mut(&task) else { continue };
             let route = |port| {
-                // The data plane has already chosen this task, and the client cannot try another one.
+                // The route has a single target: the data plane has already chosen this task, and the client
+                // cannot try another task.
                 let targets = vec![Target { task, node, port, only_if_ready: false }];
                 (
                     SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port),

@@ -1,4 +1,4 @@
-//! The decisions of the proxy, for a cluster with one node with root and two without.
+//! Tests of the proxy's decisions, in a cluster of three nodes: one with root and two without root.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
@@ -78,7 +78,7 @@ fn add(view: &mut View, service: u8, spec: ServiceSpec, nodes: &[NodeId]) {
     }
 }
 
-/// `api` (tasks 11 to 13) is in the network of `front` (21). `vault` (31) is in another one.
+/// `api` (tasks 11 to 13) shares a network with `front` (task 21). `vault` (task 31) is in another network.
 fn cluster() -> View {
     let mut view = View::default();
     for id in [HERE, THERE, ROOT] {

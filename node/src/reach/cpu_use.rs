@@ -10,7 +10,7 @@ use swarm_runtime::ProcessSample;
 
 /// Maximum number of processes per task.
 const PROCESSES_MAX: usize = 1000;
-/// Size limit for all processes in an answer. It leaves room for the errors in the same frame.
+/// Size limit for all processes in a response. The limit leaves room for error messages in the same frame.
 const ANSWER_MAX: usize = 2 << 20;
 
 /// A process and its CPU use.
@@ -27,7 +27,7 @@ pub struct Busy {
 pub struct TaskTop {
     /// The task.
     pub task: TaskId,
-    /// Its processes, by id.
+    /// The task's processes, ordered by id.
     pub processes: Vec<Busy>,
     /// Why the list of processes is missing or incomplete.
     pub error: Option<String>,
@@ -47,8 +47,8 @@ pub(super) fn busy(process: ProcessSample, earlier: &[ProcessSample], window: Du
     Busy { cpu_milli: used_us.saturating_mul(1000) / window_us, process }
 }
 
-/// Trims the lists of processes to fit the size limit. Each task gets an equal share of the limit, and space that
-/// one task does not need goes to the others. The busiest and largest processes of each task are kept.
+/// Trims the lists of processes to fit the size limit. Each task gets an equal share of the limit, and any unused
+/// share goes to the other tasks. The busiest and largest processes of each task are kept.
 pub(super) fn shorten(all: &mut [TaskTop]) {
     let mut by_need: Vec<&mut TaskTop> = all.iter_mut().collect();
     by_need.sort_by_key(|top| top.processes.iter().map(weight).sum::<usize>());

@@ -1,5 +1,5 @@
 //! Runs a program in a sidecar or init container of a task on this node, or attaches to the task's program: the
-//! answering end of [`Method::Enter`].
+//! server side of [`Method::Enter`].
 //!
 //! [`Method::Enter`]: swarm_net::rpc::Method::Enter
 
@@ -14,7 +14,7 @@ use super::exec;
 use crate::core::Core;
 use crate::reach::request::EnterAsk;
 
-/// Answers another node; `silence` is the maximum time without a packet from it.
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(EnterAsk { task, entrance }) = frame::decode(&hello) else { return };
     let session = super::of_its_runtime(&core, task, |it| it.enter(task, entrance.clone())).await;

@@ -1,4 +1,4 @@
-//! Runs an additional program in a task of this node: the answering end of [`Method::Exec`].
+//! Runs an additional program in a task of this node: the server side of [`Method::Exec`].
 //!
 //! [`Method::Exec`]: swarm_net::rpc::Method::Exec
 
@@ -15,13 +15,13 @@ use crate::reach::request::ExecAsk;
 use swarm_runtime::chunk::{Chunk, Ended};
 use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
 
-/// Answers another node; `silence` is the maximum time without a packet from it.
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ExecAsk { task, request }) = frame::decode(&hello) else { return };
     carry(core, silence, task, request, stream).await;
 }
 
-/// Runs the program in the task until the program or the request ends.
+/// Runs the program in the task until the program exits or the request ends.
 pub(super) async fn carry(
     core: Arc<Core>,
     silence: Duration,
@@ -33,7 +33,7 @@ pub(super) async fn carry(
     answer(&core, silence, session, stream).await;
 }
 
-/// Connects a request with its session, or reports why there is none.
+/// Connects a request to its session, or reports why there is no session.
 pub(super) async fn answer(
     core: &Core,
     silence: Duration,
@@ -56,7 +56,7 @@ pub(crate) async fn refuse(mut sender: MessageSender, ended: Ended) {
     sender.finish();
 }
 
-/// Connects a request with a session until one of them ends.
+/// Relays between a request and a session until either of them ends.
 pub(crate) async fn relay(
     core: &Core,
     silence: Duration,
@@ -83,7 +83,7 @@ async fn listen(mut from: MessageReceiver, mut to: ExecInput, silence: Duration)
             Ok(Chunk::Ping) => {}
             Ok(chunk @ (Chunk::Input(_) | Chunk::InputEnd | Chunk::Resize(_))) => {
                 if to.send(&chunk).await.is_err() {
-                    // The program has ended, but its last output may still be arriving.
+                    // The program has exited, but its last output may still be arriving.
                     return std::future::pending().await;
                 }
             }
@@ -92,7 +92,7 @@ async fn listen(mut from: MessageReceiver, mut to: ExecInput, silence: Duration)
     }
 }
 
-/// Forwards the program's output until its end.
+/// Forwards the program's output until the output ends.
 async fn tell(mut from: ExecOutput, mut to: MessageSender) {
     let lost = || {
         Chunk::Ended(Ended {

@@ -1,4 +1,4 @@
-//! Copies files out of and into a task of this node: the answering end of [`Method::Files`].
+//! Copies files out of and into a task of this node: the server side of [`Method::Files`].
 //!
 //! [`Method::Files`]: swarm_net::rpc::Method::Files
 
@@ -16,7 +16,7 @@ use crate::reach::request::FilesAsk;
 use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
 
-/// Answers another node; `silence` is the maximum time without a packet from it.
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(FilesAsk { task, transfer }) = frame::decode(&hello) else { return };
     exec::carry(core, silence, task, ExecRequest::copy(transfer), stream).await;

@@ -1,4 +1,4 @@
-//! Forwards a connection to a port of a task on this node: the answering end of [`Method::Forward`].
+//! Forwards a connection to a port of a task on this node: the server side of [`Method::Forward`].
 //!
 //! [`Method::Forward`]: swarm_net::rpc::Method::Forward
 
@@ -16,12 +16,12 @@ use crate::core::Core;
 use crate::reach::request::ForwardAsk;
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 
-/// Connects and forwards data. The first message is a ping if the task has accepted the connection, otherwise the
-/// error.
+/// Connects to the task and forwards data. The first message to the caller is a ping if the task has accepted the
+/// connection, and the error otherwise.
 ///
-/// Unlike a running program, an open connection does no harm while its caller is silent, so there is no timeout.
-/// The forwarded connection lasts as long as the mesh connection, and survives a caller that stalls for some
-/// seconds.
+/// There is no timeout for a silent caller, because an open connection does no harm, unlike a program that keeps
+/// running. The forwarded connection lasts as long as the mesh connection, and survives a caller that stalls for
+/// some seconds.
 pub(super) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -53,8 +53,8 @@ async fn end(mut to: MessageSender, ended: Ended) {
     to.finish();
 }
 
-/// Forwards the client's data until the client is gone. When the client has sent all its data, the connection
-/// stays open.
+/// Forwards the client's data until the client is gone. The connection stays open after the client has finished
+/// sending.
 async fn listen(mut from: MessageReceiver, mut to: OwnedWriteHalf, over: &CancellationToken) {
     while let Ok(Some(message)) = from.recv().await {
         match Chunk::of_message(message) {

@@ -1,6 +1,7 @@
 //! The CPU time of tasks, for autoscaling: both ends of [`Method::TaskLoad`].
 //!
-//! The answer has one number per task, its CPU time since its start. The requesting end computes the differences.
+//! The response has one number per task: the task's CPU time since it started. The caller computes the
+//! differences.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use swarm_runtime::CpuTimes;
 /// Time limit for the other node.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// Asks `node`, which may be this one. If it does not answer, or runs a version without this call, its tasks are
-/// missing in the result.
+/// Asks `node`, which may be this node. If `node` does not respond, or runs a version without this call, its tasks
+/// are missing from the result.
 pub(crate) async fn ask(core: &Core, node: NodeId, tasks: Vec<TaskId>) -> CpuTimes {
     if node == core.id {
         return look(core, tasks).await;

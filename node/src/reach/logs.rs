@@ -29,7 +29,7 @@ struct Ask {
     query: LogQuery,
 }
 
-/// One message of the answer; the last one before the end may be an error.
+/// One message of the response. The last message of the stream may be an error.
 type Lines = Result<Vec<TaskLine>, String>;
 
 /// Lines of `tasks` on `node`.
@@ -86,7 +86,7 @@ fn receive(stream: MessageStream) -> BoxStream<'static, Result<TaskLine, LogsErr
     until_error.boxed()
 }
 
-/// Answers another node's request, until it disconnects.
+/// Serves another node's request until that node disconnects.
 pub(crate) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<Ask>(&hello) else { return };
     let (mut sender, receiver) = stream.split();

@@ -1,4 +1,4 @@
-//! Access to tasks on any node: the requesting end. Each kind of request has its answering end in a separate file.
+//! Access to tasks on any node: the client side. The server side of each kind of request is in a separate file.
 //!
 //! A request is a stream of [chunks](swarm_runtime::chunk), whether the task is here or on another node. The API
 //! chooses the node and the task.
@@ -31,12 +31,12 @@ use runtime::of_its_runtime;
 
 /// Time limit for the other node to start answering.
 const OPEN_DEADLINE: Duration = Duration::from_secs(5);
-/// Maximum number of queued messages between both ends in one process.
+/// Maximum number of queued messages when client and server are in the same process.
 const LOCAL_MESSAGES: usize = 4;
 /// Interval of the caller's keep-alive messages.
 pub const PING: Duration = Duration::from_millis(400);
 /// A caller counts as gone once its connection has been silent for this time plus [`ROUND_TRIPS`] round trips. On
-/// a local network, the program then ends within two seconds.
+/// a local network, a program whose caller is gone is therefore stopped within two seconds.
 const SILENCE: Duration = Duration::from_millis(1600);
 /// Number of round trips that are added to [`SILENCE`], because messages may be lost and sent again.
 const ROUND_TRIPS: u32 = 8;
@@ -44,7 +44,7 @@ const ROUND_TRIPS: u32 = 8;
 /// closing its stream.
 const LOCAL_SILENCE: Duration = Duration::from_secs(3600);
 
-/// Opens a request to `node`, which may be this one; the stream then carries chunks.
+/// Opens a request to `node`, which may be this node. The returned stream carries chunks.
 pub(crate) async fn open(
     core: &Arc<Core>,
     node: NodeId,
@@ -81,7 +81,7 @@ fn reason(error: CallError) -> ReachError {
     }
 }
 
-/// Answers a request from `from`; `None` is this node itself.
+/// Serves a request from the node `from`; `None` means this node itself.
 pub(crate) async fn serve(
     core: Arc<Core>,
     from: Option<NodeId>,
@@ -101,7 +101,7 @@ pub(crate) async fn serve(
     }
 }
 
-/// Maximum silence of the requesting end.
+/// How long the caller may be silent before it counts as gone.
 fn patience(core: &Core, from: Option<NodeId>) -> Duration {
     let Some(node) = from else { return LOCAL_SILENCE };
     SILENCE + ROUND_TRIPS * core.transport.round_trip(node).unwrap_or_default()

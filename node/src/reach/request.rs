@@ -1,4 +1,4 @@
-//! The requests to nodes about their tasks, volumes and programs, and the reasons for refusing them.
+//! The requests to nodes about their tasks, volumes and programs, and the reasons for refusing a request.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -103,7 +103,7 @@ pub struct VolumeAsk {
     pub transfer: VolumeOperation,
 }
 
-/// What a node does with its files of a volume.
+/// What a node does with its local files of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "VolumeTransfer")]
 pub enum VolumeOperation {
@@ -125,8 +125,8 @@ pub struct UpgradeAsk {
     /// Identifies the upgrade of this node.
     #[serde(rename = "RequestID")]
     pub request: RequestId,
-    /// The new program, whose bytes follow the request. If it is missing, the request is only for the state of the
-    /// upgrade.
+    /// The new program, whose bytes follow the request. If this is `None`, the request only asks for the state of
+    /// the upgrade.
     #[serde(default)]
     pub program: Option<ProgramFile>,
     /// Time limit for the node to rejoin its cluster. If the limit passes, the node restores its old program.
@@ -138,9 +138,9 @@ pub struct UpgradeAsk {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgramFile {
-    /// Its length in bytes.
+    /// The program's size in bytes.
     pub size: u64,
-    /// Its SHA-256 digest in hexadecimal digits.
+    /// The program's SHA-256 digest, in hexadecimal.
     pub sha256: String,
 }
 

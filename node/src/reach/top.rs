@@ -22,7 +22,7 @@ const WINDOW: Duration = Duration::from_millis(500);
 /// Maximum number of tasks in one call.
 pub(crate) const TASKS_MAX: usize = 10_000;
 
-/// Asks `node`, which may be this one.
+/// Asks `node`, which may be this node.
 pub(crate) async fn ask(
     core: &Arc<Core>,
     node: NodeId,

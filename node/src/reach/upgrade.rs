@@ -1,4 +1,4 @@
-//! Receives a new program for this node: the answering end of [`Method::Upgrade`].
+//! Receives a new program for this node: the server side of [`Method::Upgrade`].
 //!
 //! This module only receives and checks the new program. Replacing the old program is left to the [`Upgrader`],
 //! because the daemon exits during the replacement.
@@ -23,12 +23,12 @@ use crate::core::Core;
 use crate::reach::request::{ProgramFile, UpgradeAsk, UpgradeState};
 use crate::reach::upgrader::Upgrader;
 
-/// Maximum size of a program. A debug build has more than 256 MiB.
+/// Maximum size of a program. A debug build is larger than 256 MiB.
 const PROGRAM_MAX: u64 = 512 << 20;
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
-/// A lock that is held from the first byte of an incoming program until its upgrade has begun. It is needed
-/// because all programs are received into the same file.
+/// A lock that is held from the first byte of an incoming program until the upgrade has begun. The lock is needed
+/// because all incoming programs are written to the same file.
 static ARRIVAL: Mutex<()> = Mutex::const_new(());
 
 /// The digest of a program.
@@ -39,7 +39,7 @@ pub fn digest(program: &Path) -> io::Result<String> {
     Digest::of_reader(File::open(program)?).map(|digest| digest.hex())
 }
 
-/// Answers another node; `silence` is the maximum time without a packet from it.
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<UpgradeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -158,7 +158,7 @@ pub(crate) mod fuzz {
 
     use super::*;
 
-    /// A request with a program, and one without.
+    /// Two sample requests: with and without a program.
     pub(crate) const ASK: Target = Target::new("node.upgrade-ask", message::<UpgradeAsk>, || {
         let file = ProgramFile { size: 7, sha256: "ab".repeat(32) };
         let ask =

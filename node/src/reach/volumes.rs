@@ -1,4 +1,4 @@
-//! Exports, imports and deletes the files of a volume on this node: the answering end of [`Method::Volume`].
+//! Exports, imports and deletes the files of a volume on this node: the server side of [`Method::Volume`].
 //!
 //! [`Method::Volume`]: swarm_net::rpc::Method::Volume
 
@@ -24,7 +24,7 @@ const PARTS: usize = 16;
 /// Time for the cluster to record where the files are.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Answers another node; `silence` is the maximum time without a packet from it.
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<VolumeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -70,8 +70,8 @@ async fn export(core: &Core, ask: VolumeAsk, to: &mut MessageSender) -> Result<S
     })
 }
 
-/// Creates the volume from the received archive, and records that this node has data of it. Returns a message for
-/// the user.
+/// Creates the volume from the received archive, and records that this node holds data for the volume. Returns a
+/// message for the user.
 async fn import(
     core: &Arc<Core>,
     ask: VolumeAsk,
@@ -81,7 +81,7 @@ async fn import(
     let (parts, arriving) = mpsc::channel(PARTS);
     let (store, VolumeAsk { volume: id, name, .. }) = (core.volumes.clone(), ask);
     let before = store.unused(id);
-    // The requesting node has checked this, but a task may have started since.
+    // The requesting node has checked that the volume is unused, but a task may have started since.
     let read = propose::read_barrier(core).await;
     read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
     if volumes::user(&core.consensus.view(), core.id, id).is_some() {
@@ -98,7 +98,7 @@ async fn import(
             Ok(_) | Err(_) => break,
         };
         let is_last = part.is_none();
-        // The thread has refused the archive, so the rest is not read.
+        // A failed send means that the unpacking thread has refused the archive, so the rest is not read.
         if parts.send(part).await.is_err() || is_last {
             break;
         }
@@ -118,7 +118,7 @@ async fn import(
     }
 }
 
-/// Tells the cluster that this node has data of a volume. Continues even if the caller no longer waits. Returns
+/// Tells the cluster that this node holds data for a volume. Continues even if the caller no longer waits. Returns
 /// `None` if the node stops first. In that case, the node reports the data after its next start.
 async fn announced(core: &Arc<Core>, id: ObjectId) -> Option<Existence> {
     let (done, existence) = oneshot::channel();

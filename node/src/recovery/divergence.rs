@@ -1,8 +1,8 @@
-//! Detects replicas with different histories. There are two causes: copies of a cluster continued independently,
-//! or managers continued without records that this replica knows to be committed.
+//! Detects replicas with different histories. Histories differ if copies of a cluster continued independently, or
+//! if the managers continued without some records that this replica knows to be committed.
 //!
 //! This module compares log outlines ([`swarm_raft::Outline`]) with the other voters. The history of the majority
-//! is kept. A replica with another history goes into quarantine and gets all records again.
+//! is kept. A replica with another history goes into quarantine and downloads all records again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::core::Core;
 use crate::recovery::loss::{self, Loss};
 use crate::recovery::quarantine;
 
-/// Interval at which a participating node compares its replica with the others.
+/// Interval at which a participating node compares its replica with the other replicas.
 const LOOK: Duration = Duration::from_secs(60);
 /// The pause between comparisons while the leader's records contradict this log. The leader resends the records
 /// until the conflict is resolved.
 const AGAIN: Duration = Duration::from_millis(500);
-/// The interval while histories differ and none has a majority.
+/// The interval between comparisons while histories differ and no history has a majority.
 const UNDECIDED: Duration = Duration::from_secs(5);
 /// Number of rounds in one comparison. Each round asks for the log positions that the previous round discovered.
 const ROUNDS: usize = 3;
@@ -33,19 +33,19 @@ const NARROWED: usize = 8;
 /// The result of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// No history differs from this one, or the majority has the same history as this replica.
+    /// No replica has a different history, or the majority has the same history as this replica.
     Own,
-    /// The majority has another history. The payload names one of its nodes.
+    /// The majority has another history. The payload names one node of that majority.
     Foreign(NodeId, Divergence),
     /// The named node has another history, and it is not known which of the two histories the majority has.
     Undecided(NodeId, Divergence),
 }
 
-/// What this replica knew before it asked the others.
+/// What this replica knew before it asked the other voters.
 ///
-/// A voter's answer is compared only with records that were committed before the voter answered. Later records
-/// prove nothing: while other answers are pending, a leader may overwrite that voter's uncommitted records and
-/// commit new ones.
+/// A voter's answer is compared only with records that were committed before the voter answered. A mismatch with a
+/// later record proves nothing. While this node waits for the remaining answers, a leader may overwrite the
+/// voter's uncommitted records and commit new records in their place.
 #[derive(Debug)]
 struct Baseline {
     /// Records below this index were committed.
@@ -54,7 +54,7 @@ struct Baseline {
     voters: Voters,
 }
 
-/// This replica and the known outlines of others.
+/// This replica, and the outlines that other replicas have sent so far.
 #[derive(Debug)]
 pub(crate) struct Comparison {
     baseline: Baseline,
@@ -75,8 +75,8 @@ impl Comparison {
         self.told.insert(peer, told);
     }
 
-    /// The log positions to ask the peers about: some from the local log, and the bounds of the outlines received
-    /// so far.
+    /// The log positions to ask the peers about: a sample from the local log, and the bounds of the outlines
+    /// received so far.
     pub(crate) async fn places(&self, core: &Core) -> Vec<u64> {
         let mine =
             core.consensus.outline(&[]).await.map_or_else(|_stopped| vec![0], |it| it.ends());
@@ -138,8 +138,8 @@ fn judge(
     if mine > voters.len() / 2 { Verdict::Own } else { Verdict::Undecided(first, divergence) }
 }
 
-/// Checks whether a majority of each voter set holds different records where this replica has committed ones. If
-/// so, the local records cannot belong to the cluster's history, and one of those voters is returned. Pure.
+/// Checks whether a majority of each voter set contradicts records that this replica has committed. If so, the
+/// local records cannot belong to the cluster's history, and one of the contradicting voters is returned. Pure.
 fn overruled(
     baseline: &Baseline,
     mine: &Outline,
@@ -161,7 +161,8 @@ fn describe(peer: NodeId) -> String {
     )
 }
 
-/// Reports that neither this replica's history nor that of `peer` is known to be the majority's.
+/// Reports that this replica and `peer` have different histories, and that neither history is known to have a
+/// majority.
 pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
     let text = describe(peer);
     let changed = core.quarantine.send_if_modified(|said| {
@@ -174,8 +175,8 @@ pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
     }
 }
 
-/// Discards this replica, because from `divergence` onwards its records differ from those of `peer` and the
-/// majority. Stores a note of the lost changes. The node gets a new replica after its restart.
+/// Discards this replica, because from `divergence` onwards its records differ from the records of the majority,
+/// which includes `peer`. Stores a note of the lost changes. The node gets a new replica after its restart.
 pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
     let divergence = narrow(core, peer, divergence).await;
     let (from, to) = (Revision(divergence.same), core.consensus.status_now().last_log);
@@ -193,8 +194,8 @@ pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
     quarantine::enter(core, &reason).await;
 }
 
-/// Compares this node's replica with those of the voters: when a new leader is elected, when records contradict
-/// each other, and at intervals. Runs until cancelled.
+/// Compares this node's replica with the voters' replicas. A comparison runs when a new leader is elected, when
+/// records contradict each other, and at intervals. Runs until cancelled.
 pub(crate) async fn run(core: Arc<Core>) {
     let cancel = core.tasks.token();
     loop {
@@ -221,7 +222,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Waits until there is a reason to compare again, at most for `pause`.
+/// Waits until there is a reason to compare again, but no longer than `pause`.
 async fn occasion(core: &Core, mut status: watch::Receiver<Status>, pause: Duration) {
     let known = {
         let now = status.borrow();
@@ -270,7 +271,7 @@ async fn check(core: &Core) -> Option<String> {
     undecided
 }
 
-/// Searches for the first record that differs, as far as possible.
+/// Narrows down the position of the first record that differs, as far as possible.
 async fn narrow(core: &Core, peer: NodeId, mut divergence: Divergence) -> Divergence {
     for _ in 0..NARROWED {
         if divergence.is_exact() {
@@ -336,7 +337,7 @@ mod tests {
         // A log that ends before the point of divergence matches both histories, so it counts for neither.
         check("abc", "abx ab", "undecided 2");
         check("abc", "ab abx", "undecided 3");
-        // All differ: no node discards its replica.
+        // All three histories differ, so no node discards its replica.
         check("abc", "abx aby", "undecided 2");
         check("abc", "abx abx aby aby", "undecided 2");
         check("abc", "abx abx abx aby", "foreign 2 2");
@@ -346,9 +347,9 @@ mod tests {
         check("abc", "", "own");
     }
 
-    /// Whether node 1 discards its replica. Node 1 has committed one record of term 1 and two of term 3. Before it
-    /// asked the others, it knew that `agreed` of these records were committed. The nodes in `stale` answer with
-    /// uncommitted records of term 2 in place of the last two.
+    /// Whether node 1 discards its replica. Node 1 has committed one record of term 1 and two records of term 3.
+    /// Before node 1 asked the other nodes, it knew that `agreed` of these records were committed. The nodes in
+    /// `stale` have uncommitted records of term 2 in place of the two records of term 3.
     fn gives_up(agreed: u64, sets: &[&[u128]], stale: &[u128]) -> bool {
         let ids = |set: &&[u128]| set.iter().copied().map(NodeId::from_raw).collect();
         let baseline = Baseline { agreed, voters: Voters { sets: sets.iter().map(ids).collect() } };

@@ -1,10 +1,10 @@
-//! This node's epoch. The node stores it on disk, compares it with the epochs of other nodes, and announces it to
-//! excluded nodes.
+//! This node's epoch. The node stores the epoch on disk, compares it with the epochs of other nodes, and announces
+//! it to the nodes that a recovery has excluded.
 //!
-//! When a manager reports a newer epoch, this node was either kept or excluded. If it was kept, it comes back
-//! through quarantine. If it was excluded, it is fenced: it does not participate in anything until a user decides.
-//! An epoch is not accepted if its founder was removed or demoted in this cluster. [`crate::recovery::recover`]
-//! begins a new epoch. docs/design/recovery.md.
+//! When a manager reports a newer epoch, a recovery has taken place that either kept or excluded this node. A node
+//! that was kept comes back through quarantine. A node that was excluded is fenced: it takes no part in the
+//! cluster until a user intervenes. An epoch is not accepted if its founder was removed or demoted in this
+//! cluster. [`crate::recovery::recover`] begins a new epoch. See docs/design/recovery.md.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ const CALL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::
 /// If a node reaches neither a leader nor another manager for this long, it evaluates other epochs using only its
 /// own replica.
 const ALONE: Duration = Duration::from_secs(2);
-/// Replaces [`ALONE`] for a node that does reach another manager. It is longer because an election may be in
-/// progress.
+/// Replaces [`ALONE`] for a node that does reach another manager. This wait is longer because an election may be
+/// in progress.
 const LEADERLESS: Duration = Duration::from_secs(10);
 /// Pause before a leader that did not answer is asked again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -53,7 +53,7 @@ pub struct Fence {
     pub epoch: Epoch,
     /// The node that reported the newer epoch.
     pub by: NodeId,
-    /// When it was reported.
+    /// When the newer epoch was reported.
     pub at: Timestamp,
 }
 
@@ -105,7 +105,7 @@ pub fn fence(dir: &Path) -> Result<Option<Fence>, ConfigError> {
     config::load(&dir.join(FENCE_FILE))
 }
 
-/// Keeps the recorded epoch up to date, reacts to other epochs, and calls excluded nodes; until cancelled.
+/// Keeps the recorded epoch up to date, reacts to other epochs, and calls excluded nodes. Runs until cancelled.
 pub(crate) async fn run(core: Arc<Core>) {
     let cancel = core.tasks.token();
     tokio::select! {
@@ -116,9 +116,9 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Records the epoch on disk, because this node must still know it if the replica is lost later. The replica's
-/// position is saved first, so that a start with a recorded epoch always has a member list. Without a member list,
-/// the node would trust every certificate from a CA that was replaced in the meantime.
+/// Records the epoch on disk, because this node must still know its epoch if the replica is lost later. The
+/// replica's position is saved first, so that a node that starts with a recorded epoch also has a member list.
+/// Without a member list, the node would trust every certificate from a CA that was replaced in the meantime.
 async fn note(core: &Core) {
     let mut views = core.consensus.views();
     let mut noted = None;
@@ -158,7 +158,8 @@ async fn heed(core: &Core) {
         if !was_current {
             was_current = catch_up(core, Instant::now()).await;
         } else if meetings.iter().any(is_final) {
-            // The replica was up to date earlier, but may have missed a later removal of the founder.
+            // The replica was up to date earlier, but the other epoch's founder may have been removed since. Catch
+            // up again before an irreversible decision.
             catch_up(core, started).await;
         }
         for met in meetings {
@@ -188,8 +189,8 @@ fn verdict(core: &Core, met: &Foreign) -> Verdict {
     judge(core.members.epoch(), is_quarantined(core), met, usurper(&view, met).is_some())
 }
 
-/// Waits until the replica has caught up with the leader. Before that, a node that is joining or was offline may
-/// still list managers that have been removed. Returns false if no leader has answered for some time after
+/// Waits until the replica has caught up with the leader. Until then, a node that is joining or was offline may
+/// still list managers that have been removed. Returns false if no leader has responded for some time after
 /// `began`.
 async fn catch_up(core: &Core, began: Instant) -> bool {
     loop {
@@ -217,16 +218,17 @@ fn hears_managers(core: &Core) -> bool {
     heard.iter().any(|(id, info)| is_manager(id) && info.liveness == Liveness::Alive)
 }
 
-/// Whether the other node's certificate comes from a CA that was replaced. A node that was offline accepts such a
-/// certificate at first, although up-to-date members do not. The key of that CA may have been stolen.
+/// Whether the other node's certificate comes from a CA that was replaced. Such a certificate cannot be trusted,
+/// because the key of that CA may have been stolen. Up-to-date members refuse the certificate, but a node that was
+/// offline accepts it at first.
 fn has_retired_ca(view: &View, met: &Foreign) -> bool {
     let former = view.cluster.iter().flat_map(|cluster| &cluster.authority.former);
     let mut retired = former.filter(|former| !former.trusted);
     retired.any(|former| is_signed_by(&met.certificate, &former.certificate))
 }
 
-/// Returns the founder of the other epoch if it had no right to found one, because `view` shows it as removed or
-/// as a worker. If `view` does not know the founder, the reporting node is checked instead.
+/// Returns the founder of the other epoch if that node had no right to found an epoch, because `view` shows the
+/// node as removed or as a worker. If `view` does not know the founder, the reporting node is checked instead.
 fn usurper(view: &View, met: &Foreign) -> Option<NodeId> {
     let mut known = view.removed_nodes.iter().chain(view.nodes.keys());
     let founder = *known.find(|node| met.epoch.is_founded_by(**node)).unwrap_or(&met.node);
@@ -238,15 +240,15 @@ fn is_quarantined(core: &Core) -> bool {
     core.quarantine.borrow().is_some()
 }
 
-/// The leader has reported that this node was removed in the epoch `told`. Returns whether that removal is final.
-/// If it is not, [`heed`] decides what the report means.
+/// Whether a reported removal of this node is final. The leader has reported that the node was removed in the
+/// epoch `told`. If the removal is not final, [`heed`] decides what the report means.
 pub(crate) fn dismisses(core: &Core, told: Epoch) -> bool {
     is_own(core.members.epoch(), is_quarantined(core), told)
 }
 
-/// Whether a removal that was reported for the epoch `told` happened in this node's own epoch. A node in
-/// quarantine may come from an older epoch and may not be a member of the epoch that it has recorded. For such a
-/// node, only the first epoch counts as its own.
+/// Whether `told`, the epoch of a reported removal, is this node's own epoch. A node in quarantine may come from
+/// an older epoch, so it may not be a member of the epoch that it has recorded. For such a node, the recorded
+/// epoch counts only if it is the cluster's first epoch.
 fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
     ours.unwrap_or_default() == told && (!quarantined || told == Epoch::FIRST)
 }
@@ -258,7 +260,8 @@ fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -
         return Verdict::Ignore;
     }
     if met.left_out && is_own(ours, quarantined, met.epoch) {
-        // The removal is in this node's own epoch. The replica will show it, or the leader will tell the agent.
+        // This node was removed in its own epoch. That case is handled elsewhere: the replica will show the
+        // removal, or the leader will tell the agent.
         return Verdict::Ignore;
     }
     match ours.map(|ours| ours.meet(met.epoch)) {
@@ -273,7 +276,7 @@ fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -
 }
 
 /// The message about the rival cluster, if that cluster still exists. The leaders of both clusters call each other
-/// regularly, so a long silence means that it is gone.
+/// regularly, so a long silence means that the rival is gone.
 pub(crate) fn rival(core: &Core) -> Option<String> {
     let met = core.rival.borrow();
     let (at, rival) = met.as_ref()?;
@@ -299,7 +302,7 @@ fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
     )
 }
 
-/// Advice on how to keep the workers' data; empty if there is none. The text is appended to another sentence.
+/// Advice on how to keep the workers' data; empty if there is no advice. The text is appended to another sentence.
 fn other_way_out(theirs: Encounter) -> &'static str {
     match theirs {
         Encounter::Rival => {
@@ -327,8 +330,8 @@ fn why_apart(theirs: Encounter, usurper: Option<NodeId>) -> String {
     }
 }
 
-/// Discards the replica of the older epoch and comes back as a learner in the newer one. The marker is written
-/// first: an old replica must never be mistaken for a replica of the new epoch.
+/// Discards the replica of the older epoch, and rejoins as a learner in the newer epoch. The quarantine marker is
+/// written before the new epoch, so that the old replica is never mistaken for a replica of the new epoch.
 async fn adopt(core: &Core, met: Foreign) {
     let reason = format!(
         "the cluster was recovered as epoch {}: this node replaces its replica from the previous epoch",
@@ -505,7 +508,7 @@ mod tests {
         assert_eq!(judge(Some(Epoch::FIRST), false, &worker), Verdict::Ignore);
         let older = |left_out| met(Epoch::FIRST, Role::Manager, left_out);
         assert_eq!(judge(Some(newer), true, &older(false)), Verdict::Ignore);
-        // The other node reports that this one was removed: there are two clusters.
+        // The other node reports that this node was removed, so there are two clusters.
         assert_eq!(judge(Some(newer), false, &older(true)), Verdict::Rival);
     }
 

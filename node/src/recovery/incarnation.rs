@@ -1,7 +1,7 @@
 //! Checks after a start that this process is the newest incarnation of its node. The process asks the other
-//! members which incarnation they have seen, and what their logs contain. If they know a newer incarnation, this
-//! data directory is an old copy. If the local log has a different history, the directory is a copy that continued
-//! independently.
+//! members which incarnation they have seen, and what their logs contain. If a member knows a newer incarnation,
+//! this data directory is an old copy. If the local log has a different history, the directory is a copy that
+//! continued independently.
 //!
 //! This module also detects another process with this node's identity. [`crate::recovery::quarantine`] handles a
 //! replica that is not trusted.
@@ -32,7 +32,7 @@ use crate::recovery::{quarantine, start_count};
 const DEADLINE: Duration = Duration::from_secs(1);
 /// Pause between rounds.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long a sole voter waits for the other nodes, although it needs no answer from them.
+/// How long a sole voter waits for the other nodes, although it can proceed without their answers.
 const ALONE: Duration = Duration::from_millis(500);
 
 /// The pause while replicas have different histories and none of them has a majority.
@@ -41,22 +41,22 @@ const UNDECIDED: Duration = Duration::from_millis(500);
 /// leader, and only the leader knows which records this node had.
 const ABSENT: Duration = Duration::from_secs(1);
 /// How long to wait for a majority to decide between conflicting logs. The wait is limited because the other
-/// voters may be lost. After the timeout, the logs count as one history, and Raft overwrites the conflicting
-/// records in one of them.
+/// voters may be lost. After the timeout, the logs count as one history, and Raft resolves the conflict by
+/// overwriting records in one of the logs.
 const CONFLICT: Duration = Duration::from_secs(5);
-/// During a change of voters, how long to wait for a majority of both voter sets once a majority of one set has
-/// answered. The wait is limited because the other nodes may have finished or undone the change, so the second set
-/// may no longer exist.
+/// Applies during a change of voters, once a majority of one voter set has answered: how long to wait for a
+/// majority of the second set as well. The wait is limited because the other nodes may have finished or undone the
+/// change, so the second set may no longer exist.
 const JOINT: Duration = Duration::from_secs(5);
-/// Number of rounds before a difference between histories is logged. Nodes that start together find each other one
-/// by one.
+/// Number of rounds before a difference between histories is logged. Early rounds are inconclusive, because nodes
+/// that start together find each other only one by one.
 const UNTOLD: u32 = 6;
 
-/// How often a leader, or a node without a leader, asks the other voters whether they know a newer incarnation of
-/// the asking node. A follower starts to ask once its leader has been silent for this long.
+/// Interval at which this node asks the other voters whether they know a newer incarnation of this node. Only a
+/// leader or a node without a leader asks. A follower starts to ask once its leader has been silent for this long.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
 
-/// A node's first message after a start. It asks which incarnations of the caller the callee knows.
+/// A node's first message after a start. The caller asks which of its incarnations the callee knows.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct IncarnationQuery {
     incarnation: Incarnation,
@@ -65,9 +65,10 @@ struct IncarnationQuery {
 /// The callee's knowledge about the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct IncarnationAnswer {
-    /// The newest known incarnation of the caller, other than the one that is asking.
+    /// The newest known incarnation of the caller, other than the incarnation that is asking.
     life: Option<Incarnation>,
-    /// Set only by a leader: its term, and the newest record that the caller has reported to it, if any.
+    /// Set only by a leader: the leader's term, and the newest record that the caller has reported to the leader,
+    /// if any.
     had: Option<(Term, Revision)>,
     /// Whether a later incarnation has lost its replica and waits for readmission.
     #[serde(default)]
@@ -75,9 +76,9 @@ struct IncarnationAnswer {
 }
 
 /// Returns true once a majority of the voters (counting this node) has answered and all conflicts between
-/// histories are resolved. Returns false if there are too few answers within `patience` after the first answer. If
-/// another node knows a newer state of this node, or the majority has another history, this node goes into
-/// quarantine, and the call never returns.
+/// histories are resolved. Returns false if there are too few answers within `patience` after the first answer.
+/// The call never returns if this node goes into quarantine. That happens if another node knows a newer state of
+/// this node, or if the majority has another history.
 pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duration>) -> bool {
     let peers: BTreeSet<NodeId> = peers.keys().copied().collect();
     let begun = Instant::now();
@@ -144,8 +145,8 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
     }
 }
 
-/// Asks `peer` for the newest incarnation of this node that the peer knows, and for the outline of the peer's log
-/// at the positions `places`.
+/// Asks `peer` for two things: the newest incarnation of this node that the peer knows, and the outline of the
+/// peer's log at the positions `places`.
 async fn visit(
     core: &Core,
     peer: NodeId,
@@ -181,7 +182,7 @@ async fn pass(core: &Core, known: u64) {
     }
 }
 
-/// Compares the log of a peer with this one.
+/// Compares the log of a peer with the local log.
 async fn history_of(core: &Core, told: Option<&OutlineAnswer>) -> History {
     let Some(OutlineAnswer { outline, .. }) = told else { return History::Same };
     match core.consensus.outline(&outline.ends()).await {
@@ -228,16 +229,17 @@ fn may_begin(
         && is_enough(me, voters, heard, waited)
 }
 
-/// Whether this node and those that answered are a majority of the voters. During a change of voters, they must be
-/// a majority of both sets. One set is enough if `waited`, the time since the first answer, is at least [`JOINT`].
+/// Whether this node and the nodes that answered form a majority of the voters. During a change of voters, they
+/// must form a majority of both sets. A majority of one set is enough if `waited`, the time since the first
+/// answer, is at least [`JOINT`].
 fn is_enough(me: NodeId, voters: &Voters, heard: &BTreeSet<NodeId>, waited: Duration) -> bool {
     let answered = |id| id == me || heard.contains(&id);
     !heard.is_empty()
         && (voters.most_of_each(answered) || (waited >= JOINT && voters.most_of_one(answered)))
 }
 
-/// The reason why this process cannot be the newest incarnation of its node, if there is one. `status` is the
-/// state of its replica. Pure.
+/// The reason why this process cannot be the newest incarnation of its node, if there is such a reason. `status`
+/// is the state of the local replica. Pure.
 fn contradiction(me: Incarnation, status: &Status, answer: IncarnationAnswer) -> Option<String> {
     if let Some(life) = answer.life
         && start_count::counted(life.boot()).is_some_and(|boot| boot >= me.boot())
@@ -313,7 +315,8 @@ pub(crate) async fn watch_for_a_double(core: Arc<Core>) {
     quarantine::supersede(&core, &reason).await;
 }
 
-/// Waits until the replicated state shows a newer incarnation of this node; returns its address.
+/// Waits until the replicated state shows a newer incarnation of this node. Returns the address of that
+/// incarnation.
 async fn recorded_double(core: &Core) -> Option<String> {
     let mut views = core.consensus.views();
     let mine = core.incarnation.boot();
@@ -330,9 +333,9 @@ async fn recorded_double(core: &Core) -> Option<String> {
 }
 
 /// Waits until another node knows a newer incarnation of this node. A follower need not ask while it hears from
-/// its leader. If a newer process existed, the leader would send the records to that process instead, so the
-/// follower can rely on the replicated state. A leader must ask the other nodes: it receives no records, and a
-/// newer process of the same node finds no other leader to report to.
+/// its leader, because the leader would send its records to the newer process if one existed. A leader must ask
+/// the other nodes. Its replicated state would never show a newer process of its own node, because that process
+/// finds no other leader to report to.
 async fn remembered_double(core: &Core) {
     loop {
         tokio::time::sleep(LOOK_AROUND).await;
@@ -362,9 +365,9 @@ async fn remembered_double(core: &Core) {
     }
 }
 
-/// Hands the leadership to another node, because only a leader can readmit a node and a leader cannot readmit its
-/// own node. This process keeps running until the newer process has been readmitted, because the other voters may
-/// need this process for a majority.
+/// Hands the leadership to another node, so that a newer process of this node can be readmitted. Only a leader can
+/// readmit a node, but a leader cannot readmit its own node. This process keeps running until the newer process
+/// has been readmitted, because the other voters may need this process for a majority.
 async fn hand_over(core: &Core) {
     tracing::warn!(
         "handing over the leadership, because a newer process of this node needs a new replica"
@@ -512,7 +515,7 @@ mod tests {
         check(&[&[1, 2, 3, 4, 5], &[1, 2, 3]], &[4, 5], false, true);
         // A majority of the union, but of neither set.
         check(&[&[2, 3, 4, 1, 5], &[2, 3, 4, 6, 7]], &[5, 6, 7], false, false);
-        // The others have finished the change, and need this node's vote.
+        // The other nodes have finished the change, and need this node's vote.
         check(&[&[1, 2, 3, 4, 5], &[1, 4, 5]], &[4], false, true);
         check(&[], &[2], false, false);
     }

@@ -9,7 +9,7 @@ use swarm_model::id::NodeId;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream, Transport};
 
-/// A transport that reaches no node, and that no node reaches.
+/// A transport that neither reaches other nodes nor can be reached.
 #[derive(Debug)]
 pub(crate) struct Isolation;
 

@@ -1,6 +1,6 @@
 //! A record of committed changes that the cluster no longer has.
 //!
-//! It is stored in a separate file, so that it survives the replica.
+//! The record is stored in a separate file, so that it survives when the replica is discarded.
 
 use std::path::Path;
 use std::time::Duration;

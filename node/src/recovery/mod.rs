@@ -1,4 +1,4 @@
-//! Recovery of a node and its cluster after a loss: of a replica, of its history, or of the majority.
+//! Recovery of a node and its cluster after the loss of a replica, of committed history, or of the majority.
 
 pub(crate) mod divergence;
 pub mod epoch;

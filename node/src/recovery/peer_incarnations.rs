@@ -1,7 +1,7 @@
-//! The incarnations of other members with which this node had contact.
+//! The incarnations of other members that have contacted this node.
 //!
-//! They are only kept in memory. The replicated state has the incarnations that agents have
-//! reported to the leader.
+//! This knowledge is kept only in memory. The replicated state has the incarnations that agents have reported to
+//! the leader.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -28,7 +28,7 @@ impl PeerIncarnations {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
-    /// Records what `node` reports; an older incarnation changes nothing.
+    /// Records the incarnation that `node` reports, unless a newer incarnation is already known.
     pub(super) fn note(&self, node: NodeId, incarnation: Incarnation) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         let newest = newest.entry(node).or_insert(incarnation);

@@ -2,9 +2,9 @@
 //! and opens the tables of a marked directory.
 //!
 //! A replica (log, vote, positions, snapshots) is always lost as a whole. The loss is recorded durably before an
-//! empty replica is put in its place. This keeps the empty replica from being mistaken for that of a new node
-//! after a crash. [`crate::recovery::readmission`] brings the node back. docs/design/recovery.md explains why this
-//! is safe.
+//! empty replica is put in place. Otherwise, after a crash, the empty replica could be mistaken for the replica of
+//! a new node. [`crate::recovery::readmission`] brings the node back. docs/design/recovery.md explains why this is
+//! safe.
 
 use std::fs;
 use std::io;
@@ -36,9 +36,9 @@ pub struct Quarantine {
 enum Step {
     /// The lost replica is still in place.
     Found,
-    /// An empty replica has replaced the lost one, and waits for readmission.
+    /// An empty replica has replaced the lost replica, and the node waits for readmission.
     Emptied,
-    /// The node was readmitted: it receives records, and may vote when it has enough of them.
+    /// The node was readmitted. It receives records, and may vote once it has caught up far enough.
     Granted(Readmission),
     /// Another process runs with this node's identity: only a user can decide which process should keep running.
     Superseded,
@@ -79,8 +79,8 @@ pub trait Home {
 pub(crate) struct RealHome<'a>(pub(crate) &'a Path);
 
 impl Home for RealHome<'_> {
-    /// A damaged table of the agent is replaced by an empty one at once: the leader sends the assignments again,
-    /// and running tasks are then adopted.
+    /// If the agent's table is damaged, it is simply replaced by an empty table. The leader sends the assignments
+    /// again, and the agent then adopts the running tasks.
     fn open(&self) -> Result<Store, store::Error> {
         match Store::open(self.0) {
             Err(error) if error.impact() == store::Impact::Agent => {
@@ -106,7 +106,8 @@ pub enum OpenError {
     /// The marker, or a file beside it, is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The node has run before, but its tables are gone. It knows no other nodes, so its data is lost.
+    /// The node has run before, but its tables are gone. The node knows no other nodes to recover from, so its
+    /// data is lost.
     #[error(
         "the tables in {} are missing although this node has run before, and no other node is known to have \
          the cluster's state: restore the directory from a backup", dir.display()
@@ -128,9 +129,9 @@ pub enum OpenError {
     },
 }
 
-/// Durably marks the replica in `dir` as unusable, because of `reason`. From its next start on, the node is in
-/// quarantine with its replica moved aside, until it is readmitted. May be repeated: the newest reason replaces
-/// earlier ones. Blocks on the disk.
+/// Durably marks the replica in `dir` as unusable, because of `reason`. At its next start, the node moves the
+/// replica aside, and stays in quarantine until it is readmitted. The call may be repeated; the newest reason is
+/// kept. Blocks on the disk.
 ///
 /// Possible reasons are damage found at startup or at run time, an old copy of the directory, and a higher epoch.
 /// For a running node use [`enter`].
@@ -197,9 +198,10 @@ pub(crate) fn lift(dir: &Path) -> Result<(), ConfigError> {
     }
 }
 
-/// Opens the tables of the node in `dir`. A replica that is damaged, rolled back or missing is moved aside and
-/// replaced by an empty one in quarantine. This requires `peers`: the node must know other nodes that have the
-/// state. A node without peers refuses to start with such a replica, and nothing changes. Blocks on the disk.
+/// Opens the tables of the node in `dir`. If the replica is damaged, rolled back or missing, it is moved aside,
+/// and the node starts in quarantine with an empty replica. This requires `peers` to be true: the node must know
+/// other nodes that have the state. A node without peers refuses to start instead, and nothing changes. Blocks on
+/// the disk.
 ///
 /// # Errors
 /// See [`OpenError`].
@@ -229,7 +231,7 @@ pub(crate) fn is_lost(error: &store::Error) -> bool {
     error.impact() == store::Impact::Replica
 }
 
-/// The message about a lost replica inside another error, if there is one.
+/// The message about a lost replica, if `error` wraps such a loss.
 pub(crate) fn loss_in(error: &(dyn std::error::Error + 'static)) -> Option<String> {
     store::Error::find(error).filter(|error| is_lost(error)).map(ToString::to_string)
 }

@@ -1,9 +1,9 @@
-//! How a node rejoins consensus after a start. A node that is confirmed as the newest incarnation continues. A
-//! node without a trusted replica asks the leader to be removed from the consensus group, and promises its vote
-//! for the leader's term to that leader. The node then receives records as a learner, and votes again once it has
-//! all the records that it had before.
+//! How a node rejoins consensus after a start. A node that is confirmed as the newest incarnation simply
+//! continues. A node without a trusted replica asks the leader to remove it from the consensus group, and records
+//! a vote for that leader in the leader's term. The node then receives records as a learner, and may vote again
+//! once it has all the records that it had before.
 //!
-//! Until then, the node neither votes nor answers calls of the consensus group; its tasks keep running. If the
+//! Until then, the node neither votes nor responds to calls of the consensus group. Its tasks keep running. If the
 //! other nodes have no majority, the node waits. docs/design/recovery.md has the protocol and its proof.
 
 use std::collections::BTreeSet;
@@ -33,7 +33,8 @@ const ATTEMPT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(250);
 /// After this much silence a leader counts as gone.
 const GONE: Duration = Duration::from_secs(3);
-/// How long after the first answer a node waits for more voters before it asks for readmission.
+/// How long a node waits for more voters after the first answer. When this time has passed, the node asks for
+/// readmission.
 const STRANDED: Duration = Duration::from_secs(10);
 /// Interval for checking for more nodes to ask.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
@@ -52,7 +53,7 @@ struct Ask {
 struct Grant {
     /// The proof that the node was removed from the group.
     grounds: Readmission,
-    /// The highest start number that the leader knows for the node, other than that of the current start.
+    /// The highest start number that the leader knows for the node, not counting the current start.
     boot: u64,
 }
 
@@ -71,7 +72,8 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
     let grounds = match &quarantine {
         Some(quarantine) => {
             announce(core, &quarantine.reason);
-            // A node without records knows no voters, so it cannot ask anyone whether it is an old copy.
+            // A node without records knows no voters, so it has nobody to ask whether its data directory is an old
+            // copy.
             let fed = !core.consensus.status_now().voters.is_empty();
             match quarantine.grounds().filter(|_| fed) {
                 Some(grounds) => hello(core, peers, Some(grounds)).await,
@@ -87,7 +89,8 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
         core.consensus.catch_up(grounds).await.map_err(|error| error.to_string())?;
         tracing::warn!(record = grounds.record.0, "this node has recovered all its records");
     }
-    // The marker is removed in any case: a grant may have been stored just before the voters answered.
+    // Remove the marker even if the node started without quarantine. A readmission may have been granted and
+    // stored in the marker just before the voters answered.
     let dir = core.data_dir.clone();
     let lifted = core.work.run(move || quarantine::lift(&dir)).await;
     lifted.map_err(|error| error.to_string())?;
@@ -105,8 +108,8 @@ fn announce(core: &Core, reason: &str) {
 }
 
 /// Confirms with the other members that this is the newest incarnation. If too many of the known voters are gone,
-/// asks the leader for readmission and keeps the present replica. Returns the readmission, if any. The readmission
-/// names the record that the replica must have before this node may vote.
+/// asks the leader for readmission instead, and keeps the current replica. Returns the readmission, if any. The
+/// readmission names the record that the replica must have before this node may vote.
 async fn hello(core: &Core, peers: &Peers, known: Option<Readmission>) -> Option<Readmission> {
     if incarnation::confirm(core, peers, Some(STRANDED)).await {
         return known;
@@ -124,7 +127,7 @@ async fn come_back(core: &Core, reason: &str, peers: &Peers, emptied: bool) -> R
     let ask = frame::encode(&Ask { incarnation: core.incarnation, reason: reason.to_owned() });
     let (mut asked, mut requests) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        // Ask all nodes concurrently: a dead node must not delay the others.
+        // Ask all nodes concurrently, so that a dead node does not delay the other requests.
         for peer in whom_to_ask(core, peers) {
             if asked.insert(peer) {
                 requests.push(request(core, reason, peer, &ask));
@@ -177,7 +180,7 @@ async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeI
                 Ok(grant) => return (peer, grant),
                 Err(error) => tell(core, reason, &error.to_string()),
             },
-            // A redirect to another node needs no handling: that node is asked, too.
+            // A redirect to another node needs no handling, because that node is being asked anyway.
             Err(CallError::Refused(refusal)) if !refusal.detail.is_empty() => {}
             Err(CallError::Refused(refusal)) => tell(core, reason, &refusal.message),
             Err(error) => tracing::debug!(%peer, %error, "a request for readmission failed"),
@@ -186,7 +189,7 @@ async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeI
     }
 }
 
-/// Durably promises the vote that the grant requires.
+/// Durably records the vote that the grant requires.
 async fn accept(
     core: &Core,
     reason: &str,
@@ -272,7 +275,8 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
 }
 
 fn elsewhere(core: &Core, asker: NodeId) -> Refusal {
-    // Consensus keeps reporting a lost leader until a new one is elected.
+    // Consensus keeps reporting a lost leader until a new leader is elected, so also check that the leader was
+    // heard recently.
     let heard = core.consensus.leader_silent().is_some_and(|silent| silent < GONE);
     match core.leader().filter(|leader| *leader != asker && *leader != core.id) {
         Some(leader) if heard => {

@@ -1,8 +1,8 @@
 //! Recovery without a majority: reports which data the surviving manager has and what is lost, and performs the
 //! recovery.
 //!
-//! The recovery works on the tables of a stopped node, between two runs of the daemon or without a daemon. It is
-//! atomic, and may be repeated. See docs/design/recovery.md.
+//! The recovery works on the tables of a stopped node, either between two runs of the node inside the daemon or
+//! without a daemon. The recovery is atomic, and may be repeated. See docs/design/recovery.md.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -87,7 +87,7 @@ pub struct Survivor<'a> {
     pub committed: Revision,
     /// The voters.
     pub voters: &'a BTreeSet<NodeId>,
-    /// The managers that remain members; the others are lost.
+    /// The managers that remain members. All other managers are lost.
     pub heard: &'a BTreeSet<NodeId>,
     /// Time since a leader was last heard.
     pub silent_ms: Option<u64>,

@@ -20,7 +20,7 @@ use crate::recovery::order::Order;
 use crate::recovery::quarantine;
 use crate::recovery::recover::Survivor;
 
-/// Time for sending the answer to the user before the node restarts.
+/// Time allowed for sending the response to the user before the node restarts.
 const ANSWER_TIME: Duration = Duration::from_millis(200);
 
 fn unfit(reason: impl Into<String>) -> ProposeError {

@@ -1,5 +1,5 @@
-//! Decides whether this process is an old incarnation of its node. Peers may report that it is, but some of those
-//! peers may have a different history.
+//! Decides whether this process is an old incarnation of its node. Peers may report a newer incarnation, but such
+//! a report is unreliable if the peer has a different history.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ pub(super) enum History {
     Other,
 }
 
-/// The reasons why peers consider this process an old incarnation of its node. A peer whose log conflicts with
-/// this one may know a copy of the node instead, so the majority of the voters decides.
+/// The reasons why peers consider this process an old incarnation of its node. If a peer's log conflicts with the
+/// local log, the peer may be reporting on a copy of this node. In that case, the majority of the voters decides.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
     reason: Option<String>,
@@ -42,13 +42,13 @@ impl Doubts {
         }
     }
 
-    /// The reason, if this is an old incarnation.
+    /// The reason, if this process is confirmed to be an old incarnation.
     pub(super) fn confirmed(&self, voters: &BTreeSet<NodeId>) -> Option<&str> {
         self.reason.as_deref().filter(|_| self.is_certain || self.most_differ(voters))
     }
 
-    /// Whether the doubts are dispelled: no peer has raised one, or most voters have the same log as this node,
-    /// `me`.
+    /// Whether the doubts are dispelled: either no peer has raised a doubt, or most voters have the same log as
+    /// this node, `me`.
     pub(super) fn refuted(&self, me: NodeId, voters: &BTreeSet<NodeId>) -> bool {
         self.reason.is_none() || self.most_agree(me, voters)
     }

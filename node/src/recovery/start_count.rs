@@ -1,7 +1,7 @@
-//! Counts the starts of a node. The number only increases, and is durable before another node sees it.
+//! Counts the starts of a node. The number only increases, and is stored durably before any other node sees it.
 //!
-//! The count exposes old copies of a data directory: a copy starts with a number that the others have already
-//! seen. [`crate::recovery::incarnation`] compares the numbers.
+//! The count exposes old copies of a data directory, because a copy starts with a number that the other nodes have
+//! already seen. [`crate::recovery::incarnation`] compares the numbers.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ pub fn last(dir: &Path) -> Result<u64, ConfigError> {
 /// Allocates the number of this start and stores it durably. Blocks on the disk.
 ///
 /// # Errors
-/// See [`ConfigError`]. A file whose number is not a count is damaged.
+/// See [`ConfigError`]. The file counts as damaged if its number is too high to be a count of starts.
 pub(crate) fn draw(dir: &Path) -> Result<u64, ConfigError> {
     let last = last(dir)?;
     let boot = last.checked_add(1).and_then(counted).ok_or_else(|| ConfigError::Malformed {
@@ -49,7 +49,7 @@ pub(crate) fn pass(dir: &Path, known: u64) -> Result<(), ConfigError> {
     }
 }
 
-/// `boot`, if it is a count.
+/// Returns `boot` if it is a count of starts, and `None` if it is a random value from an old version.
 pub(crate) fn counted(boot: u64) -> Option<u64> {
     (boot < COUNTED).then_some(boot)
 }

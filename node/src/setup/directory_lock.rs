@@ -13,12 +13,12 @@ use rustix::fs::{FlockOperation, flock};
 use crate::config::CONFIG_FILE;
 use crate::setup::error::SetupError;
 
-/// Mode of a directory that is created here: it will contain keys.
+/// Mode of a newly created data directory. Only the owner has access, because the directory will contain keys.
 const MODE: u32 = 0o700;
-/// Marks a directory that is being prepared. A directory with this mark but no node was left by a process that was
-/// killed, so its content can be removed.
+/// The marker file of a directory that is being prepared. If a directory has this mark but no node, the preparing
+/// process was killed, so the directory's content can be removed.
 const PREPARING: &str = ".swarm-preparing";
-/// Name of the daemon's log in a data directory. It may be created before anything else.
+/// Name of the daemon's log in a data directory. The log may exist before the directory is prepared.
 pub const DAEMON_LOG: &str = "daemon.log";
 /// A directory that the file system itself keeps at the root of a partition. It is ignored, and never removed.
 pub const LOST_AND_FOUND: &str = "lost+found";
@@ -70,7 +70,7 @@ impl LockedDirectory {
         }
         let lock = Lock(lock);
         // The previous holder of the lock may have removed the locked directory, so the path may now name a
-        // different one.
+        // different directory.
         match (fs::metadata(dir), lock.0.metadata()) {
             (Ok(now), Ok(locked)) if (now.dev(), now.ino()) == (locked.dev(), locked.ino()) => {}
             (Ok(_), Ok(_)) | (Err(_), _) | (_, Err(_)) => return Err(busy()),
@@ -110,7 +110,7 @@ impl LockedDirectory {
         &self.dir
     }
 
-    /// The preparation is complete: the directory stays.
+    /// Keeps the directory, because the preparation is complete.
     pub(crate) fn keep(mut self) {
         self.kept = true;
         // The mark is ignored in a directory that holds a node, so a failure to remove it is harmless.
@@ -118,7 +118,7 @@ impl LockedDirectory {
     }
 }
 
-/// Creates `dir`, accessible for its owner only; `false` if it existed.
+/// Creates `dir`, accessible only to its owner. Returns `false` if `dir` already existed.
 fn make(dir: &Path) -> io::Result<bool> {
     if let Some(parent) = dir.parent() {
         fs::create_dir_all(parent)?;
@@ -135,7 +135,8 @@ impl Drop for LockedDirectory {
         if self.kept {
             return;
         }
-        // Remove only files that were written here: at the start, the directory contained at most a log.
+        // Remove only the files that the preparation wrote. Before the preparation, the directory contained at
+        // most the daemon's log.
         let removed = if self.made {
             fs::remove_dir_all(&self.dir)
         } else {
@@ -191,7 +192,7 @@ mod tests {
     #[test]
     fn a_tree_of_any_depth_is_cleared() {
         use rustix::fs::{CWD, Mode, OFlags, mkdirat, openat};
-        // Many disks need milliseconds for each directory that is removed.
+        // Prefer a directory in memory, because many disks need milliseconds to remove each directory.
         let memory = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir());
         let home = memory.expect("temp dir");
         let open = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -201,7 +202,7 @@ mod tests {
             here = openat(&here, "d", open, Mode::empty()).expect("opened");
         }
         drop(here);
-        // A recursive removal needs more stack than this.
+        // This stack is too small for a recursive removal.
         let (small, dir) =
             (std::thread::Builder::new().stack_size(128 << 10), home.path().to_owned());
         let cleared = small.spawn(move || clear(&dir)).expect("started").join().expect("no panic");

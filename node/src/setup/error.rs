@@ -9,7 +9,7 @@ use swarm_model::spec_error::SpecError;
 use crate::config::ConfigError;
 use crate::membership::keys::KeyError;
 
-/// Why a directory was not prepared. It is unchanged.
+/// Why a directory was not prepared. The directory is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The directory contains a node.

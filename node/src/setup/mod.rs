@@ -1,4 +1,5 @@
-//! Prepares a data directory: for the first node of a new cluster, or for a new node of an existing one.
+//! Prepares a data directory, either for the first node of a new cluster or for a node that joins an existing
+//! cluster.
 //!
 //! No daemon is started. If the preparation fails, the directory is unchanged.
 
@@ -58,7 +59,7 @@ pub struct InitOptions {
     pub spec: ClusterSpec,
     /// The node's labels for placement.
     pub labels: BTreeMap<String, String>,
-    /// The labels that the node declares itself, and its resources besides CPU and memory.
+    /// The labels that the node declares itself, and the node's resources other than CPU and memory.
     pub offers: Offers,
 }
 
@@ -79,7 +80,7 @@ pub struct JoinOptions {
     pub managers: Vec<SocketAddr>,
     /// The node's labels for placement; only for managers.
     pub labels: BTreeMap<String, String>,
-    /// The labels that the node declares itself, and its resources besides CPU and memory.
+    /// The labels that the node declares itself, and the node's resources other than CPU and memory.
     pub offers: Offers,
 }
 
@@ -174,10 +175,10 @@ async fn ask_and_prepare(
     Ok(prepared)
 }
 
-/// Writes everything into `dir` for the node in `grant`. Blocks on the disk.
+/// Writes all files of the node in `grant` into `dir`. Blocks on the disk.
 ///
 /// # Errors
-/// See [`SetupError`]; a part may have been written.
+/// See [`SetupError`]. Some of the files may have been written.
 pub fn furnish(
     dir: &Path,
     key: NodeKey,
@@ -224,8 +225,9 @@ async fn ask(
     frame::decode(&answer.await?).map_err(|error| SetupError::Answer(error.to_string()))
 }
 
-/// Calls managers until one gives a final answer. The reported leader is asked first. The other managers are asked
-/// next, because that leader may be gone. Repeating the request is safe, because the request id stays the same.
+/// Calls managers until a manager gives a final response. The reported leader is asked first. The other managers
+/// are asked next, because that leader may be gone. Repeating the request is safe, because the request id stays
+/// the same.
 async fn ask_all(
     managers: &[SocketAddr],
     mut call: impl AsyncFnMut(Vec<SocketAddr>, Duration) -> Result<Bytes, swarm_net::Error>,
@@ -250,8 +252,8 @@ async fn ask_all(
             leader = Some(addr);
             named = leader;
         }
-        // Do not start a round that is too short to get an answer: its timeout would replace the managers' earlier
-        // answers in the error.
+        // Do not start a round that is too short to get a response. The final error would then report that round's
+        // timeout instead of the managers' earlier responses.
         if began.elapsed() + ASK_AGAIN + SHORTEST_ROUND >= JOIN_PATIENCE {
             return Err(in_vain(error, named).into());
         }
@@ -292,9 +294,9 @@ fn next_step(error: &swarm_net::Error, redirected: bool) -> Next {
             RefusalCode::Unavailable | RefusalCode::Busy => Next::Again,
             _ => Next::GiveUp,
         },
-        // The named leader may have failed since; others may know the next one.
+        // The named leader may have failed since. The other managers may know the next leader.
         swarm_net::Error::Unreachable { .. } if redirected => Next::Again,
-        // The request may have been executed: repeating it shows the result.
+        // The request may have been executed. A retry is safe, and returns the result.
         swarm_net::Error::NoAnswer { .. } => Next::Again,
         _ => Next::GiveUp,
     }

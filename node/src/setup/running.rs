@@ -24,12 +24,12 @@ enum Answer {
     Leads,
     /// Another node leads.
     Follows(SocketAddr),
-    /// It has no leader, or did not answer.
+    /// The manager has no leader, or did not respond.
     Nothing,
 }
 
-/// The leader of a cluster, if one of `managers` is the leader or names one. `known` are the CAs (DER) that may
-/// have signed the managers' certificates. The cluster may have replaced these CAs since.
+/// The leader of a cluster, if one of `managers` is the leader or names a leader. `known` are the CAs (DER) that
+/// may have signed the managers' certificates. The cluster may have replaced these CAs since.
 pub async fn leader(
     managers: &[SocketAddr],
     known: &[Vec<u8>],
@@ -56,8 +56,8 @@ pub async fn leader(
     if let Some(leader) = answers.iter().find_map(leads) {
         return Some(leader);
     }
-    // The named leader may not be in `managers`. It is asked, too, because a failed leader is still reported as
-    // the leader for a moment.
+    // A manager may name a leader that is not in `managers`. Ask that leader directly, because managers keep
+    // naming a failed leader for a moment.
     let named = answers.into_iter().filter_map(|(_, answer)| match answer {
         Answer::Follows(leader) => Some(leader),
         Answer::Leads | Answer::Nothing => None,

@@ -1,5 +1,5 @@
-//! Applying several declared objects in one request: all of them are changed or none, and a repetition changes
-//! nothing.
+//! Applying several declared objects in one request: either all objects change or none does, and repeating the
+//! request changes nothing.
 
 use serde_json::{Value, json};
 use swarm_node::api::Backend as _;
@@ -7,7 +7,7 @@ use swarm_node::api::Backend as _;
 use crate::Fixture;
 use crate::services::spec;
 
-/// The service `web` with this number of tasks, and the config `conf`, which it reads.
+/// The service `web` with `replicas` tasks, and the config `conf` that the service reads.
 fn shop(replicas: u32, content: &str) -> Value {
     let mut web = spec("web", json!({"Replicated": {"Replicas": replicas}}));
     web["TaskTemplate"]["Runtime"]["Process"]["Configs"] = json!([{"Name": "conf"}]);
@@ -201,7 +201,7 @@ async fn errors_name_the_object_and_the_field() {
     }
 }
 
-/// The service `web` and the secret `key`, which it reads.
+/// The service `web`, and the secret `key` that the service reads.
 fn vault(content: &str) -> Value {
     let mut web = spec("web", json!({"Replicated": {"Replicas": 1}}));
     web["TaskTemplate"]["Runtime"]["Process"]["Secrets"] = json!([{"Name": "key"}]);
@@ -229,7 +229,7 @@ async fn a_secret_is_compared_and_never_shown() {
         let text = answer.body.to_string();
         let contents = ["c3dvcmQ=", "Z29sZA==", "Data"];
         assert!(contents.iter().all(|content| !text.contains(content)), "{text}");
-        // Before the change, nobody knows the number of the new version.
+        // The number of the new version is not known before the change is applied.
         let made = &answer.body["Objects"][0]["Version"];
         let made = if made.is_null() { &json!("new") } else { made };
         assert_eq!(answer.body["Objects"][1]["Differences"][0]["To"][0]["Version"], *made);

@@ -111,7 +111,7 @@ impl Client {
         timeout(DEADLINE, sender.send_request(request)).await.unwrap().unwrap()
     }
 
-    /// Requests a session that is refused.
+    /// Requests a session, expecting a refusal.
     pub(crate) async fn upgrade(&self, target: &str, body: &Value) -> Reply {
         let request = Request::post(target).header("host", "swarm").header("connection", "upgrade");
         let request = request.header("upgrade", swarm_node::api::PROTOCOL);

@@ -1,4 +1,5 @@
-//! The daemon stops: no client waits for an answer that cannot come, and the daemon does not wait for its clients.
+//! Stopping the daemon: clients are not left waiting for a response that cannot come, and the daemon does not wait
+//! for its clients.
 
 use std::time::Duration;
 

@@ -80,7 +80,7 @@ pub(crate) struct Fake {
     pub(crate) facts_read: AtomicU64,
     /// Milliseconds since the epoch.
     clock: AtomicU64,
-    /// Empty until a test sets them.
+    /// The node's images; unset until a test sets them.
     pub(crate) images: OnceLock<NodeImages>,
 }
 
@@ -196,7 +196,7 @@ impl Fake {
         self.barred.subscribe().wait_for(|reads| *reads > 0).await.unwrap();
     }
 
-    /// Sets whether the others answer.
+    /// Sets whether the other nodes respond.
     pub(crate) fn set_quorum(&self, quorum: bool) {
         self.quorum.store(quorum, SeqCst);
     }
@@ -270,7 +270,7 @@ impl Fake {
         self.say(task, ObservedState::Failed, "", error);
     }
 
-    /// An agent's report with texts.
+    /// Applies an agent's status report that has a message and an error text.
     pub(crate) fn say(&self, task: TaskId, state: ObservedState, message: &str, error: &str) {
         let node = self.view().tasks.get(&task).unwrap().node.unwrap();
         let status = TaskStatus::new(state, self.now(), message);
@@ -355,8 +355,8 @@ impl Backend for Fake {
     }
 
     fn view(&self) -> Arc<View> {
-        // Asserts that the caller holds no lock on the view. A second read lock could deadlock with a writer that
-        // is waiting for the first.
+        // Asserts that the caller holds no lock on the view. Taking a second read lock could deadlock if a writer
+        // is waiting for the first lock.
         let (views, (done, is_done)) = (self.views.clone(), mpsc::channel());
         thread::spawn(move || {
             views.send_if_modified(|_view| false);

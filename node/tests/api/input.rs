@@ -1,4 +1,4 @@
-//! Invalid requests: each gets a specific answer, and the daemon continues.
+//! Invalid requests: each request gets a specific error, and the daemon keeps running.
 
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,4 +1,4 @@
-//! Logs: merged over nodes, followed, with gaps reported.
+//! Logs: merging the output of several nodes, following it, and reporting gaps.
 
 use serde_json::json;
 use swarm_model::slot::Slot;

@@ -1,5 +1,5 @@
-//! The API from its clients' perspective: real HTTP over a real Unix socket, in front of the real state machine
-//! without peers.
+//! The API from its clients' perspective. The tests use real HTTP over a real Unix socket, backed by the real
+//! state machine without peers.
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test ends with a panic")]
 
 mod apply;
@@ -45,7 +45,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// An API for `nodes` managers called n1, n2, …; n1 answers and leads.
+    /// An API for a cluster of `nodes` managers called n1, n2, …. n1 serves the API and is the leader.
     fn new(nodes: u128) -> Self {
         let home = tempfile::tempdir().unwrap();
         let socket = home.path().join(SOCKET_NAME);

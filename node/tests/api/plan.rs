@@ -1,4 +1,4 @@
-//! Plans: their content, that they change nothing, and changes that are only valid for the planned state.
+//! Plans: their content, their lack of side effects, and changes that are only valid for the planned state.
 
 use http::Method;
 use serde_json::{Value, json};

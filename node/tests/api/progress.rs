@@ -11,7 +11,7 @@ use crate::client::Lines;
 use crate::fake::node_id;
 use crate::services::spec;
 
-/// A cluster with the service `web`, and the version of its creation.
+/// A cluster with the service `web`. Also returns the version at which the service was created.
 async fn with_web(replicas: u32, restart: &str) -> (Fixture, String) {
     let it = Fixture::new(2);
     let mut web = spec("web", json!({"Replicated": {"Replicas": replicas}}));

@@ -1,4 +1,4 @@
-//! Lost quorum: reads are answered from the local replica and marked, writes fail with the reason.
+//! Lost quorum: reads are served from the local replica and marked as stale, and writes fail with the reason.
 
 use std::time::Duration;
 
@@ -116,7 +116,7 @@ async fn without_quorum_there_is_no_leader_and_silent_nodes_are_not_ready() {
     let explained = it.client.get("/v1/services/web/explain").await;
     let refusals = &explained.body["Nodes"][2]["Refusals"];
     assert_eq!(refusals, &json!(["not heard from"]), "{explained:?}");
-    // A stale read gives the same answer once the leader has been silent for long.
+    // A stale read gives the same result once the leader has been silent for a long time.
     let nodes = it.client.get("/v1/nodes?stale=true").await;
     assert_eq!(nodes.column("/Status/Reachability"), ["ready", "unknown", "unknown"]);
 }

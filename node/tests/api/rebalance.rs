@@ -1,4 +1,4 @@
-//! Rebalancing: which tasks would move, and that the moves are requested.
+//! Rebalancing: which tasks would move, and whether the moves are requested.
 
 use serde_json::json;
 use swarm_model::slot::Slot;

@@ -1,4 +1,4 @@
-//! Replacing one task, with and without the minimum of its service.
+//! Replacing one task, with and without a minimum number of tasks for the service.
 
 use serde_json::json;
 use swarm_model::slot::Slot;

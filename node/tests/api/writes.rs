@@ -44,7 +44,7 @@ async fn the_warning_for_an_updated_config_lists_its_services() {
     let it = Fixture::new(1);
     let made = it.client.post("/v1/configs/create", &config("site", "aGk=")).await;
     for (name, on_change) in [("api", "none"), ("shop", "restart"), ("web", "none")] {
-        // Version 0 is the newest one.
+        // Version 0 stands for the newest version.
         let file = json!({"ConfigID": made.body["ID"], "Name": "site", "Target": "site",
             "Uid": null, "Gid": null, "Mode": 0o444, "Version": 0});
         let mut spec = crate::services::spec(name, json!({"Global": {}}));

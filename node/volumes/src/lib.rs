@@ -1,5 +1,5 @@
-//! The named volumes of one node: each is a directory that is created on first use. Their files can be exported
-//! and imported as tar archives.
+//! The named volumes of one node. Each volume is a directory that is created on first use. A volume's files can be
+//! exported and imported as a tar archive.
 //!
 //! Other crates decide which tasks use a volume, and when it is removed. Calls block on the disk.
 

@@ -21,7 +21,8 @@ use crate::error::{Error, plain};
 const BLOCK: usize = 512;
 /// Bytes that are read at once.
 const BUFFER: usize = 256 << 10;
-/// How a file is opened to find out its type. With these flags, opening has no effect on devices and pipes.
+/// The flags for opening a file only to find out its type. With these flags, opening has no side effects on
+/// devices and pipes.
 const FIND: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 /// The longest name that fits into a header.
 const NAME_MAX: usize = 100;
@@ -53,7 +54,8 @@ type Records = Vec<(Vec<u8>, Vec<u8>)>;
 
 struct Packer<W> {
     out: W,
-    /// Files with several hard links, by device and inode number, each with the name under which it was packed.
+    /// The files with several hard links, keyed by device and inode number. The value is the name that the file
+    /// was packed under.
     links: BTreeMap<(u64, u64), PathBuf>,
     left_out: LeftOut,
     buffer: Vec<u8>,
@@ -133,8 +135,8 @@ impl<W: Write> Packer<W> {
         let about = fstat(&found).map_err(Error::errno("look at", name))?;
         let special = match FileType::from_raw_mode(about.st_mode) {
             kind @ (FileType::RegularFile | FileType::Directory) => {
-                // By now a program may have replaced this file with a device, and merely opening some devices
-                // reboots the machine. The file is therefore opened through its descriptor, not by its name.
+                // Reopen the file through its descriptor, not by its name. By now a program may have replaced the
+                // file with a device, and merely opening some devices reboots the machine.
                 let path = format!("/proc/self/fd/{}", found.as_raw_fd());
                 let flags = OFlags::RDONLY | OFlags::CLOEXEC;
                 let file = openat(CWD, path, flags, Mode::empty()).map_err(failed)?;
@@ -199,7 +201,8 @@ impl<W: Write> Packer<W> {
             self.content(&mut file, (0, size), name)?;
             return self.pad(size);
         };
-        // Use version 1.0 of GNU tar's sparse format, in which the content begins with the list of its parts.
+        // Use version 1.0 of GNU tar's sparse format. In that format, the member's content begins with a list of
+        // the file's data extents.
         let mut list = format!("{}\n", extents.parts.len());
         for (offset, length) in &extents.parts {
             list.push_str(&format!("{offset}\n{length}\n"));
@@ -248,8 +251,8 @@ impl<W: Write> Packer<W> {
         self.out.write_all(&[0; BLOCK][..padding]).map_err(Error::Unread)
     }
 
-    /// Writes the header of a member. An extended header comes first if there are `records`, or names that are too
-    /// long.
+    /// Writes the header of an archive member. An extended header is written first if there are `records`, or if a
+    /// name is too long.
     fn head(&mut self, entry: &Entry<'_>, mut records: Records) -> Result<(), Error> {
         let mut name = entry.name.as_os_str().as_bytes().to_vec();
         if entry.kind == EntryType::Directory {
@@ -325,8 +328,8 @@ fn attributes(file: impl AsFd, about: &Stat, name: &Path) -> Result<Records, Err
     Ok(attributes.xattrs().iter().map(own).collect())
 }
 
-/// The parts of a sparse file that contain data. `None` if the file system cannot report them, or if there are too
-/// many.
+/// The parts of a sparse file that contain data. `None` if the file system cannot report the parts, or if there
+/// are too many parts.
 fn extents(file: &File, size: u64) -> Option<Extents> {
     use rustix::fs::SeekFrom::{Data, Hole};
     let (mut parts, mut at) = (Vec::new(), 0);

@@ -25,7 +25,7 @@ use crate::pack::{LeftOut, pack};
 const DIR: &str = "volumes";
 /// The part of a volume's directory that containers mount.
 const DATA: &str = "data";
-/// An empty file. If it exists, the volume is never filled from an image again.
+/// An empty marker file. If the file exists, the volume is never filled from an image again.
 const FILLED: &str = "filled";
 /// A file with the volume's name, for people who look into the directory.
 const ABOUT: &str = "volume.json";
@@ -60,7 +60,7 @@ pub struct Unused {
 pub struct Directory {
     /// The directory that containers mount.
     pub path: PathBuf,
-    /// Whether the image's files were copied into it, or an archive was imported.
+    /// Whether the image's files were copied into the directory, or an archive was imported.
     pub is_filled: bool,
 }
 
@@ -137,14 +137,14 @@ impl Volumes {
         Ok(ids)
     }
 
-    /// The directory of a volume, if it has one here.
+    /// The directory of a volume, if the directory exists on this node.
     pub fn find(&self, id: ObjectId) -> Option<Directory> {
         let path = self.own(id).join(DATA);
         let is_filled = self.own(id).join(FILLED).exists();
         path.is_dir().then_some(Directory { path, is_filled })
     }
 
-    /// The directory of a volume. It is made if this node has none.
+    /// The directory of a volume. Creates the directory if it does not exist on this node.
     ///
     /// # Errors
     /// When the disk fails.
@@ -162,7 +162,7 @@ impl Volumes {
     /// Makes a volume's directory under a temporary name.
     fn begin(&self, prefix: &str, id: ObjectId, name: &str) -> Result<PathBuf, Error> {
         let new = self.nameless(prefix, id);
-        // The directory exists if [`Volumes::clean`] could not remove it.
+        // A directory with this name may be left over, if [`Volumes::clean`] could not remove it.
         swarm_runtime::remove_tree(&new).map_err(Error::io("remove", &new))?;
         let make = |path: &Path, mode| DirBuilder::new().mode(mode).recursive(true).create(path);
         // Volumes may contain set-user-ID programs, so other users must not get into the directory.
@@ -205,11 +205,12 @@ impl Volumes {
         self.sweep(id)
     }
 
-    /// Deletes this node's data of a volume that stays in the cluster. With `entry`, it only deletes that entry of
+    /// Deletes this node's data for a volume that stays in the cluster. With `entry`, deletes only that entry of
     /// the volume's top directory.
     ///
     /// # Errors
-    /// When a task got the volume since `before`; nothing is deleted then. Also when the disk fails.
+    /// When a task has started to use the volume since `before`; nothing is deleted in that case. Also when the
+    /// disk fails.
     pub fn delete(&self, before: Unused, name: &str, entry: Option<&str>) -> Result<(), Error> {
         let (id, own) = (before.id, self.own(before.id));
         let path = entry.map_or_else(|| own.clone(), |entry| own.join(DATA).join(entry));
@@ -219,7 +220,7 @@ impl Volumes {
                 return Err(Error::Mounted { name: name.to_owned() });
             }
             // The data must not reappear after a power cut, because the cluster no longer records that this node
-            // has data of the volume.
+            // holds data for the volume.
             let sync = || File::open(path.parent().unwrap_or(&self.dir))?.sync_all();
             // The entry may be a file or a link, but [`Volumes::sweep`] only deletes directories. The entry is
             // therefore moved into a new directory.
@@ -246,7 +247,7 @@ impl Volumes {
         }
     }
 
-    /// Deletes the discarded directories of a volume, including those that earlier calls could not delete.
+    /// Deletes the discarded directories of a volume, including directories that earlier calls could not delete.
     fn sweep(&self, id: ObjectId) -> Result<(), Error> {
         let gone = format!("{GONE}{id}-");
         for name in self.names()?.into_iter().filter(|name| name.starts_with(&gone)) {
@@ -259,8 +260,8 @@ impl Volumes {
     /// Writes all files of a volume as a tar archive.
     ///
     /// # Errors
-    /// When the volume has no data here or only a part of the image's files, when a file cannot be read, or when
-    /// `out` fails.
+    /// When the volume has no data on this node, when it was only partly filled from its image, when a file cannot
+    /// be read, or when writing to `out` fails.
     pub fn export(&self, id: ObjectId, name: &str, out: impl Write) -> Result<LeftOut, Error> {
         let none = || Error::NoData { name: name.to_owned() };
         let path = self.find(id).ok_or_else(none)?.path;
@@ -280,8 +281,8 @@ impl Volumes {
     /// Makes a volume from a tar archive, which may be compressed with gzip or zstd.
     ///
     /// # Errors
-    /// When the volume has data here, when a task got the volume since `before`, or when the archive cannot be
-    /// unpacked completely. The volume is unchanged in these cases.
+    /// When the volume already has data on this node, when a task has started to use the volume since `before`, or
+    /// when the archive cannot be unpacked completely. The volume is unchanged in these cases.
     pub fn import(
         &self,
         before: Unused,
@@ -295,8 +296,8 @@ impl Volumes {
             if given.get(&id).copied().unwrap_or_default() != before.given {
                 return Err(Error::InUse { name: name.to_owned() });
             }
-            // If the volume's directory exists, it is empty and was left by an earlier task. It is removed here,
-            // so if the check below finds a directory again, a new task has created it.
+            // If the volume's directory exists, it is an empty leftover of an earlier task. Remove the directory
+            // now. If the check below finds a directory again, a new task must have created it.
             self.discard(id)?;
         }
         self.sweep(id)?;

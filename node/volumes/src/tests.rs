@@ -1,4 +1,4 @@
-//! Volumes on a real disk, and copies of them on other nodes, made from archives.
+//! Tests of volumes on a real disk, and of copying volumes to other nodes through archives.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write as _};
@@ -48,7 +48,7 @@ fn a_volume_is_made_once_and_removed_with_its_files() {
     assert!(Volumes::new(home.path()).find(A).unwrap().is_filled);
     assert_eq!(fs::read_to_string(made.path.join("file")).unwrap(), "kept");
 
-    // A crash while volumes are made, imported and removed leaves such directories.
+    // Directories like these are left behind by a crash while volumes are created, imported or removed.
     for name in ["new-x", "import-x", "gone-x"] {
         fs::create_dir_all(home.path().join("volumes").join(name).join("data/deep")).unwrap();
     }
@@ -161,7 +161,7 @@ fn a_refused_archive_leaves_no_files() {
     assert_eq!(fs::read_to_string(volumes.find(A).unwrap().path.join("a")).unwrap(), "text");
 }
 
-/// An archive that calls a function when its import begins to read it.
+/// An archive that calls a function when the import starts reading.
 struct Meanwhile<'a, F>(Option<F>, &'a [u8]);
 
 impl<F: FnOnce()> Read for Meanwhile<'_, F> {

@@ -1,6 +1,7 @@
-//! Replaces the `base2histogram` crate, with which openraft counts batch sizes. The published crate fills lookup
-//! tables for sixteen precisions at its first use: 25 MB, too much for a small board. This crate has the part of
-//! the interface that openraft uses, and computes buckets instead of looking them up.
+//! Replaces the `base2histogram` crate, which openraft uses to count batch sizes. On first use, the published
+//! crate fills lookup tables for sixteen precisions. The tables take 25 MB, which is too much for a small board.
+//! This crate provides only the part of the interface that openraft uses, and computes buckets instead of looking
+//! them up.
 
 mod chart;
 
@@ -19,7 +20,7 @@ const BUCKETS: usize = 252;
 /// Counts values in buckets that widen with the value. `T` is unused.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
-    /// Allocated with the first value.
+    /// The count of each bucket. Allocated when the first value is recorded.
     counts: Vec<u64>,
     total: u64,
     slots: PhantomData<T>,

@@ -1,5 +1,5 @@
-//! openraft's log on the tables. Records can be read as soon as they are appended. A separate thread makes them
-//! durable in batches, and only then reports them as written.
+//! openraft's log, stored in the tables. Records can be read as soon as they are appended. A separate thread syncs
+//! the records in batches, and reports them as written only after the sync.
 
 mod writer;
 
@@ -107,7 +107,7 @@ impl Reader {
         self.log.first_index()
     }
 
-    /// The log id at `index`, if that record is here or was the last one to be purged.
+    /// The log id at `index`, if that record is in this log or is the most recently purged record.
     pub(crate) fn id_at(&self, index: u64) -> io::Result<Option<LogId>> {
         if let Some(purged) = self.log.purged().filter(|purged| purged.index == index) {
             return Ok(Some(log_id(purged)));
@@ -237,7 +237,8 @@ impl RaftLogStorage<Types> for LogStore {
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let Some(bytes) = self.meta.committed()? else { return Ok(None) };
         let committed = decode::<LogAt>(&bytes)?;
-        // The log ends before this position only if it is damaged, and damage is detected when the log is opened.
+        // There is no need to check that the log reaches this position. Only a damaged log ends earlier, and
+        // damage is detected when the log is opened.
         self.agreed = committed.index.saturating_add(1);
         Ok(Some(committed.into()))
     }
@@ -248,7 +249,8 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records: Vec<_> = entries.into_iter().map(|entry| record(&entry)).collect();
-        // A write into the page cache is cheaper than a switch to another thread.
+        // Append on the calling thread, because a write into the page cache is cheaper than a switch to another
+        // thread.
         while let Err(error) = self.append_now(&records) {
             if !is_full(&error) {
                 return Err(error);

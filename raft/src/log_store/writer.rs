@@ -1,8 +1,8 @@
 //! The sync thread: takes all waiting jobs, syncs once, and notifies their callers.
 //!
-//! Votes and records pass through one queue, so that a vote is never on disk before the records that were appended
-//! before it. In simulations a task on the paused clock replaces the thread, so that a crash can also occur
-//! between a write and its sync.
+//! Votes and records pass through one queue, so that a vote never reaches the disk ahead of earlier records. In
+//! simulations, a task on the paused clock replaces the thread, so that a simulated crash can also occur between a
+//! write and its sync.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
@@ -24,20 +24,20 @@ use crate::types::Types;
 const QUEUE: usize = 1024;
 /// Interval at which the core checks whether a full queue has room again.
 const FULL_RETRY: Duration = Duration::from_millis(1);
-/// Idle time after which the high-water mark is saved, which needs an additional sync.
+/// Idle time after which the log's high-water mark is saved. Saving the mark needs an additional sync.
 const QUIET: Duration = Duration::from_secs(1);
-/// Idle time after which the commit position is written, without a sync. By then, the other nodes have
-/// acknowledged the newest records. A node that is killed soon after it answered a client therefore still knows
-/// that the client's command was committed.
+/// Idle time after which the commit position is written, without a sync. This time is long enough for the other
+/// nodes to acknowledge the newest records. If the node is killed soon after responding to a client, it therefore
+/// still knows at its next start that the client's command was committed.
 const ANSWERED: Duration = Duration::from_millis(20);
-/// Batches after which the commit position is written even without idle time.
+/// Number of batches after which the commit position is written, even if the disk was never idle.
 const BATCHES: u32 = 64;
 /// The high-water mark and the commit position are saved after this time even if the disk is never idle. After a
 /// power cut, the node therefore still knows what had been committed earlier.
 const BUSY: Duration = Duration::from_secs(5);
 
-/// Duration of a simulated sync. It is longer than a round trip. If a bug let a majority acknowledge records
-/// before syncing them, a simulated power cut could then expose that bug.
+/// Duration of a simulated sync. The sync takes longer than a round trip, so that a simulated power cut can expose
+/// a bug that acknowledges records before they are synced.
 const SIMULATED_SYNC: Duration = Duration::from_millis(8);
 
 pub(super) enum Job {
@@ -47,7 +47,7 @@ pub(super) enum Job {
 
 /// Makes the log and the vote durable.
 pub(super) enum Writer {
-    /// A thread, which ends when this value is dropped.
+    /// A thread, which exits when this value is dropped.
     Thread(SyncSender<Job>),
     /// A task, which ends when this value is dropped. The group owns the task.
     Task(mpsc::Sender<Job>, #[expect(dead_code, reason = "owns the task")] TaskGroup),
@@ -57,7 +57,7 @@ pub(super) enum Writer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Postponed {
     Nothing,
-    /// The commit position, then the high-water mark.
+    /// The commit position is written next, and the high-water mark after that.
     Note,
     /// The high-water mark.
     Mark,
@@ -127,7 +127,7 @@ impl Writer {
         }
     }
 
-    /// Returns once the vote, and everything appended before it, is durable.
+    /// Returns once the vote and all previously appended records are durable.
     pub(super) async fn save_vote(&self, vote: Bytes) -> io::Result<()> {
         let (tell, told) = oneshot::channel();
         match self {

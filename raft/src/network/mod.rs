@@ -35,8 +35,8 @@ use call::unreachable;
 pub(crate) use call::{OPEN_DEADLINE, within};
 pub(crate) use snapshot::{INSTALL_DEADLINE, pour};
 
-/// The delays before retrying a peer that did not answer. They are short, so that a returning peer catches up at
-/// once.
+/// The delays before retrying a peer that did not answer. The delays are short, so that a returning peer catches
+/// up at once.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(200)];
 
 /// Makes clients for members.

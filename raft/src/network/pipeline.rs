@@ -1,4 +1,5 @@
-//! Sends records to one follower over one stream. Requests go out while answers come in, both in order.
+//! Sends records to one follower over one stream. Requests are pipelined: they are sent without waiting for
+//! earlier responses, and the responses arrive in the same order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -83,7 +84,7 @@ impl Answers {
                 }
                 Ok(Ok(None)) => return Ok(None),
                 Ok(Err(error)) => return Err(error),
-                // No request was pending when the wait began: an idle stream may be silent.
+                // The timeout is not an error, because no request was pending when the wait began.
                 Err(_elapsed) if sent_before == self.answered => {}
                 Err(_elapsed) => return Err(CallError::DeadlineExceeded),
             }

@@ -1,4 +1,5 @@
-//! Sends a snapshot to one follower: a hello with length and checksum, chunks, then the follower's answer.
+//! Sends a snapshot to one follower. The leader sends a hello with the length and checksum, then sends the chunks,
+//! and finally waits for the follower's response.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::{OPEN_DEADLINE, within};
 use crate::types::{Snapshot, Types, Vote};
 use crate::wire::{SnapshotAnswer, SnapshotHello};
 
-/// The size of one chunk in bytes. It is small enough not to delay the records on the same connection.
+/// The size of one chunk in bytes. Chunks are small enough not to delay the records on the same connection.
 pub(crate) const CHUNK: usize = 256 * 1024;
 /// How long one chunk may wait for a slow link.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Makes the outline of this replica's log, and asks other nodes for theirs.
+//! Builds the outline of this replica's log, and asks other nodes for their outlines.
 
 use std::io;
 use std::sync::Arc;
@@ -40,13 +40,13 @@ pub(crate) struct Ask {
 /// Another node's answer about its replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutlineAnswer {
-    /// The outline of its log.
+    /// The outline of the node's log.
     pub outline: Outline,
     /// Whether the answering node is the leader, and has a majority even without the asking node.
     pub leads: bool,
 }
 
-/// This replica's records, to be compared with those of others. Clones share them.
+/// This replica's records, for comparison with other replicas. Clones share the records.
 #[derive(Clone)]
 pub(crate) struct Records {
     raft: Raft,
@@ -72,7 +72,8 @@ impl Records {
 
     /// See [`crate::Consensus::outline`].
     pub(crate) async fn outline(&self, ends: &[u64]) -> Result<Outline, Error> {
-        // Read the status first: the log then contains everything that the status reports as committed.
+        // Read the status before the log, so that the log contains everything that the status reports as
+        // committed.
         let status = Status::read(&self.raft.metrics().borrow_watched());
         // Ignore the purged range. Records that a snapshot replaced may still be in the log, and may never have
         // been committed.
@@ -134,7 +135,7 @@ impl Records {
         self.raft.metrics().borrow_watched().current_term
     }
 
-    /// The term of the record at `index`, if the record is here or was the last one to be purged.
+    /// The term of the record at `index`, if that record is in this log or is the most recently purged record.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         let end = index.checked_add(1)?;
         let digests = self.archive.digests(&[end]).ok()?;

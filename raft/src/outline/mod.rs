@@ -2,8 +2,8 @@
 //! different histories, even if the terms and indexes are equal.
 //!
 //! Two clones of a cluster commit records independently. Raft treats records of the same term and index as equal.
-//! If a disk from one clone ends up in the other clone, only the content of the records reveals the mix-up. The
-//! node decides how to react.
+//! If a disk from one clone ends up in the other clone, only the content of the records reveals the mix-up. This
+//! module only detects the mix-up; the node decides how to react.
 
 mod exchange;
 
@@ -31,14 +31,15 @@ pub struct Outline {
     /// Whether the replica was elected leader in `term`. If so, it has every record that was committed before its
     /// election.
     elected: bool,
-    /// For some indexes: the term of the record before the index, and the digest of the log up to that index.
+    /// The sampled log positions. For each sampled index: the term of the preceding record, and the digest of the
+    /// log up to that index.
     places: BTreeMap<u64, (u64, u64)>,
     /// The marks in the replica's state; `None` if there are none.
     #[serde(default)]
     marks: Option<Marks>,
 }
 
-/// The lineage marks in a state. They distinguish histories when the logs have no position in common.
+/// The lineage marks in a state. The marks distinguish histories when the logs have no position in common.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Marks {
     revision: Revision,
@@ -63,7 +64,7 @@ impl Marks {
 pub enum Relation {
     /// The two logs have no position in common, so they cannot be compared.
     Unknown,
-    /// The logs are equal up to this index. After it, one log ends or has uncommitted records.
+    /// The logs are equal up to this index. After this index, one log ends or has uncommitted records.
     Same(u64),
     /// The logs belong to different histories: Raft never produces two such logs.
     Diverged(Divergence),
@@ -72,8 +73,8 @@ pub enum Relation {
 /// The position at which two histories diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Divergence {
-    /// Records below this index are the same in both logs, except for any that can no longer be compared because
-    /// they were purged.
+    /// Records below this index are the same in both logs, as far as is known. Purged records can no longer be
+    /// compared.
     pub same: u64,
     /// The first record that differs is between `same` and this index.
     pub differ: u64,
@@ -102,7 +103,8 @@ impl Outline {
         self.places.keys().copied().collect()
     }
 
-    /// The positions in this outline that the outlines of other logs are unlikely to include.
+    /// The first, the last and the commit position of this outline. The outlines of other logs are unlikely to
+    /// include these positions unless asked for them.
     pub fn bounds(&self) -> Vec<u64> {
         let (first, last) = (self.places.keys().next(), self.places.keys().next_back());
         first.into_iter().chain(last).copied().chain([self.agreed]).collect()
@@ -110,7 +112,7 @@ impl Outline {
 
     /// Whether this replica's history rules out a record of `term` before index `end`.
     ///
-    /// The records before `agreed` were committed no later than this replica's term. Every leader of a later term
+    /// The records before `agreed` were committed in this replica's term or earlier. Every leader of a later term
     /// had these records and replaced none of them, so no record before `agreed` can have a later term.
     fn excludes(&self, end: u64, term: u64) -> bool {
         end <= self.agreed && term > self.term
@@ -125,8 +127,8 @@ impl Outline {
         self.places.iter().any(differs)
     }
 
-    /// The position at which this replica has a record that it knows to be committed, while the other log has a
-    /// record of a different term.
+    /// Finds a position where this replica has a committed record and the other log has a record of a different
+    /// term.
     ///
     /// Every committed record is on a majority of the voters. If a majority has a different record at that
     /// position, this log belongs to another history.
@@ -144,7 +146,8 @@ impl Outline {
         None
     }
 
-    /// Compares two logs at the positions that both outlines have, and the marks in the states.
+    /// Compares two logs at the positions that both outlines have. Also compares the lineage marks of the two
+    /// states.
     pub fn relate(&self, other: &Self) -> Relation {
         let common = self.places.iter().filter_map(|(end, mine)| {
             let theirs = other.places.get(end)?;
@@ -161,8 +164,9 @@ impl Outline {
             let first = (end.saturating_sub(1), mine.1, theirs.1);
             let (from, my_base, their_base) = same.unwrap_or(first);
             let alike = mine.1.wrapping_sub(my_base) == theirs.1.wrapping_sub(their_base);
-            // In one history, a term and an index identify a record and the whole log before it. Different terms
-            // are a conflict that Raft resolves, unless both records are committed.
+            // Within one history, a term and an index identify a record and the whole log before that record.
+            // Equal terms with different content therefore prove a divergence. Different terms are an ordinary
+            // conflict that Raft resolves, unless both records are committed.
             let excluded = self.excludes(end, theirs.0) || other.excludes(end, mine.0);
             if mine.0 == theirs.0 && alike {
                 same = Some((end, mine.1, theirs.1));
@@ -220,7 +224,7 @@ mod tests {
             (u64::from(term - b'0'), *content)
         });
         let mut outline = Outline { agreed, ..Outline::of_records(records) };
-        // The sums begin at the first record of the log.
+        // The digests are summed from the first record that is still in the log.
         let (_, base) = outline.places[&from];
         outline.places.retain(|end, _| *end >= from);
         outline.places.values_mut().for_each(|(_, sum)| *sum -= base);
@@ -287,7 +291,8 @@ mod tests {
         check(("1a 1x 1c 1x", 2), ("1a 1b 1c 1d 1e", 0), diverged(3, 4));
         check(("1a 1b 2c 2d", 3), ("1a 1b 1c 1d 1e", 1), diverged(2, 3));
         check(("1a 1b", 0), ("1a 1b 1c 1d 1e", 4), Relation::Unknown);
-        // A record of a later term cannot be at a position that the other log has committed.
+        // If one log has committed a position, the other log cannot have a record of a later term at that
+        // position.
         check(("1a 2b", 0), ("1a 1b 1c 1d 1e", 4), diverged(1, 2));
     }
 

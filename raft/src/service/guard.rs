@@ -1,8 +1,8 @@
-//! Rejects data that contradicts the records that are committed here. A leader can lack a committed record for two
-//! reasons: it was elected by replicas that were restored from old copies, or it belongs to another history.
+//! Rejects data that contradicts locally committed records. A leader can lack a committed record for two reasons:
+//! it was elected by replicas that were restored from old copies, or it belongs to another history.
 //!
-//! openraft does not check for such contradictions: it accepts any record that has the index of a committed
-//! record. The node decides what to do about such a leader.
+//! openraft does not check for such contradictions: it accepts any incoming record at the index of a committed
+//! record. This module only rejects the data; the node decides what to do about such a leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,14 +15,14 @@ use tokio::sync::{Notify, watch};
 use crate::outline::{Records, Relation};
 use crate::types::{AppendRequest, LogId};
 
-/// Compares incoming data with this replica. Clones share it.
+/// Compares incoming data with this replica. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Guard {
     records: Records,
     views: watch::Receiver<Arc<View>>,
     /// Notified of each contradiction.
     doubt: Arc<Notify>,
-    /// The index of the last contradiction, so that each one is logged once.
+    /// The index of the last contradiction, so that each contradiction is logged only once.
     found: Arc<AtomicU64>,
 }
 
@@ -42,8 +42,8 @@ impl Guard {
         if applied == 0 { 0 } else { applied + 1 }
     }
 
-    /// Whether the records of `request` agree with the records that are committed here. Records from a deposed
-    /// leader may pass this check, because openraft ignores them and answers that leader with the new term.
+    /// Whether the records of `request` agree with the locally committed records. Records from a deposed leader
+    /// are allowed through, because openraft ignores them and responds with the new term.
     pub(crate) fn allows(&self, from: NodeId, request: &AppendRequest) -> bool {
         if request.vote.leader_id.term < self.records.term() {
             return true;
@@ -63,7 +63,8 @@ impl Guard {
         if behind || other.is_some() {
             return self.refuse(from, last);
         }
-        // Compare now: installing the snapshot removes the records that it replaces.
+        // Compare before the snapshot is installed, because the installation removes the local records that the
+        // comparison needs.
         if agreed == 0 || !self.is_of_another_history(from).await {
             return true;
         }
@@ -77,7 +78,7 @@ impl Guard {
         matches!(mine.relate(&theirs.outline), Relation::Diverged(_))
     }
 
-    /// Reports a contradiction. Returns false, unless a test has planted a mistake.
+    /// Reports a contradiction. Returns false, unless a test has injected a bug.
     fn refuse(&self, from: NodeId, other: LogId) -> bool {
         if planted(Mistake::CutAgreed) {
             return true;
@@ -112,7 +113,7 @@ mod tests {
 
     #[test]
     fn only_a_different_record_at_a_committed_index_is_a_contradiction() {
-        // Records 0 to 9, five of each term, of which 0 to 2 were purged.
+        // Records 0 to 9, with five records per term. Records 0 to 2 were purged.
         let term_at = |index| (3..10).contains(&index).then_some(1 + index / 5);
         let check = |sent: &[(u64, u64)], agreed, expect: Option<u64>| {
             let sent = sent.iter().map(|(term, index)| log_id(*term, *index));

@@ -1,7 +1,7 @@
 //! Handles the calls of other members: decodes them, checks the caller's identity, and passes them to openraft.
 //!
-//! A node may only send messages on its own behalf: the node in a vote must be the node at the other end of the
-//! connection.
+//! A node may only send messages on its own behalf: the node that a message's vote names must be the node at the
+//! other end of the connection.
 
 mod guard;
 mod snapshot;
@@ -61,7 +61,7 @@ impl Service {
         Self { raft, contact, gate, work, tail_server, records, guard, calls: Arc::default() }
     }
 
-    /// Waits until openraft has answered all calls. No new ones begin once the gate is shut.
+    /// Waits until openraft has answered all calls. No new calls begin once the gate is shut.
     pub(crate) async fn idle(&self) {
         drop(self.calls.write().await);
     }
@@ -80,7 +80,8 @@ impl Service {
     ) -> Result<Bytes, Refusal> {
         let _under_way = self.calls.read().await;
         let passes = match method {
-            // This call passes a closed gate: nodes must compare their logs to decide whether to open the gate.
+            // This call is allowed even while the gate is shut, because nodes must compare their logs to decide
+            // whether to open the gate.
             Method::RaftOutline => true,
             Method::RaftHeartbeat => self.gate.lets_records_in(),
             _ => self.gate.is_open(),
@@ -240,8 +241,9 @@ impl Service {
     }
 }
 
-/// A promoted node may lead before this replica knows of the promotion. In that case, its new certificate proves
-/// that it is a manager. A demoted leader remains a voter until its successor leads. This function is pure.
+/// Whether `from` can be the leader. A manager can. A promoted node may lead before this replica knows of the
+/// promotion, so a manager's certificate is also sufficient. A voter is accepted as well, because a demoted leader
+/// remains a voter until its successor leads. Pure.
 fn may_lead(from: Peer, votes: impl FnOnce() -> bool) -> bool {
     from.role == Role::Manager || from.certified == Role::Manager || votes()
 }
@@ -285,7 +287,7 @@ fn stopped(error: impl std::fmt::Display) -> Refusal {
     Refusal::new(RefusalCode::Unavailable, format!("consensus has stopped here: {error}"))
 }
 
-/// Refuses a message in which a node claims to be another one.
+/// Refuses a message in which a node claims to be another node.
 fn speaks_for_itself(from: Peer, vote: Ballot) -> Result<(), Refusal> {
     let mut caller = from.node_id;
     plant(Mistake::TrustBody, &mut caller, vote.node);

@@ -92,7 +92,7 @@ pub(crate) async fn install(
     if crc32c::crc32c(&bytes) != hello.crc {
         return Ok(SnapshotAnswer::Damaged);
     }
-    // openraft treats a snapshot that cannot be installed as a broken disk, so check it first.
+    // Check the snapshot first, because openraft treats a snapshot that cannot be installed as a disk failure.
     let state = bytes.clone();
     let checked =
         work.try_run(move || Machine::restore(&state).map(drop).map_err(io::Error::other));
@@ -108,9 +108,10 @@ pub(crate) async fn install(
 
 /// Passes a snapshot from the leader in `vote` to openraft, and returns this node's vote.
 ///
-/// If the log already has the snapshot's last record and later ones, the snapshot only proves that this record is
-/// committed (Raft paper, figure 13, step 6). A heartbeat is passed to openraft in that case. Given the snapshot,
-/// openraft would install it anyway, and would rewind its write position past records that are already stored.
+/// If the log already has the snapshot's last record and later records, the snapshot only proves that its last
+/// record is committed (Raft paper, figure 13, step 6). In that case, openraft is given a heartbeat instead of the
+/// snapshot. Otherwise openraft would install the snapshot anyway, and would rewind its write position past
+/// records that are already stored.
 async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, RaftError<Types>> {
     let last = snapshot.meta.last_log_id;
     let is_in_log = raft.with_raft_state(move |state| {

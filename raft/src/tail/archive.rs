@@ -1,4 +1,4 @@
-//! Reads committed records for the replicas that tail this one.
+//! Reads committed records for the replicas that tail this replica.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -15,16 +15,16 @@ use crate::wire::LogAt;
 /// replica keeps one message in memory here.
 const MESSAGE_BYTES: usize = 512 << 10;
 
-/// Reads the log until it is closed. Clones share it.
+/// Reads the log until the archive is closed. Clones share the reader.
 #[derive(Debug, Clone)]
 pub(crate) struct Archive(Arc<Mutex<Option<Reader>>>);
 
 /// The continuation of the log after a record.
 #[derive(Debug)]
 pub(super) enum Stretch {
-    /// The next record was purged: only a snapshot has it.
+    /// The next record was purged, so a snapshot has to be sent instead.
     Purged,
-    /// The next record, if it is here, and as many after it as fit in one message.
+    /// The next record, if this log has it, and as many following records as fit into one message.
     Records { prev: Option<LogId>, entries: Vec<Entry> },
 }
 
@@ -53,13 +53,13 @@ impl Archive {
         Ok(self.reader()?.digests(ends))
     }
 
-    /// Some records from `first` on, committed or not; empty after the last one.
+    /// Some records from `first` on, committed or not; empty if `first` is past the end of the log.
     pub(crate) fn read(&self, first: u64) -> io::Result<Vec<Entry>> {
         self.reader()?.read(first..u64::MAX, MESSAGE_BYTES)
     }
 
-    /// The records after `at`. Only records in the range `agreed` are returned. These records are still in the
-    /// log, and they cannot change because they have been applied here.
+    /// The records after `at`, limited to the range `agreed`. The records in that range are still in the log, and
+    /// cannot change because this replica has applied them.
     pub(super) fn after(
         &self,
         at: Option<LogAt>,
@@ -69,7 +69,7 @@ impl Archive {
         let reader = self.reader()?;
         let nothing = Stretch::Records { prev: None, entries: Vec::new() };
         let first = match at {
-            // The asking replica is ahead of this one.
+            // The asking replica is ahead of this replica.
             Some(at) if at.index > upto => return Ok(nothing),
             Some(at) => at.index + 1,
             None => 0,

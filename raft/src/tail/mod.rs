@@ -1,8 +1,8 @@
-//! Tailing: if the leader sends no records to a replica, that replica gets them from another replica.
+//! Tailing: if the leader sends no records to a replica, that replica fetches the records from another replica.
 //!
-//! The tailing replica passes the records to openraft as if they came from the leader. The records are committed,
-//! and come with the vote of a leader whose log has them. The replica sends no acknowledgements, so it never
-//! counts towards a majority. docs/design/raft.md explains why this is safe.
+//! The tailing replica passes the records to openraft as if they came from the leader. Only committed records are
+//! sent, together with the vote of a leader whose log contains those records. The tailing replica sends no
+//! acknowledgements, so it never counts towards a majority. docs/design/raft.md explains why this is safe.
 
 mod archive;
 mod serve;
@@ -45,7 +45,7 @@ const UNFED: u32 = 2;
 const UNFED_MEMBER: u32 = 10;
 /// A source is dropped if it has no more records to send and has had no leader for this many leases.
 const STALE: u32 = 10;
-/// A stream ends after this many leases of silence: the source sends one heartbeat per lease.
+/// A stream is closed after this many leases of silence. A working source sends one heartbeat per lease.
 const SILENCE: u32 = 6;
 /// The initial and the maximum wait before another node is asked. The wait doubles each time.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
@@ -70,7 +70,7 @@ pub(crate) struct Tail {
 enum Ended {
     /// The leader sends the records itself.
     Fed,
-    /// A snapshot was installed: there are more records after it.
+    /// A snapshot was installed. More records follow the snapshot.
     Installed,
     /// The other replica has nothing newer.
     Stale,
@@ -125,8 +125,8 @@ impl Tail {
                     Err(Error::Stopped) => return,
                     Err(error) => tracing::debug!(peer = %source, %error, "tailing ended"),
                 }
-                // Latency causes small shifts in the reported time of the last contact with the leader. If that
-                // time advances by more than a lease, the leader must be active.
+                // Check whether the leader is still active. Latency alone causes small shifts in the reported time
+                // of the last contact with the leader, so that time must advance by more than a lease.
                 if self.contact.last() > heard + self.timing.election_max {
                     failures = 0;
                     tried.clear();
@@ -140,7 +140,7 @@ impl Tail {
         }
     }
 
-    /// Waits until the leader's silence shows that it sends no records to this node.
+    /// Waits until the leader has been silent for so long that it evidently does not replicate to this node.
     async fn unfed(&self) -> Result<(), Error> {
         if !self.gate.lets_records_in() {
             self.gate.records_let_in().await;
@@ -222,8 +222,8 @@ impl Tail {
         let request = AppendRequest::try_from(append).map_err(Error::Strange)?;
         let known = self.raft.with_raft_state(|state| Ballot::from(state.vote_ref())).await;
         if request.entries.is_empty() && known.map_err(|_fatal| Error::Stopped)? == vote {
-            // A heartbeat from another replica does not count as contact with the leader. Passing it to openraft
-            // would renew the lease of a leader that may be gone.
+            // A heartbeat from another replica does not count as contact with the leader. Passing the heartbeat to
+            // openraft would renew the lease of a leader that may be gone.
             return Ok(at);
         }
         if !request.entries.is_empty() && request.prev_log_id != at {

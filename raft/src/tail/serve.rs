@@ -1,5 +1,5 @@
-//! Serves the replicas that tail this one. Sends them each record as soon as it is applied here, and tells them
-//! the current leader.
+//! Serves the replicas that tail this replica. Sends them each record as soon as this replica has applied it, and
+//! tells them the current leader.
 //!
 //! Every replica can be tailed, because committed records never change. The node decides which callers are
 //! allowed.
@@ -25,11 +25,11 @@ use crate::status::Status;
 use crate::types::{AppendRequest, Vote};
 use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
 
-/// Maximum number of replicas that tail this one. Further replicas have to ask another source.
+/// Maximum number of replicas that tail this replica. Further replicas have to ask another source.
 const SEATS: usize = 64;
-/// Maximum number of snapshots that are sent at the same time. Each one is held in memory while it is sent.
+/// Maximum number of snapshots that are sent at the same time. Each snapshot is held in memory while it is sent.
 const SNAPSHOTS: usize = 2;
-/// If a replica lags by more than this many records, it reports the lag, and the replicas that tail it switch to a
+/// If this replica lags by more than this many records, it reports the lag. The tailing replicas then switch to a
 /// better source.
 const BEHIND: u64 = 4096;
 /// How long one message may wait for a slow link.
@@ -86,7 +86,7 @@ impl TailServer {
         Self { raft, contact, gate, archive, views, beat, seats, snapshots }
     }
 
-    /// Releases the log. Replicas that tail this one then find another source.
+    /// Releases the log. The tailing replicas then find another source.
     pub(crate) fn close(&self) {
         self.archive.close();
     }
@@ -111,8 +111,8 @@ impl TailServer {
                 send(stream, frame::encode(&TailNews::Heard(self.heard()))).await?;
                 beat = Instant::now() + self.beat;
             }
-            // Read the applied position first, then the leader. In this order, the leader's log is sure to contain
-            // all the applied records.
+            // Read the applied position before the leader's vote. This order guarantees that the log of that
+            // leader contains all the applied records.
             let applied = views.borrow_and_update().revision.0;
             let Known { vote, kept } = self.known().await?;
             if vote.is_committed() {
@@ -127,7 +127,8 @@ impl TailServer {
                         let request =
                             AppendRequest { vote, prev_log_id: prev, entries, leader_commit: last };
                         let news = frame::encode(&TailNews::Records(Append::from(&request)));
-                        // Free the request, so that only the message is in memory while a slow link delays it.
+                        // Drop the request, so that only the encoded message stays in memory while a slow link
+                        // delays the send.
                         drop(request);
                         send(stream, news).await?;
                         continue;
@@ -152,7 +153,7 @@ impl TailServer {
         known.await.map_err(|_fatal| Ended::Closed)
     }
 
-    /// Milliseconds since this replica heard from the leader; `None` if it lags far behind.
+    /// Milliseconds since this replica heard from the leader; `None` if this replica lags far behind.
     fn heard(&self) -> Option<u64> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let agreed = metrics.cluster_committed.map_or(0, |last| last.index);
@@ -169,7 +170,7 @@ impl TailServer {
         let _turn = self.snapshots.try_acquire().map_err(|_full| Ended::Busy)?;
         let snapshot = self.raft.get_snapshot().await.map_err(|_fatal| Ended::Closed)?;
         let snapshot = snapshot.ok_or(Ended::Closed)?;
-        // Read the vote after the snapshot. In this order, the log of the leader in the vote is sure to contain
+        // Read the leader's vote after the snapshot. This order guarantees that the log of that leader contains
         // everything in the snapshot.
         let vote = self.known().await?.vote;
         if !vote.is_committed() {
@@ -303,8 +304,8 @@ mod tests {
         raft.append_entries(led(1, records.collect(), Some(49))).await.expect("it runs");
         raft.append_entries(led(2, Vec::new(), None)).await.expect("it runs");
 
-        // On a full disk, the snapshot is accepted, but the log is not truncated yet. The same state exists
-        // briefly after the view was published.
+        // On a full disk, the snapshot is accepted, but the log is not truncated yet. Without a full disk, the
+        // same state exists only briefly, right after the view is published.
         disk.set_free(Some(0));
         let (last, state) = (log_id(2, 100), Machine::new().snapshot().expect("an empty state"));
         let last_membership = StoredMembership::default();

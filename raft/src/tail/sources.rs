@@ -1,4 +1,4 @@
-//! The order in which a replica asks the others for records that the leader does not send.
+//! The order in which a replica asks other replicas for records that the leader does not send.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,7 +8,7 @@ use swarm_model::id::NodeId;
 
 use crate::status::Status;
 
-/// Lists the nodes that may have the records, nearest first. Clones share it.
+/// Lists the nodes that may have the records, nearest first. Clones share the list.
 #[derive(Clone)]
 pub struct Sources(Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>);
 

@@ -1,6 +1,6 @@
-//! The types that Raft nodes exchange and store. They are the project's own, so that an upgrade of openraft
-//! changes neither the wire format nor the disk format. This module only translates; sending and storing happen
-//! elsewhere.
+//! The types that Raft nodes exchange and store. The project defines these types itself, so that an upgrade of
+//! openraft changes neither the wire format nor the disk format. This module only translates; sending and storing
+//! happen elsewhere.
 
 mod append;
 mod snapshot;

@@ -27,8 +27,8 @@ impl TryFrom<SnapshotHead> for SnapshotMeta {
     type Error = String;
 
     fn try_from(head: SnapshotHead) -> Result<Self, String> {
-        // If the log had no membership record, the snapshot has an empty membership, which the conversion would
-        // refuse.
+        // If the log had no membership record, the snapshot has an empty membership. That case needs special
+        // handling, because the conversion refuses an empty membership.
         let membership = if head.members == Members::default() {
             Membership::default()
         } else {
@@ -70,7 +70,7 @@ impl SnapshotHello {
 pub(crate) enum SnapshotAnswer {
     /// The snapshot is installed, or was not needed. The follower's vote tells whether the leader still leads.
     Installed(Ballot),
-    /// The bytes are not those that were announced.
+    /// The received bytes do not match the announcement.
     Damaged,
     /// The follower cannot install the snapshot.
     Failed(String),

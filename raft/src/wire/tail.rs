@@ -1,11 +1,12 @@
-//! The messages for tailing. They are exchanged between a replica that gets no records from the leader and the
+//! The messages for tailing. A replica that gets no records from the leader exchanges these messages with the
 //! replica that supplies the records instead.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Append, LogAt, SnapshotHello};
 
-/// The first message of a stream. It asks for all records after `after`, or for all records if the asker has none.
+/// The first message of a stream. It asks for all records after `after`, or for the whole log if the asking
+/// replica has no records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TailAsk {
     /// The newest record that the asker knows to be committed.

@@ -1,4 +1,4 @@
-//! Disks that fail, fill up or lose power under a group.
+//! Groups whose disks fail, fill up or lose power.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ async fn leader_whose_disk_fails_is_replaced() {
 async fn node_with_a_full_disk_waits_until_there_is_space() {
     let cluster = Cluster::of(3, 52).await;
     cluster.disk(3).set_free(Some(0));
-    // On a follower: the others continue.
+    // The full disk belongs to a follower, so the other nodes continue.
     for number in 1..=100 {
         cluster.node(1).propose(&config(number, 20_000)).await.expect("two of three have room");
     }

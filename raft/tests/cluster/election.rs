@@ -1,4 +1,4 @@
-//! Elections: the new leader, and the time until it leads.
+//! Elections: which node becomes the leader, and how long that takes.
 
 use std::time::Duration;
 
@@ -101,7 +101,7 @@ async fn replaced_leader_hears_of_it_from_any_follower() {
 #[tokio::test(start_paused = true)]
 async fn leader_that_nobody_answers_goes_silent_and_is_replaced() {
     let cluster = Cluster::of(3, 10).await;
-    // One-way links: the leader's messages arrive, but it receives none.
+    // One-way links: the leader's messages arrive, but the leader receives no messages.
     cluster.network.cut(id(2), id(1));
     cluster.network.cut(id(3), id(1));
     wait_until("a leader that is heard and hears", || {

@@ -1,4 +1,4 @@
-//! A cluster in one process: simulated network and disks, paused time, everything else is real.
+//! A cluster in one process. The network and the disks are simulated and time is paused; everything else is real.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -187,7 +187,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts node `number`, on its old disk if it has one.
+    /// Starts node `number`, reusing the node's old disk if there is one.
     pub(crate) async fn start(&mut self, number: u128) -> Consensus {
         self.start_behind(number, Gate::open_from_the_start()).await
     }
@@ -286,7 +286,8 @@ impl Cluster {
         running.map(|running| running.consensus.clone()).collect()
     }
 
-    /// Waits until one of `numbers` leads and the rest of `numbers` know it; returns the leader's number.
+    /// Waits until one of `numbers` is the leader and the rest of `numbers` know that leader. Returns the leader's
+    /// number.
     pub(crate) async fn leader_among(&self, numbers: &[u128]) -> u128 {
         let wanted = numbers.to_vec();
         wait_until("a leader", || {

@@ -1,5 +1,5 @@
-//! Replicas that committed different records. One voter is restored from an old copy of its disk, and another one
-//! has fallen behind. Together they are a majority, although they lack some of the third replica's committed
+//! Replicas that committed different records. One voter is restored from an old copy of its disk, and a second
+//! voter has fallen behind. The two voters form a majority, although they lack some of the third voter's committed
 //! records.
 
 use std::time::Duration;

@@ -119,7 +119,7 @@ enum News {
 
 type At = Option<(u64, u64)>;
 
-/// Sends the same answer to every replica that tails it.
+/// A source that sends the same response to every tailing replica.
 struct Liar(News);
 
 impl Handler for Liar {

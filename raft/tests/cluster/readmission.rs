@@ -80,7 +80,7 @@ async fn no_member_is_expelled_without_a_majority_of_the_others() {
 }
 
 /// Node 2 was cut off before the group changed, so it still knows the old group: nodes 1, 2 and 3. Node 3 lost its
-/// replica. Together, they would be a majority of a group that no longer exists.
+/// replica. Together, nodes 2 and 3 would be a majority of a group that no longer exists.
 #[tokio::test(start_paused = true)]
 async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
     let mut cluster = Cluster::of(3, 4).await;

@@ -6,7 +6,7 @@ use swarm_raft::{Error, Part};
 
 use crate::harness::{Cluster, has, id, ids, wait_until};
 
-/// Three voters, one learner (the leader has room for only one), and two nodes that must tail.
+/// Three voters, one learner, and two nodes that must tail because the leader has room for only one learner.
 async fn crowded(seed: u64, interval: u64) -> Cluster {
     let mut cluster = Cluster::with_interval(3, seed, interval).await;
     cluster.max_learners = 1;

@@ -20,7 +20,8 @@ impl Blocking {
             Self::Threads => match tokio::task::spawn_blocking(work).await {
                 Ok(done) => done,
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                // The runtime is shutting down and never started the work. The shutdown also drops the caller.
+                // The runtime is shutting down and never started the work. Waiting forever is safe, because the
+                // shutdown also drops the calling task.
                 Err(_shut_down) => std::future::pending().await,
             },
         }

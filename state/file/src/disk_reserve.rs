@@ -11,8 +11,8 @@ pub const RESERVE_BYTES: u64 = 256 << 20;
 /// The free space is checked again after this many bytes.
 const LOOK_EVERY: u64 = 32 << 20;
 
-/// The free space is also checked again after this many files and directories. Even empty ones need space, and
-/// each may also create all of its parent directories.
+/// The free space is also checked again after this many files and directories. Even an empty file or directory
+/// needs space, and creating it may also create all of its parent directories.
 const LOOK_EVERY_FILES: u64 = 64;
 /// Large writes leave 1/`FILES_SHARE` of the disk's inodes free.
 pub const FILES_SHARE: u64 = 100;
@@ -67,7 +67,7 @@ impl DiskReserve {
     fn look(&self, file: impl AsFd) -> Result<(), Errno> {
         let disk = fstatvfs(file)?;
         let is_full = disk.f_bavail.saturating_mul(disk.f_frsize) < self.reserve;
-        // Some file systems have no limit, and report 0.
+        // Some file systems have no limit on the number of files, and report 0.
         if is_full || disk.f_favail < disk.f_files / FILES_SHARE {
             return Err(Errno::NOSPC);
         }

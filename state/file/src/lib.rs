@@ -21,9 +21,9 @@ use zeroize::Zeroizing;
 
 pub use disk_reserve::{DiskReserve, FILES_SHARE, RESERVE_BYTES};
 
-/// The size limit for a file. It is larger than any file that this crate writes.
+/// The size limit for a file. The limit is larger than any file that this crate writes.
 const BYTES_MAX: u64 = 4 << 20;
-/// Number of bits in the checksum, and of white-space characters in its line.
+/// Number of bits in the checksum. The checksum line has one white-space character per bit.
 const BITS: usize = 32;
 /// Length of the checksum line with its two line feeds.
 const LINE: usize = BITS + 2;
@@ -41,7 +41,8 @@ pub struct Damaged {
     path: PathBuf,
 }
 
-/// Reads a text that was written by [`write()`], or one without a checksum. Blocks on the disk.
+/// Reads a text file that was written by [`write()`]. A file without a checksum is accepted, too. Blocks on the
+/// disk.
 ///
 /// # Errors
 /// Errors of the disk. If the content is damaged, the kind is [`io::ErrorKind::InvalidData`] with [`Damaged`]
@@ -59,7 +60,8 @@ pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     replace(path, &with_checksum(text))
 }
 
-/// `text`, JSON or PEM, with its checksum. For callers that write the file themselves and read it with [`read()`].
+/// Returns `text` (JSON or PEM) with its checksum appended. For callers that write the file themselves and read it
+/// with [`read()`].
 pub fn with_checksum(text: &[u8]) -> Bytes {
     let mut all = Zeroizing::new(Vec::with_capacity(text.len() + LINE));
     all.extend_from_slice(text);
@@ -92,8 +94,8 @@ pub fn read_bytes(path: &Path) -> io::Result<Bytes> {
 /// The same as for [`write()`].
 pub fn write_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let sum = |bytes: &[u8]| format!("{:08x}\n", crc32c::crc32c(bytes));
-    // The checksum file is written first, with the checksums of the new and of the old bytes. It therefore stays
-    // valid if the power fails before the bytes are replaced.
+    // The checksum file is written first, and lists the checksums of both the new and the old bytes. The checksum
+    // file therefore stays valid if the power fails before the bytes are replaced.
     let old = load(path).map_or_else(|_none| String::new(), |old| sum(&old));
     write(&beside(path), (sum(bytes) + &old).as_bytes())?;
     replace(path, bytes)
@@ -186,7 +188,8 @@ fn checked(path: &Path, mut stored: Bytes) -> io::Result<(Bytes, bool)> {
     let length = stored.len() - LINE;
     stored.truncate(length);
     if flawed {
-        // The flipped bit was in the checksum line, so the text must match the checksum's other bits.
+        // The flipped bit is in the checksum line itself, so the text must match the remaining bits of the
+        // checksum.
         let whole = (crc32c::crc32c(&stored) ^ sum) & readable == 0;
         return if whole { Ok((stored, true)) } else { Err(damaged(path)) };
     }
@@ -227,8 +230,8 @@ fn read_line(line: &[u8; LINE]) -> Option<Line> {
     (wrong <= 1).then_some(Line { sum, readable, flawed: wrong == 1 })
 }
 
-/// Flips at most one bit of `bytes`, so that they match the checksum `sum`. Returns the bytes and the position of
-/// the corrected byte, if any.
+/// Flips at most one bit of `bytes` to make the bytes match the checksum `sum`. Returns the bytes and the position
+/// of the corrected byte, if any.
 fn correct(bytes: &[u8], sum: u32) -> Option<(Bytes, Option<usize>)> {
     let wrong = crc32c::crc32c(bytes) ^ sum;
     let mut bytes = Zeroizing::new(bytes.to_vec());
@@ -236,7 +239,8 @@ fn correct(bytes: &[u8], sum: u32) -> Option<(Bytes, Option<usize>)> {
         return Some((bytes, None));
     }
     // Flipping a bit changes the checksum by a value that depends only on that bit and on the number of bytes
-    // after the bit. The value is the CRC of the bit followed by zeros, computed with an initial register of zero.
+    // after the bit. That value is the CRC of a message that consists of the bit followed by zeros, computed with
+    // an initial register of zero.
     let shift = |register: u32, byte: u8| !crc32c::crc32c_append(!register, &[byte]);
     for bit in 0..8 {
         let mut change = shift(0, 1 << bit);

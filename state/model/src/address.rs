@@ -17,7 +17,7 @@ use crate::view::View;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Holder {
     /// Not a real owner: this entry records the address that was assigned last. The search for a free address
-    /// starts after that address, so that addresses are not reused soon.
+    /// starts after that address, so that a freed address is not reused right away.
     Last,
     /// A service, which keeps this virtual address until it is removed.
     Service(ServiceId),
@@ -70,7 +70,7 @@ impl View {
         all.take_while(move |it| (it.0, it.1) == (network, address)).map(|it| it.2)
     }
 
-    /// Assigns an address to `holder`; `None` removes its address.
+    /// Assigns an address to `holder`; `None` removes the holder's address.
     pub fn set_address(&mut self, network: ObjectId, holder: Holder, address: Option<Ipv4Addr>) {
         let before = match address {
             Some(address) => self.addresses.insert((network, holder), address),

@@ -13,8 +13,8 @@ use crate::slot::Slot;
 use crate::task_state::DesiredState;
 use crate::task_template::TaskTemplate;
 
-/// The position of a message in the order of all assignment messages. An agent ignores messages from a former
-/// leader.
+/// The position of a message in the order of all assignment messages. An agent uses the position to ignore
+/// messages from a former leader.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -83,9 +83,9 @@ pub enum AssignmentMessage {
         /// Tasks to stop and remove.
         removed: Vec<TaskId>,
     },
-    /// The changes of the secrets that the node's tasks use. They are sent before new tasks, so that the node
-    /// already has the secrets when the tasks arrive. After an [`AssignmentMessage::Full`], all secrets are sent
-    /// again.
+    /// The changes to the secrets that the node's tasks use. This message is sent before new tasks, so that the
+    /// node already has the secrets when the tasks arrive. After an [`AssignmentMessage::Full`], all secrets are
+    /// sent again.
     Secrets {
         /// The message's position in the order of messages.
         generation: Generation,

@@ -26,11 +26,11 @@ pub struct FormerAuthority {
     /// The successor's certificate (DER), signed by this CA. If this CA's key was lost, the certificate is signed
     /// by an earlier CA. A node that was offline can follow the chain of these certificates to the current CA.
     pub bridge: Vec<u8>,
-    /// Whether certificates from this CA are still accepted, because some members still use them.
+    /// Whether certificates from this CA are still accepted. They are accepted while some members still use them.
     pub trusted: bool,
 }
 
-/// A CA that replaces the present one. Its key is not included: only managers get it.
+/// A CA that replaces the current CA. The new CA's key is not included, because only managers may get the key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAuthority {
     /// The certificate (DER) of the CA that is replaced.
@@ -41,7 +41,7 @@ pub struct NewAuthority {
     pub bridge: Vec<u8>,
     /// The nodes that may have the new CA's key.
     pub holders: Vec<NodeId>,
-    /// The new join tokens. All earlier ones become invalid.
+    /// The new join tokens. All earlier tokens become invalid.
     pub tokens: Vec<(TokenId, LimitedToken)>,
 }
 

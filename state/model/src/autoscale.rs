@@ -1,7 +1,7 @@
 //! Autoscaling: adjusts the number of a service's tasks to their CPU use.
 //!
-//! Plain data and its validation; the leader makes the decisions. The progress of a decision is in the replicated
-//! state, so that the next leader continues it.
+//! This module has only plain data and its validation; the leader makes the decisions. The progress of a decision
+//! is stored in the replicated state, so that the next leader can continue from there.
 
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub struct Autoscale {
     pub min: u32,
     /// Maximum number of tasks.
     pub max: u32,
-    /// The target for the mean CPU use, as a percentage of each task's reservation. Without a reservation, the
-    /// percentage refers to the task's limit. Without a limit either, it refers to one CPU.
+    /// The target for the mean CPU use, as a percentage of each task's reservation. If there is no reservation,
+    /// the percentage refers to the task's limit. If there is no limit either, the percentage refers to one CPU.
     #[serde(rename = "CPUPercent")]
     pub cpu_percent: u32,
     /// The service scales down only after fewer tasks have been sufficient for this long.
@@ -44,7 +44,7 @@ fn default_window() -> u64 {
 }
 
 impl Autoscale {
-    /// Checks the rules that the types cannot express; the service has `replicas` tasks now.
+    /// Checks the rules that the types cannot express. `replicas` is the service's current number of tasks.
     ///
     /// # Errors
     /// The first invalid field.
@@ -76,7 +76,7 @@ impl Autoscale {
         Ok(())
     }
 
-    /// The number within the limits that is nearest to `replicas`.
+    /// Clamps `replicas` to the limits.
     pub fn nearest(&self, replicas: u32) -> u32 {
         replicas.max(self.min).min(self.max)
     }
@@ -111,7 +111,7 @@ pub struct ScaleState {
     pub low_most: u32,
     /// When the number of tasks last changed.
     pub scaled_at: Option<Timestamp>,
-    /// The reason for that change.
+    /// The reason for the last change in the number of tasks.
     pub reason: String,
 }
 

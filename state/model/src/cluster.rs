@@ -43,7 +43,7 @@ impl FromStr for WorkerChanges {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ClusterSpec {
-    /// Ended tasks kept in each slot.
+    /// Number of finished tasks that are kept in each slot.
     pub task_history_limit: u32,
     /// Log entries between snapshots.
     pub snapshot_interval: u64,
@@ -124,13 +124,13 @@ pub struct LimitedToken {
 }
 
 impl LimitedToken {
-    /// Whether a node can join with it at `now`.
+    /// Whether a node can join with this token at `now`.
     pub fn is_valid(&self, now: Timestamp) -> bool {
         self.uses_left != Some(0) && self.expires_at.is_none_or(|end| end > now)
     }
 }
 
-/// The key with which managers encrypt ("seal") secrets. The replicated state holds only the key's id; the
+/// The key that managers use to encrypt ("seal") secrets. The replicated state holds only the key's id; the
 /// managers hold the key itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

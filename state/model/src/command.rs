@@ -88,7 +88,7 @@ pub enum Op {
         /// The new settings.
         spec: ClusterSpec,
     },
-    /// Replaces the permanent token of a role; the old one becomes invalid.
+    /// Replaces the permanent token of a role; the old token becomes invalid.
     RotateToken {
         /// The role.
         role: Role,
@@ -97,7 +97,7 @@ pub enum Op {
     CreateToken {
         /// Its id.
         id: TokenId,
-        /// Its role and limits.
+        /// The token's role and limits.
         token: LimitedToken,
     },
     /// Adds a member.
@@ -159,8 +159,7 @@ pub enum Op {
         spec: Box<ServiceSpec>,
         /// If true, a new template is rolled out according to the spec's update rules, and the old spec is kept in
         /// the history. The field is `false` in commands from old versions of the program, which had neither
-        /// update rules nor a history. Replicas apply such commands without update rules and without recording a
-        /// history.
+        /// update rules nor a history. Replicas apply such commands the way the old versions did.
         #[serde(default)]
         steered: bool,
     },
@@ -251,8 +250,8 @@ pub enum Op {
         id: ObjectId,
         /// Its spec.
         spec: Box<ObjectSpec>,
-        /// The key with which the content of a secret is encrypted. It must be the current key. `None` skips the
-        /// check.
+        /// The key that encrypts the content of a secret. The command is refused unless this is the current key.
+        /// `None` skips the check.
         #[serde(default)]
         key: Option<SealingKeyId>,
     },
@@ -283,18 +282,18 @@ pub enum Op {
         /// The nodes that may have the key.
         holders: Vec<NodeId>,
     },
-    /// A node created or deleted data of a volume on request, rather than for a task.
+    /// A node created or deleted data for a volume at a user's request, rather than for a task.
     ReportVolume {
         /// The reporting node.
         node: NodeId,
         /// The volume.
         volume: ObjectId,
-        /// Whether the node has data of the volume now.
+        /// Whether the node holds data for the volume now.
         has_data: bool,
     },
     /// Applies all of these changes, or none.
     EditAll {
-        /// The changes, each of a different object; at most [`EDITS_MAX`].
+        /// The changes, each to a different object; at most [`EDITS_MAX`].
         ///
         /// [`EDITS_MAX`]: crate::edit::EDITS_MAX
         edits: Vec<Edit>,
@@ -327,14 +326,14 @@ pub enum Op {
         /// Random bits.
         mark: u64,
     },
-    /// A node deleted its data of a volume that still exists, because a user asked for that.
+    /// At a user's request, a node deleted its data for a volume that still exists.
     ForgetVolumeData {
         /// The reporting node.
         node: NodeId,
         /// The volume.
         volume: ObjectId,
-        /// The number of a slot, if only that slot's directory was deleted. The node then still has other data of
-        /// the volume.
+        /// The number of a slot, if only that slot's directory was deleted. In that case, the node still holds
+        /// other data for the volume.
         slot: Option<u32>,
     },
 }

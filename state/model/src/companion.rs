@@ -1,7 +1,8 @@
 //! Companions: additional containers of a task, each with its own image, environment, user and mounts.
 //!
-//! The mounts, configs and secrets of companions are listed with those of the task's main program, so that the
-//! cluster tracks them in one place. A target below a companion's [`directory`] belongs to that companion alone.
+//! The mounts, configs and secrets of companions are in the same lists as the mounts, configs and secrets of the
+//! task's main program, so that the cluster tracks them in one place. An entry whose target path is below a
+//! companion's [`directory`] belongs to that companion alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +21,8 @@ pub const COMPANIONS_MAX: usize = 16;
 /// The prefix of the targets that belong to companions.
 pub const COMPANIONS: &str = "/.swarm/containers/";
 /// A config or secret with a target like `/.swarm/env/NAME` also sets the environment variable `NAME`. The
-/// variable's value replaces `$(NAME)` in the command and in the other variables. This happens on the node when
-/// the container starts, so the value is never written to a disk.
+/// variable's value replaces `$(NAME)` in the command and in the other variables. The node does this substitution
+/// when the container starts, so the value is never written to a disk.
 pub const VARIABLES: &str = "/.swarm/env/";
 
 /// The prefix of the targets that belong to the companion `name`, without a trailing slash.
@@ -34,7 +35,7 @@ pub fn directory(name: &str) -> String {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CompanionSpec {
-    /// Unique among the companions and sidecars of its task.
+    /// The name, which is unique among the companions and sidecars of the task.
     pub name: Name,
     /// Whether the container has to complete successfully before the next container starts. If false, it runs like
     /// a sidecar.
@@ -60,7 +61,8 @@ pub struct CompanionSpec {
     /// Whether the root file system is read-only.
     #[serde(default)]
     pub read_only: bool,
-    /// Whether the container has all capabilities and no system call filter. It has the same devices as the task.
+    /// Whether the container has all capabilities and no system call filter. A privileged companion still has only
+    /// the task's devices.
     #[serde(default)]
     pub privileged: bool,
     /// Capabilities in addition to the default ones.
@@ -83,7 +85,7 @@ impl CompanionSpec {
         self.entrypoint.iter_mut().flatten().chain(&mut self.command).chain(self.env.values_mut())
     }
 
-    /// Size of its texts in bytes.
+    /// Total size of the spec's strings, in bytes.
     pub(crate) fn weight(&self) -> usize {
         let words = self.entrypoint.iter().flatten().chain(&self.command).chain(&self.user);
         let words = words.chain(&self.workdir).chain(&self.capability_add);
@@ -96,7 +98,7 @@ impl CompanionSpec {
     }
 }
 
-/// Checks the companions of a task that also has these sidecars.
+/// Checks the companions of a task, taking the task's sidecars into account.
 ///
 /// # Errors
 /// The first invalid field.

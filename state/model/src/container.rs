@@ -18,7 +18,8 @@ use crate::spec_error::SpecError;
 use crate::standalone::StandaloneSpec;
 use crate::units::Bytes;
 
-/// The address at which a container in a cluster network reaches its own node. It is the same on all nodes.
+/// The address at which a container in a cluster network reaches its own node. The address is the same on all
+/// nodes.
 pub const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 2);
 /// The name that users write for [`NODE_ADDRESS`], as in Docker.
 const GATEWAY: &str = "host-gateway";
@@ -44,7 +45,7 @@ pub struct ContainerSpec {
     pub tty: bool,
     /// Whether the container has all capabilities and devices, and no system call filter.
     pub privileged: bool,
-    /// Capabilities in addition to the default ones, such as `NET_ADMIN`.
+    /// Capabilities in addition to the defaults, such as `NET_ADMIN`.
     pub capability_add: BTreeSet<String>,
     /// Default capabilities that are removed.
     pub capability_drop: BTreeSet<String>,
@@ -69,7 +70,7 @@ pub struct ContainerSpec {
     pub network: Option<Network>,
     /// Whether the image's own health check is ignored.
     pub no_healthcheck: bool,
-    /// Labels of the containers, for use by other programs. They are separate from the service's labels.
+    /// Labels of the containers, for use by other programs. These labels are separate from the service's labels.
     pub labels: BTreeMap<String, String>,
     /// Additional containers with their own settings.
     pub companions: Vec<CompanionSpec>,
@@ -93,9 +94,9 @@ pub struct Ulimit {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct DeviceMapping {
-    /// Its path on the node.
+    /// The device's path on the node.
     pub path: String,
-    /// Its path in the container.
+    /// The device's path in the container.
     pub target: String,
     /// Any of `r`, `w` and `m` (create device nodes).
     pub permissions: String,
@@ -114,8 +115,8 @@ pub struct HostEntry {
 }
 
 impl HostEntry {
-    /// Creates an entry from an address in the form that users write. This includes `[::1]`, and `host-gateway`
-    /// for the container's node.
+    /// Creates an entry from an address in the form that users write. Accepted forms include `[::1]`, and
+    /// `host-gateway` for the container's node.
     ///
     /// # Errors
     /// When `address` is not a valid address.
@@ -154,7 +155,7 @@ pub enum Network {
 }
 
 impl ContainerSpec {
-    /// Size of its texts in bytes, excluding the texts of its program.
+    /// Total size of the spec's strings in bytes, excluding the strings of `program`.
     pub(crate) fn weight(&self) -> usize {
         let pairs = self.sysctls.iter().map(|(name, value)| name.len() + value.len());
         let devices = self.devices.iter().map(|device| device.path.len() + device.target.len());
@@ -176,7 +177,7 @@ impl ContainerSpec {
             + counted.chain(dns.map(String::len)).sum::<usize>()
     }
 
-    /// Checks the rules that the types cannot express, including those of its program.
+    /// Checks the rules that the types cannot express, including the rules for `program`.
     ///
     /// # Errors
     /// The first invalid field.

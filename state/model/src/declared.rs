@@ -34,9 +34,9 @@ impl ServiceSpec {
         Ok(self)
     }
 
-    /// Refuses global jobs with an empty value in a constraint. Every replica computes the nodes for a global
-    /// job's run. Version 0.1.0 does not support empty values, so replicas of different versions could compute
-    /// different nodes.
+    /// Refuses a global job that has an empty value in a constraint. Every replica computes the nodes for a global
+    /// job's run by itself. Version 0.1.0 does not support empty values, so replicas of different versions could
+    /// compute different nodes.
     fn check_empty_values(&self) -> Result<(), SpecError> {
         let rules = &self.task_template.placement.constraints;
         match rules.iter().find(|rule| rule.asks_for_empty()) {

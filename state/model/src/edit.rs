@@ -11,7 +11,8 @@ use crate::service::ServiceSpec;
 /// Maximum number of changes in one command.
 pub const EDITS_MAX: usize = 1000;
 
-/// A change of one object. It is refused if the object's version has changed since the decision.
+/// A change to one object. The change is refused if the object's version has changed since the caller made its
+/// decision.
 ///
 /// This type is separate from [`Op`], so that an edit cannot contain nested edits or operations that the user is
 /// not allowed to request.
@@ -25,7 +26,7 @@ pub enum Edit {
         id: ObjectId,
         /// The declaration.
         spec: Box<ObjectSpec>,
-        /// The key with which the content of a secret is encrypted: see [`Op::CreateObject`].
+        /// The key that encrypts the content of a secret: see [`Op::CreateObject`].
         ///
         /// [`Op::CreateObject`]: crate::command::Op::CreateObject
         #[serde(default)]

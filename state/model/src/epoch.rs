@@ -1,6 +1,6 @@
-//! Epochs: each recovery of a cluster begins a new one. Nodes of different epochs never communicate.
+//! Epochs: each recovery of a cluster begins a new epoch. Nodes of different epochs never communicate.
 //!
-//! Only the types and their order; recovery, adoption and fencing are implemented elsewhere.
+//! This module has only the types and their order. Recovery, adoption and fencing are implemented elsewhere.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,14 +34,14 @@ impl Default for Epoch {
     }
 }
 
-/// The relation of another epoch to this one.
+/// The relation of another epoch to this epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encounter {
     /// The same epoch.
     Same,
-    /// The other epoch is later: this one is over.
+    /// The other epoch is later, so this epoch is over.
     Newer,
-    /// This epoch is later: the other one is over.
+    /// This epoch is later, so the other epoch is over.
     Older,
     /// Two survivors recovered the cluster separately: neither epoch may replace the other automatically.
     Rival,
@@ -59,7 +59,8 @@ impl Epoch {
 
     /// The epoch after this one, founded by `founder`; `draw` supplies random bits.
     ///
-    /// Anyone who knows the founder's id can recognize it in the mark: see [`Epoch::is_founded_by`].
+    /// The mark contains a hash of the founder's id, so the founder can be recognized: see
+    /// [`Epoch::is_founded_by`].
     #[must_use]
     pub fn founded(self, founder: NodeId, draw: u64) -> Self {
         let random = self.next(draw << FOUNDER_BITS);
@@ -95,7 +96,7 @@ impl Epoch {
         }
     }
 
-    /// Its compact form: 16 bytes.
+    /// The epoch's compact form: 16 bytes.
     pub fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.number) | (u128::from(self.mark) << 64)).to_le_bytes()
     }

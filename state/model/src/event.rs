@@ -1,4 +1,5 @@
-//! Events: the changes that applying a command caused. They are the same on every node and ordered by revision.
+//! Events: the changes that result from applying a command. Events are the same on every node, and are ordered by
+//! revision.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ pub enum Subject {
     Node(NodeId),
     /// A service.
     Service(ServiceId),
-    /// A task of a service, on a node if it has one.
+    /// A task, with its service and, if assigned, its node.
     Task {
         /// The task.
         task: TaskId,
@@ -62,7 +63,7 @@ pub enum Action {
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Its position in the cluster's history.
+    /// The event's position in the cluster's history.
     pub revision: Revision,
     /// The time by the proposer's clock.
     pub at: Timestamp,

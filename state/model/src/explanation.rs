@@ -1,4 +1,4 @@
-//! The answer of `swarm service explain`: where the tasks of a service can run, and why some of them do not run.
+//! The result of `swarm service explain`: where the tasks of a service can run, and why some tasks do not run.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub struct Explanation {
     /// The services that an additional task would have to wait for, regardless of free resources; may be empty.
     #[serde(default)]
     pub waits_for: String,
-    /// Tasks that do not run, with the reason: those that wait, and those that are not restarted.
+    /// Tasks that do not run, each with the reason. This includes waiting tasks and tasks that are not restarted.
     pub waiting: Vec<Waiting>,
     /// Tasks that can run on only one node, because that node holds their volume data.
     #[serde(default)]
@@ -44,7 +44,7 @@ pub struct Explanation {
 pub struct Waiting {
     /// Its slot.
     pub slot: Slot,
-    /// When it began to wait.
+    /// When the task began to wait.
     pub since: Timestamp,
     /// The reason.
     pub reason: String,
@@ -63,7 +63,7 @@ pub struct NodeVerdict {
     pub node: NodeId,
     /// Its host name.
     pub hostname: String,
-    /// Every reason why the node is not suitable; empty if it is.
+    /// Every reason why the node is not suitable; empty for a suitable node.
     pub refusals: Vec<String>,
     /// Its score.
     pub score: Score,
@@ -95,8 +95,8 @@ pub struct Score {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct PreferenceScore {
-    /// For `spread`: the number of the service's tasks in this node's group. The group consists of the nodes that
-    /// have the same values as this node for this preference and for all preceding preferences. Fewer is better.
+    /// For `spread`: the number of the service's tasks in this node's group. Nodes are in the same group if they
+    /// have the same values for this preference and for all preceding preferences. Fewer is better.
     pub tasks: u32,
     /// The preference, as it is written.
     #[cfg_attr(feature = "schema", schema(value_type = String))]

@@ -50,12 +50,12 @@ impl Forecast {
 pub enum StepKind {
     /// A task is stopped to make room for one of higher priority.
     Preempt,
-    /// A task is stopped and not replaced. A job's task that succeeds is not reported as a step. It is counted in
-    /// the forecast of its run instead.
+    /// A task is stopped and not replaced. A job's task that succeeds is not reported as a step, but is counted in
+    /// the forecast of the run.
     Stop,
     /// A task starts.
     Start,
-    /// A running task is replaced by one of another version.
+    /// A running task is replaced by a task of another version.
     Replace,
     /// A task is replaced by one on another node.
     Move,
@@ -70,7 +70,7 @@ pub enum StepKind {
 pub struct Step {
     /// Time after the change.
     pub after_ms: u64,
-    /// The batch of the service's update that the step belongs to, starting at 1; 0 if the step is not part of an
+    /// The number of the step's batch in the service's update, starting at 1; 0 if the step is not part of an
     /// update.
     pub batch: u32,
     /// Its kind.
@@ -130,7 +130,7 @@ pub struct ServiceForecast {
 pub struct RunForecast {
     /// Its number.
     pub number: u64,
-    /// Its final state, as shown in lists.
+    /// The run's final state, as shown in lists.
     pub state: String,
     /// The reason; may be empty.
     pub reason: String,
@@ -154,7 +154,7 @@ pub struct Move {
     pub name: String,
     /// Its current node.
     pub from: NodeName,
-    /// The node for its replacement.
+    /// The node for the task's replacement.
     pub to: NodeName,
     /// The size of the imbalance before the move.
     pub gain: u64,

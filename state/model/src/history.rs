@@ -11,14 +11,14 @@ use crate::units::Timestamp;
 
 /// Maximum number of specs that are kept for one service.
 pub const HISTORY_MAX: usize = 10;
-/// Maximum size of the texts in these specs in bytes. The newest two specs are always kept.
+/// Maximum total size of the strings in a service's kept specs, in bytes. The newest two specs are always kept.
 pub const HISTORY_BYTES_MAX: usize = 1 << 20;
 
 /// Why a spec became the service's current spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum Cause {
-    /// It was the spec before the first update.
+    /// The service had this spec before its first update.
     Created,
     /// A user updated the service.
     Updated,
@@ -35,7 +35,7 @@ pub enum Cause {
 pub struct SpecRecord {
     /// The service's version when it got this spec; identifies the record.
     pub version: Version,
-    /// The version of its template.
+    /// The version of the spec's template.
     pub template_version: Version,
     /// The spec.
     pub spec: Arc<ServiceSpec>,
@@ -50,9 +50,9 @@ pub struct SpecRecord {
 }
 
 impl SpecRecord {
-    /// The record for the creation of a `service` that was never updated. The record uses the template's version
-    /// instead of the service's version. The service's version may have changed since the creation, through
-    /// scaling or through a run that a user started.
+    /// The record for the creation of a `service` that was never updated. The record uses the template's version,
+    /// because the service's version may have changed since the creation, for example through scaling or a
+    /// manually started run.
     pub fn of_creation(service: &Service) -> Self {
         Self {
             version: service.template_version,
@@ -88,9 +88,9 @@ impl History {
         self.0.iter().rev().find(|record| record.proven && record.template_version != current)
     }
 
-    /// The record that supplies the template for new tasks in slots that are not updated yet. A failed update
-    /// returns to the same record. `None` if `service` is not being updated, or if the new template once ran in
-    /// all slots.
+    /// The record of the spec from before the current update. Slots that are not updated yet get their new tasks
+    /// from this record's template, and a failed update rolls back to this record. `None` if `service` is not
+    /// being updated, or if the new template once ran in all slots.
     pub fn former(&self, service: &Service) -> Option<&SpecRecord> {
         let (current, open) = (service.template_version, service.update.as_ref()?.is_open());
         let proven = |record: &SpecRecord| record.proven && record.template_version == current;
@@ -117,7 +117,7 @@ impl History {
         earlier().find(another).or_else(|| earlier().next())
     }
 
-    /// Adds the newest record, and drops the oldest ones that exceed the limits. The rollback target is never
+    /// Adds the newest record, and drops the oldest records that exceed the limits. The rollback target is never
     /// dropped.
     pub fn push(&mut self, record: SpecRecord) {
         let current = record.template_version;

@@ -16,7 +16,7 @@ pub const ID_LEN: usize = 25;
 #[error("an id is {ID_LEN} characters of 0-9 and a-z")]
 pub struct ParseIdError;
 
-/// The source of new ids. It is injected, so that a seed replays a run.
+/// The source of new ids. The source is injected, so that a run can be replayed from a seed.
 pub trait IdSource {
     /// 128 bits that have not been returned before.
     fn draw(&mut self) -> u128;
@@ -132,7 +132,7 @@ ids! {
     TokenId;
     /// The key with which managers seal secrets. The id reveals nothing about the key.
     SealingKeyId;
-    /// One process of a node: each restart generates a new one.
+    /// One process of a node: each restart generates a new incarnation.
     Incarnation;
 }
 
@@ -143,7 +143,7 @@ impl Incarnation {
         Self(((boot as u128) << 64) | drawn as u128)
     }
 
-    /// The start number of its node.
+    /// The node's start number for this incarnation.
     pub const fn boot(self) -> u64 {
         (self.0 >> 64) as u64
     }

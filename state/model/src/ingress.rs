@@ -1,4 +1,4 @@
-//! Ingress: ports that every node listens on. Their traffic is forwarded to containers in networks.
+//! Ingress: ports that every node listens on. Traffic to these ports is forwarded to containers in networks.
 //!
 //! A container without a network joins the network [`INGRESS`]. The cluster creates this network when a service
 //! needs it, unless a user has already created it.
@@ -13,7 +13,7 @@ use crate::task_template::TaskTemplate;
 
 /// The name of the network.
 pub const INGRESS: &str = "ingress";
-/// Its id, if the cluster has created it.
+/// The id of the ingress network, if the cluster rather than a user has created the network.
 pub const INGRESS_ID: ObjectId = ObjectId::from_raw(u128::from_be_bytes(*b"network: ingress"));
 
 /// The network as the cluster creates it.
@@ -28,7 +28,7 @@ pub fn network() -> NetworkSpec {
 }
 
 impl TaskTemplate {
-    /// Adds the ingress network to the task's networks if the task needs it, and removes the network if not.
+    /// Adds the ingress network to the task's networks if the task needs that network, and removes it otherwise.
     pub(crate) fn settle_ingress(&mut self) {
         let needs_it = self.ports.iter().any(Port::is_ingress);
         let RuntimeSpec::Container(container) = &mut self.runtime else { return };

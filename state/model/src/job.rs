@@ -30,8 +30,8 @@ pub struct JobPolicy {
     /// Number of ended runs that are kept. Skipped runs have a separate limit of the same size. The newest run is
     /// always kept.
     pub keep_runs: u32,
-    /// Whether the job is suspended. A schedule then starts no runs. A job without a schedule stops its tasks, and
-    /// keeps the progress of its run.
+    /// Whether the job is suspended. A suspended job with a schedule starts no new runs. A suspended job without a
+    /// schedule stops its tasks, but keeps the progress of its run.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub suspend: bool,
 }
@@ -119,11 +119,11 @@ pub struct Run {
     /// Its job.
     #[serde(rename = "ServiceID")]
     pub service: ServiceId,
-    /// Its number, from 1; never reused.
+    /// The run's number, starting at 1; never reused.
     pub number: u64,
-    /// The revision at which it started.
+    /// The revision at which the run started.
     pub began: Revision,
-    /// The job's template version at its start.
+    /// The job's template version when the run started.
     pub template_version: Version,
     /// Number of slots that have to succeed.
     pub completions: u32,
@@ -139,14 +139,14 @@ pub struct Run {
     pub started_at: Timestamp,
     /// When it ended.
     pub ended_at: Option<Timestamp>,
-    /// The revision at which it ended.
+    /// The revision at which the run ended.
     pub ended: Option<Revision>,
     /// The scheduled time, if the schedule started the run.
     pub due: Option<Timestamp>,
 }
 
 impl Run {
-    /// Whether it is active.
+    /// Whether the run is active.
     pub fn is_active(&self) -> bool {
         match self.phase {
             RunPhase::Active => true,

@@ -1,8 +1,8 @@
 //! The data types of a cluster: ids, specs, states, commands, events and views.
 //!
-//! Pure: no I/O, no async, no clock, no randomness. ARCHITECTURE.md's glossary explains the types. Their JSON
-//! form (serde, `PascalCase`) is that of the API. Their binary form is defined by [`encoding`], so no field may
-//! be skipped, flattened or internally tagged.
+//! Pure: no I/O, no async, no clock, no randomness. ARCHITECTURE.md's glossary explains the types. The API uses
+//! their JSON form (serde, `PascalCase`). Their binary form is defined by [`encoding`], so no field may be
+//! skipped, flattened or internally tagged.
 
 pub mod actor;
 pub mod address;

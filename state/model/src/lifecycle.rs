@@ -1,4 +1,5 @@
-//! The life cycle of a task: hooks before and after its program, sidecars beside it.
+//! The life cycle of a task: hooks that run before and after the task's program, and sidecars that run alongside
+//! the program.
 //!
 //! Plain data and its validation; the runtime runs the programs.
 
@@ -40,12 +41,13 @@ pub struct Hook {
     pub image: Option<String>,
 }
 
-/// A program that runs alongside the task's main program. It is restarted if it ends before the main program.
+/// A program that runs alongside the task's main program. A sidecar is restarted if it exits before the main
+/// program.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Sidecar {
-    /// Unique in its task; its output is marked with this name.
+    /// The name, which is unique within the task. The sidecar's output is marked with this name.
     pub name: Name,
     /// Program and arguments. Templates are expanded. If the sidecar has its own image, an empty command runs the
     /// image's program.
@@ -81,7 +83,7 @@ impl Hook {
     }
 }
 
-/// Checks the command of a hook or sidecar. It may be empty if the hook or sidecar has its own image.
+/// Checks the command of a hook or sidecar. The command may be empty if the hook or sidecar has its own image.
 fn validate_own(field: &str, command: &[String], image: Option<&String>) -> Result<(), SpecError> {
     if let Some(image) = image {
         validate_image(&format!("{field}.Image"), image)?;

@@ -13,7 +13,7 @@ use crate::meta::Revision;
 /// The number of marks that are kept.
 const KEPT: usize = 128;
 
-/// The newest marks of a state, in order. Each consists of a revision and random bits.
+/// The newest marks of a state, in order. Each mark consists of a revision and random bits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage(Arc<Vec<(Revision, u64)>>);
 
@@ -58,7 +58,7 @@ impl Lineage {
         Some(Fork { same, differ })
     }
 
-    /// The revision from which the marks are complete: no mark at or after it has been dropped.
+    /// The revision from which the list of marks is complete: no mark at or after this revision has been dropped.
     fn complete_from(&self) -> Revision {
         let first = self.0.first().filter(|_| self.0.len() >= KEPT);
         first.map_or(Revision(0), |(at, _)| *at)

@@ -8,7 +8,7 @@ use crate::port::{Port, Protocol, PublishMode};
 use crate::spec_error::SpecError;
 use crate::task_template::TaskTemplate;
 
-/// An address at which a published port answers. The port is named by its protocol and its numbers.
+/// An address that a published port is bound to. The port is identified by its protocol and its port numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -28,12 +28,12 @@ pub struct ListenAddress {
 }
 
 impl ListenAddress {
-    /// Makes `port` answer at `address`.
+    /// Binds `port` to `address`.
     pub fn new(port: Port, address: Ipv4Addr) -> Self {
         Self { protocol: port.protocol, target: port.target, published: port.published, address }
     }
 
-    /// The port that answers at this address.
+    /// The port that is bound to this address.
     pub fn port(self) -> Port {
         let Self { protocol, target, published, address: _ } = self;
         Port { protocol, target, published, mode: PublishMode::Host }
@@ -42,8 +42,8 @@ impl ListenAddress {
 
 impl TaskTemplate {
     /// Removes the listen addresses of ports that are no longer published. A port that has only changed its mode
-    /// keeps its listen addresses, so that validation refuses the change. Removing them would open the port at all
-    /// addresses.
+    /// keeps its listen addresses, so that validation refuses the change. Dropping the addresses instead would
+    /// silently open the port on all addresses.
     pub fn prune_listen_addresses(&mut self) {
         let ports = &self.ports;
         self.listen_addresses
@@ -53,7 +53,7 @@ impl TaskTemplate {
     /// Checks the listen addresses.
     ///
     /// # Errors
-    /// When a listen address would have no effect, so that its port would answer at all addresses.
+    /// When a listen address would have no effect, which would leave its port open on all addresses.
     pub(crate) fn validate_listen_addresses(&self) -> Result<(), SpecError> {
         let can_bind = self
             .runtime
@@ -89,7 +89,7 @@ mod tests {
     const WEB: Port =
         Port { protocol: Protocol::Tcp, target: 80, published: 8080, mode: PublishMode::Host };
 
-    /// A container in a network, whose port answers only at 127.0.0.1.
+    /// A container in a network, with a port that is bound only to 127.0.0.1.
     fn bound() -> TaskTemplate {
         let mut container = ContainerSpec { image: "app:1".to_owned(), ..ContainerSpec::default() };
         let (network, name) = (ObjectId::from_raw(7), "shop".to_owned());

@@ -46,9 +46,9 @@ impl From<Revision> for Version {
 pub struct Meta {
     /// Revision of the last change.
     pub version: Version,
-    /// When it was created.
+    /// When the object was created.
     pub created_at: Timestamp,
-    /// When it last changed.
+    /// When the object last changed.
     pub updated_at: Timestamp,
 }
 

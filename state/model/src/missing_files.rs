@@ -47,7 +47,7 @@ impl ServiceSpec {
     }
 }
 
-/// Whether `path` is one of the files, or a directory with some of them.
+/// Whether `path` is one of `files`, or a directory that contains any of `files`.
 fn has(files: &[&str], path: &str) -> bool {
     if path.contains(UNKNOWN) {
         return true;

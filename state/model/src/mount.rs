@@ -43,10 +43,10 @@ pub enum MountSource {
 pub struct BindSource {
     /// Its absolute path.
     pub path: String,
-    /// Whether the program may only read it.
+    /// Whether the mount is read-only.
     pub read_only: bool,
-    /// How mounts that are later made below this path are shared between the node and the container. They are not
-    /// shared when unset.
+    /// How later mounts below this path are shared between the node and the container. When unset, such mounts are
+    /// not shared.
     pub propagation: Option<Propagation>,
     /// Whether the node creates the directory if it is missing. If false, the task is rejected when the path is
     /// missing.
@@ -76,7 +76,7 @@ pub struct TmpfsSource {
     pub size: Option<Bytes>,
     /// Permission bits of the directory; 1777 (octal) when unset.
     pub mode: Option<u32>,
-    /// Whether programs in it cannot be executed.
+    /// Whether executing programs from the directory is forbidden.
     pub no_exec: bool,
     /// Numeric owner of the directory.
     pub uid: u32,
@@ -95,7 +95,7 @@ pub struct VolumeSource {
     /// The volume's name. If the volume has no name, each task has its own directory, which is removed with the
     /// task.
     pub name: String,
-    /// Whether the program may only read it.
+    /// Whether the mount is read-only.
     pub read_only: bool,
     /// Whether a new volume stays empty. If false, it is filled with the image's files at the target path.
     pub no_copy: bool,
@@ -120,7 +120,7 @@ impl Mount {
         }
     }
 
-    /// Size of its texts in bytes.
+    /// Total size of the mount's strings, in bytes.
     pub(crate) fn weight(&self) -> usize {
         let source = match &self.source {
             MountSource::Bind(bind) => bind.path.len(),

@@ -17,7 +17,7 @@ pub struct NewNode {
     pub description: NodeDescription,
     /// Its listening address.
     pub addr: String,
-    /// The limited token that it used.
+    /// The limited token that the node used to join.
     pub token: Option<TokenId>,
     /// The key in the node's certificate. `None` while any member runs a program that does not know this field.
     #[serde(default)]

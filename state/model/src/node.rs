@@ -1,4 +1,5 @@
-//! Nodes: their settings, their own description, and their status according to the cluster.
+//! Nodes: their settings, the description that each node gives of itself, and their status according to the
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -177,7 +178,7 @@ impl NodeDescription {
 /// Checks the address that a node reports.
 ///
 /// # Errors
-/// When it is too long for an address.
+/// When `addr` is too long to be an address.
 pub fn validate_addr(addr: &str) -> Result<(), SpecError> {
     at_most("Status.Addr", addr, ADDR_MAX)
 }
@@ -187,7 +188,7 @@ pub fn validate_addr(addr: &str) -> Result<(), SpecError> {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeStatus {
-    /// Whether it is reachable.
+    /// Whether the node is reachable.
     pub reachability: Reachability,
     /// The reason; may be empty.
     pub message: String,
@@ -205,7 +206,7 @@ pub struct NodeStatus {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Drain {
-    /// When it was requested.
+    /// When the drain was requested.
     pub since: Timestamp,
     /// The time after which tasks are stopped even if their replacements are not running yet.
     pub deadline: Option<Timestamp>,
@@ -230,7 +231,7 @@ pub struct CertificateRecord {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Node {
-    /// Its id, which is tied to one key pair and one disk.
+    /// The node's id, which is tied to one key pair and one disk.
     #[serde(rename = "ID")]
     pub id: NodeId,
     /// Version and times.
@@ -239,17 +240,17 @@ pub struct Node {
     pub spec: NodeSpec,
     /// The node's own description.
     pub description: NodeDescription,
-    /// Its status according to the cluster.
+    /// The node's status according to the cluster.
     pub status: NodeStatus,
     /// Set while `availability` is drain.
     pub drain: Option<Drain>,
-    /// What the cluster knows about its certificate.
+    /// What the cluster knows about the node's certificate.
     #[serde(default)]
     pub certificate: CertificateRecord,
 }
 
 impl Node {
-    /// Whether new tasks may be placed on it.
+    /// Whether new tasks may be placed on this node.
     pub fn takes_tasks(&self) -> bool {
         self.spec.availability == Availability::Active
             && self.status.reachability == Reachability::Ready

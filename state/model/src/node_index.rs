@@ -16,11 +16,11 @@ const ATTRIBUTES_MAX: usize = 256;
 pub struct Entry {
     /// The node itself.
     pub node: Arc<Node>,
-    /// Whether it is reachable and accepts tasks.
+    /// Whether the node is reachable and accepts tasks.
     pub open: bool,
-    /// Its CPU for tasks.
+    /// The CPU that the node offers to tasks.
     pub cpu: MilliCpu,
-    /// Its memory for tasks.
+    /// The memory that the node offers to tasks.
     pub memory: Bytes,
 }
 
@@ -78,7 +78,7 @@ impl NodeIndex {
 pub struct Answers {
     /// The distinct values; `None` where a label is not set.
     different: Vec<Option<Box<str>>>,
-    /// The number of each node's value.
+    /// For each node, the index of its value in `different`.
     numbers: Vec<u32>,
 }
 

@@ -14,7 +14,7 @@ pub struct NodeName {
     /// Its id.
     #[serde(rename = "ID")]
     pub id: NodeId,
-    /// Its host name; empty if unknown.
+    /// The node's host name; empty if unknown.
     pub hostname: String,
     /// Whether other nodes have the same host name, so that only the id identifies this node.
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! The nodes of a cluster by id, with a roster for searches over all nodes.
+//! The nodes of a cluster by id, with an index (the roster) for searches over all nodes.
 //!
 //! Nodes change rarely and are read for each decision. The roster is built on first use, and shared by all
 //! copies until a node changes.
@@ -23,7 +23,7 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Stores a node. Returns the previous one with that id.
+    /// Stores a node. Returns the node that was previously stored under that id.
     pub fn insert(&mut self, id: NodeId, node: Arc<Node>) -> Option<Arc<Node>> {
         self.roster = Arc::default();
         self.by_id.insert(id, node)

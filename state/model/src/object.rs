@@ -28,7 +28,7 @@ pub struct Use<'a> {
     pub id: ObjectId,
     /// The object's name when the service was created or updated.
     pub name: &'a str,
-    /// The version; `None` is always the newest one.
+    /// The version; `None` always selects the newest version.
     pub version: Option<Version>,
 }
 

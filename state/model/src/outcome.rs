@@ -1,4 +1,4 @@
-//! The result of applying a command. It is the same on every node.
+//! The result of applying a command. The result is the same on every node.
 
 use serde::{Deserialize, Serialize};
 
@@ -125,7 +125,7 @@ pub enum Rejection {
         kind: Kind,
         /// Its name.
         name: String,
-        /// The services that use the object. If no service does, the tasks that still use it.
+        /// The services that use the object. If there are none, the tasks that still use the object.
         users: Vec<String>,
     },
     /// The spec is invalid.
@@ -167,7 +167,7 @@ pub enum Rejection {
     NoSuchVersion {
         /// The service's name.
         service: String,
-        /// The requested version; `None` for the previous one.
+        /// The requested version; `None` means the previous version.
         given: Option<Version>,
         /// The versions that are kept.
         kept: Vec<Version>,

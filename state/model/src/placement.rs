@@ -15,7 +15,7 @@ mod value;
 
 use value::{BRACKETS, is_same, network};
 
-/// How a rule spells an empty value, which matches a label that is set but has no value.
+/// The ways to write an empty value in a rule. An empty value matches a label that is set but has no value.
 const EMPTY: [&str; 2] = ["''", "\"\""];
 
 /// An attribute of a node for placement rules.
@@ -160,7 +160,7 @@ pub enum Comparison {
     AtMost,
 }
 
-/// The operators to look for if there is neither `==` nor `!=`, longer ones first.
+/// The operators to look for if a rule contains neither `==` nor `!=`. Longer operators come first.
 const OTHERS: [Comparison; 5] = [
     Comparison::In,
     Comparison::AtLeast,
@@ -249,8 +249,9 @@ impl Constraint {
         quotes.unwrap_or_default()
     }
 
-    /// The same as [`Self::allows_answer`], but quotes are part of the value. Replicas use this function for their
-    /// decisions, because they must get the same result as version 0.1.0, which does not support empty values.
+    /// The same as [`Self::allows_answer`], but quotes are part of the value. Version 0.1.0 does not support empty
+    /// values, and all replicas must get the same result as that version. Replicas therefore use this function for
+    /// their decisions.
     pub fn allows_literally(&self, answer: Option<&str>) -> bool {
         answer.map_or(self.comparison == Comparison::NotEqual, |actual| {
             self.comparison.holds(&self.attribute, actual, &self.value)
@@ -283,7 +284,8 @@ impl FromStr for Constraint {
             Comparison::In => {
                 let list = value.strip_prefix('(').and_then(|inner| inner.strip_suffix(')'));
                 let list = list.unwrap_or(value);
-                // Parsing removes only one pair of parentheses, so the list must not contain any others.
+                // Parsing removes only the outer pair of parentheses, so the list must not contain further
+                // parentheses.
                 if list.contains(['(', ')']) {
                     return Err(ParsePlacementError::Parentheses(text.to_owned()));
                 }
@@ -310,13 +312,13 @@ impl fmt::Display for Constraint {
     }
 }
 
-/// A goal of the scheduler among the nodes that meet all constraints. Syntax: `spread=ATTRIBUTE`, `binpack`,
+/// How the scheduler chooses among the nodes that meet all constraints. Syntax: `spread=ATTRIBUTE`, `binpack`,
 /// `affinity=…` or `anti-affinity=…`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Preference {
     /// Spread evenly over the values of an attribute.
     Spread(NodeAttribute),
-    /// Use as few nodes as possible, instead of spreading evenly over all.
+    /// Use as few nodes as possible, instead of spreading evenly over all nodes.
     Binpack,
     /// Prefer or avoid certain nodes.
     Affinity(Affinity),
@@ -327,7 +329,7 @@ pub enum Preference {
 pub struct Affinity {
     /// The nodes.
     pub to: AffinityTarget,
-    /// Its weight, from 1 to 100; negative to avoid the nodes.
+    /// The weight, from 1 to 100. A negative weight avoids the nodes.
     pub weight: i16,
 }
 
@@ -346,7 +348,7 @@ pub const WEIGHT_DEFAULT: i16 = 50;
 pub const WEIGHT_MAX: i16 = 100;
 
 impl Affinity {
-    /// Whether it refers to the tasks of `service`.
+    /// Whether this affinity refers to the tasks of `service`.
     pub fn is_to(&self, service: &Name) -> bool {
         match &self.to {
             AffinityTarget::Service(name) => name == service,
@@ -367,7 +369,7 @@ impl Affinity {
     }
 }
 
-/// Splits a rule at the last colon into the rest and the weight.
+/// Splits a rule at its last colon, separating the weight from the rest of the rule.
 fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     let address = last_address(text).unwrap_or_default();
     if address.parse::<IpAddr>().is_ok_and(|address| address.is_ipv6()) {
@@ -473,8 +475,8 @@ pub struct Placement {
     /// A node must meet all of these constraints.
     #[cfg_attr(feature = "schema", schema(value_type = Vec<String>))]
     pub constraints: Vec<Constraint>,
-    /// The preferences in order of precedence. Each one only decides among nodes that the previous ones rank
-    /// equally.
+    /// The preferences in order of precedence. Each preference only breaks the ties that the earlier preferences
+    /// leave.
     #[cfg_attr(feature = "schema", schema(value_type = Vec<String>))]
     pub preferences: Vec<Preference>,
     /// Maximum number of the service's tasks on one node; 0 is no limit.

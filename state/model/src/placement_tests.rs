@@ -203,7 +203,7 @@ fn inf_and_nan_are_not_numbers() {
     }
 }
 
-/// Texts made of parts of rules.
+/// Generates texts from fragments of rules.
 fn text() -> impl proptest::strategy::Strategy<Value = String> {
     use proptest::prelude::*;
     let pieces = [

@@ -35,7 +35,7 @@ pub struct NewTask {
     pub desired: DesiredState,
     /// End of the restart delay.
     pub not_before: Option<Timestamp>,
-    /// The restarts of its slot.
+    /// The restart record of the task's slot.
     pub restart: RestartRecord,
     /// Whether the new task replaces a working task. If so, the new task is refused if the service or one of the
     /// service's tasks changed since the decision.
@@ -52,7 +52,7 @@ pub enum Change {
     Assign {
         /// The task.
         task: TaskId,
-        /// Its version at the time of the decision.
+        /// The task's version at the time of the decision.
         version: Version,
         /// Its node.
         node: NodeId,
@@ -61,7 +61,7 @@ pub enum Change {
     Explain {
         /// The task.
         task: TaskId,
-        /// Its version at the time of the decision.
+        /// The task's version at the time of the decision.
         version: Version,
         /// The reason.
         reason: String,
@@ -70,7 +70,7 @@ pub enum Change {
     SetDesired {
         /// The task.
         task: TaskId,
-        /// Its version at the time of the decision.
+        /// The task's version at the time of the decision.
         version: Version,
         /// The new desired state.
         desired: DesiredState,
@@ -79,7 +79,7 @@ pub enum Change {
     Orphan {
         /// The task.
         task: TaskId,
-        /// Its version at the time of the decision.
+        /// The task's version at the time of the decision.
         version: Version,
         /// The reason.
         reason: String,
@@ -88,21 +88,21 @@ pub enum Change {
     RemoveTask {
         /// The task.
         task: TaskId,
-        /// Its version at the time of the decision.
+        /// The task's version at the time of the decision.
         version: Version,
     },
     /// Deletes a service that is being removed and has no tasks left.
     DeleteService {
         /// The service.
         service: ServiceId,
-        /// Its version at the time of the decision.
+        /// The service's version at the time of the decision.
         version: Version,
     },
-    /// Stops a task, gracefully, to make room for one of higher priority.
+    /// Stops a task gracefully, to make room for a task of higher priority.
     Preempt {
         /// The task.
         task: TaskId,
-        /// Its version at the time of the decision.
+        /// The stopped task's version at the time of the decision.
         version: Version,
         /// The task of higher priority.
         by: TaskId,
@@ -113,14 +113,14 @@ pub enum Change {
     Yield {
         /// The task.
         task: TaskId,
-        /// Its version at the time of the decision.
+        /// The task's version at the time of the decision.
         version: Version,
     },
     /// Takes a service's update one step further.
     Update {
         /// The service.
         service: ServiceId,
-        /// Its version at the time of the decision.
+        /// The service's version at the time of the decision.
         version: Version,
         /// The step.
         step: UpdateStep,
@@ -150,7 +150,7 @@ pub enum Change {
     Scale {
         /// The service.
         service: ServiceId,
-        /// Its version at the time of the decision.
+        /// The service's version at the time of the decision.
         version: Version,
         /// The step.
         step: ScaleStep,
@@ -162,10 +162,11 @@ pub enum Change {
 pub struct Plan {
     /// The changes in order.
     pub changes: Vec<Change>,
-    /// When each service must be reconciled again even without an event: at the end of its earliest delay.
+    /// For each service, when it must be reconciled again even without an event. This is the end of the service's
+    /// earliest delay.
     pub later: BTreeMap<ServiceId, Timestamp>,
-    /// Services that did not fit into this plan. The next round follows at once. That round handles these services
-    /// and the objects that this plan changes.
+    /// Services that did not fit into this plan. The next round follows at once, and handles these services
+    /// together with the objects that this plan changes.
     pub left: BTreeSet<ServiceId>,
 }
 

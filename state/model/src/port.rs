@@ -83,7 +83,7 @@ impl fmt::Display for HostPort {
 }
 
 impl HostPort {
-    /// Its name as a generic resource.
+    /// The port's name as a generic resource.
     pub fn kind(self) -> String {
         format!("{PORT_PREFIX}{self}")
     }
@@ -103,7 +103,7 @@ pub struct Port {
     /// The port on the node. If it is 0 or omitted, a free port is chosen.
     #[serde(default, rename = "PublishedPort", serialize_with = "published")]
     pub published: u16,
-    /// How it is published.
+    /// How the port is published.
     #[serde(default, rename = "PublishMode")]
     pub mode: PublishMode,
 }
@@ -124,7 +124,7 @@ impl Port {
         (self.is_ingress() || other.is_ingress()) && !self.is_free() && self.host() == other.host()
     }
 
-    /// Whether it counts as a resource of its node, where only one task can use a given port.
+    /// Whether the port counts as a resource of its node, so that only one task on the node can use it.
     pub fn is_counted(&self) -> bool {
         !self.is_free() && !self.is_ingress()
     }
@@ -135,9 +135,9 @@ impl Port {
     }
 }
 
-/// Writes the port of a node. Older programs would mistake [`ANY`] for a port number. To make these programs
-/// refuse the value instead, [`ANY`] is stored as an enum variant that older formats lack. The variant is encoded
-/// as the same bytes as the number 0.
+/// Serializes a published port number. Older programs would mistake [`ANY`] for a real port number. [`ANY`] is
+/// therefore written as an enum variant that older formats lack, so that older programs refuse the value. The
+/// variant is encoded as the same bytes as the number 0.
 fn published<S: Serializer>(port: &u16, to: S) -> Result<S::Ok, S::Error> {
     if *port == ANY && !to.is_human_readable() {
         return to.serialize_unit_variant("PublishMode", 0, "free");

@@ -11,7 +11,7 @@ use crate::template;
 pub const PROBE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 /// The shortest interval between two probes.
 pub const PROBE_INTERVAL_MIN_MS: u64 = 100;
-/// Maximum for the number of consecutive failures.
+/// Upper limit for a probe's number of consecutive failures.
 pub const PROBE_RETRIES_MAX: u32 = 10_000;
 /// The longest path of an HTTP probe, in bytes.
 pub const PROBE_PATH_MAX: usize = 1024;
@@ -95,7 +95,7 @@ impl Probe {
         }
     }
 
-    /// Size of its texts in bytes.
+    /// Total size of the probe's strings, in bytes.
     pub(crate) fn weight(&self) -> usize {
         match &self.check {
             Check::Command(words) => words.iter().map(|word| word.len() + 1).sum(),

@@ -1,4 +1,4 @@
-//! The public key of a node, by which the other members recognise it.
+//! The public key of a node. The other members use the key to recognise the node.
 
 use std::fmt;
 use std::str::FromStr;

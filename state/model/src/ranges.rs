@@ -1,5 +1,5 @@
-//! Sets of numbers from 1, stored as ranges. A job's progress is stored as such a set, so its stored size depends
-//! only on the number of gaps.
+//! Sets of positive integers, stored as ranges. A job's progress is stored as such a set, so the stored size
+//! depends only on the number of gaps.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct Ranges(Vec<(u32, u32)>);
 
 impl Ranges {
-    /// The position of the range that contains `number`, or the position for inserting one.
+    /// The position of the range that contains `number`, or the position where a new range for `number` would be
+    /// inserted.
     fn find(&self, number: u32) -> Result<usize, usize> {
         self.0.binary_search_by(|(first, last)| {
             if *last < number {

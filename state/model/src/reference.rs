@@ -17,7 +17,7 @@ pub struct ConfigReference {
     /// The config's id. A declaration may omit it and give only the name.
     #[serde(rename = "ConfigID", default)]
     pub config: ObjectId,
-    /// Its name when the service was created or updated; for display.
+    /// The config's name when the service was created or updated; for display.
     pub name: String,
     /// File name below the task's directory for configs. In a container, that directory is `/`, and the name may
     /// begin with `/`.
@@ -30,8 +30,8 @@ pub struct ConfigReference {
     /// Permission bits.
     #[serde(default)]
     pub mode: u32,
-    /// The version of the config. The cluster sets it, so that the file stays the same until the service is
-    /// updated.
+    /// The version of the config. The cluster sets this field, so that the file stays the same until the service
+    /// is updated.
     #[serde(default)]
     pub version: Option<Version>,
 }
@@ -44,9 +44,9 @@ pub struct SecretReference {
     /// The secret's id. A declaration may omit it and give only the name.
     #[serde(rename = "SecretID", default)]
     pub secret: ObjectId,
-    /// Its name when the service was created or updated; for display.
+    /// The secret's name when the service was created or updated; for display.
     pub name: String,
-    /// File name below the task's directory for secrets. In a container, it may also be an absolute path.
+    /// File name below the task's directory for secrets. In a container, the name may also be an absolute path.
     #[serde(default)]
     pub target: String,
     /// Numeric id of the owner. When unset, the owner is the task's user, or root in a container.
@@ -56,8 +56,8 @@ pub struct SecretReference {
     /// Permission bits.
     #[serde(default)]
     pub mode: u32,
-    /// The version of the secret. The cluster sets it, so that the file stays the same until the service is
-    /// updated.
+    /// The version of the secret. The cluster sets this field, so that the file stays the same until the service
+    /// is updated.
     #[serde(default)]
     pub version: Option<Version>,
 }
@@ -70,7 +70,7 @@ pub struct NetworkReference {
     /// The network's id. A declaration may omit it and give only the name.
     #[serde(rename = "NetworkID", default)]
     pub network: ObjectId,
-    /// Its name; for display.
+    /// The network's name; for display.
     pub name: String,
     /// Other names of the service in this network.
     #[serde(default)]
@@ -88,11 +88,11 @@ pub const NETWORKS_MAX: usize = 16;
 /// The fields of a reference, mutable.
 #[derive(Debug)]
 pub struct Reference<'a> {
-    /// Whether it is a config or a secret.
+    /// Whether the object is a config or a secret.
     pub kind: Kind,
-    /// The object; the default if the declaration only gives the name.
+    /// The object's id; the default id if the declaration only gives the name.
     pub id: &'a mut ObjectId,
-    /// Its name when the service was created or updated.
+    /// The object's name when the service was created or updated.
     pub name: &'a str,
     /// File name of the content.
     pub target: &'a mut String,

@@ -81,8 +81,8 @@ impl Resources {
         self.generic.get(kind).copied().unwrap_or(0)
     }
 
-    /// The amount of a generic resource on a node with these resources. Every node implicitly has one of each
-    /// port.
+    /// The amount of a generic resource on a node with these resources. Every node implicitly offers one unit of
+    /// each port.
     pub fn offers(&self, kind: &str) -> u64 {
         if kind.starts_with(PORT_PREFIX) { 1 } else { self.generic(kind) }
     }

@@ -1,6 +1,7 @@
 //! When an ended task is replaced, and after which delay.
 //!
-//! Each task passes the record of past restarts on to its replacement, so that a new leader can continue from it.
+//! Each task passes the record of past restarts on to its replacement, so that a new leader can continue the
+//! back-off.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,8 +17,8 @@ use crate::unknown_variant::UnknownVariant;
 pub const DELAY_FIRST: Duration = Duration::from_millis(100);
 /// The longest restart delay.
 pub const DELAY_MAX: Duration = Duration::from_secs(30);
-/// A task that was healthy for this time resets the restart delay. Without a health probe, a task is healthy
-/// while it runs.
+/// The restart delay is reset once a task has been healthy for this long. Without a health probe, a task is
+/// healthy while it runs.
 pub const HEALTHY_AFTER: Duration = Duration::from_secs(60);
 
 /// Which ended tasks are restarted.
@@ -111,7 +112,7 @@ pub struct RestartRecord {
     pub attempts: u32,
     /// When the window began.
     pub window_start: Option<Timestamp>,
-    /// Whether the task replaces a preempted one. Such a task never preempts others.
+    /// Whether the task replaces a preempted task. Such a replacement never preempts other tasks.
     #[serde(default)]
     pub displaced: bool,
     /// The update during which the slot failed, if any.

@@ -78,7 +78,7 @@ impl RuntimeSpec {
         own.into_iter().chain(hooks).chain(sidecars).chain(companions).collect()
     }
 
-    /// Whether the task has an isolated network namespace, so that its node cannot reach it.
+    /// Whether the task has an isolated network namespace, which makes the task unreachable from its node.
     pub fn has_own_network(&self) -> bool {
         match self {
             Self::Process(program) => program.namespaces.contains(&Namespace::Net),
@@ -191,23 +191,24 @@ pub struct Program {
     pub post: Option<Hook>,
     /// Programs that run alongside the main program.
     pub sidecars: Vec<Sidecar>,
-    /// Its mounts. Containers only.
+    /// The program's mounts. Containers only.
     pub mounts: Vec<Mount>,
     /// Secrets that are provided as files.
     pub secrets: Vec<SecretReference>,
-    /// The networks that its tasks are in.
+    /// The networks that the program's tasks are attached to.
     pub networks: Vec<NetworkReference>,
 }
 
-/// A Linux namespace that a program can have to itself instead of sharing the host's.
+/// A kind of Linux namespace. A program can get a private namespace of this kind instead of sharing the host's
+/// namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Namespace {
-    /// Mount namespace: only the task sees its mounts.
+    /// Mount namespace: the task's mounts are visible only to the task.
     Mount,
-    /// PID namespace: the task sees only its own processes, and all of them end with it. Includes a mount
-    /// namespace.
+    /// PID namespace: the task sees only its own processes, and all of them are killed when the task ends.
+    /// Includes a mount namespace.
     Pid,
     /// Network namespace: the task has only a loopback interface of its own.
     Net,
@@ -379,12 +380,12 @@ impl Program {
         configs.chain(secrets).chain(volumes).chain(networks)
     }
 
-    /// The volumes that it mounts by name.
+    /// The volumes that the program mounts by name.
     pub fn volumes(&self) -> impl Iterator<Item = &VolumeSource> {
         self.mounts.iter().filter_map(Mount::volume)
     }
 
-    /// The volumes that it may write to.
+    /// The volumes that the program may write to.
     pub fn written_volumes(&self) -> impl Iterator<Item = ObjectId> {
         self.volumes().filter(|volume| !volume.read_only).filter_map(|volume| volume.volume)
     }
@@ -446,7 +447,7 @@ impl Program {
         Ok(())
     }
 
-    /// Its references to configs and secrets.
+    /// The program's references to configs and secrets.
     pub fn references_mut(&mut self) -> impl Iterator<Item = Reference<'_>> {
         let configs = self.configs.iter_mut().map(|it| {
             let ConfigReference { config: id, name, target, mode, version, .. } = it;
@@ -507,7 +508,7 @@ mod tests {
         for text in ["SIGTERM", "TERM", "term", "15"] {
             assert_eq!(text.parse(), Ok(Signal::TERM), "{text}");
         }
-        // The numbers are those of glibc, so that systemd's SIGRTMIN+3 has the same meaning here.
+        // The signal numbers follow glibc, so that systemd's SIGRTMIN+3 has the same meaning here.
         for text in ["SIGRTMIN+3", "rtmin+3", "SIGRTMAX-27", "37"] {
             let signal: Signal = text.parse().unwrap();
             assert_eq!((signal.number(), &*signal.to_string()), (37, "SIGRTMIN+3"), "{text}");

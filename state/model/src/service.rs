@@ -62,7 +62,7 @@ impl ServiceMode {
         }
     }
 
-    /// Whether it is a job, whose tasks end.
+    /// Whether the service is a job, which means that its tasks run to completion.
     pub fn is_job(&self) -> bool {
         match self {
             Self::Replicated { .. } | Self::Global {} => false,
@@ -97,14 +97,14 @@ pub struct ServiceSpec {
     /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Its mode and number of tasks.
+    /// The service's mode and number of tasks.
     pub mode: ServiceMode,
     /// The template of the tasks.
     pub task_template: TaskTemplate,
     /// Priority of the tasks; 50 by default.
     #[serde(default)]
     pub priority: Priority,
-    /// How its tasks are replaced when the template changes.
+    /// How tasks are replaced when the template changes.
     #[serde(default, rename = "UpdateConfig")]
     pub update: UpdatePolicy,
     /// How tasks are replaced in a rollback.
@@ -247,7 +247,7 @@ impl ServiceSpec {
         }
     }
 
-    /// Checks the fields that only jobs have, and those that jobs cannot have.
+    /// Checks the fields that only jobs may set, and the fields that jobs must not set.
     fn validate_job(&self) -> Result<(), SpecError> {
         match self.mode {
             ServiceMode::Replicated { .. } | ServiceMode::Global {} => {
@@ -292,7 +292,7 @@ impl ServiceSpec {
         self == other || follows && Self { mode: other.mode, ..self.clone() } == *other
     }
 
-    /// Size of its texts in bytes.
+    /// Total size of the spec's strings, in bytes.
     pub fn weight(&self) -> usize {
         let dependencies = self.depends_on.iter().map(|name| name.as_str().len() + 1);
         weight(&self.labels) + self.task_template.weight() + dependencies.sum::<usize>()
@@ -315,20 +315,20 @@ pub struct Service {
     pub previous_spec: Option<Arc<ServiceSpec>>,
     /// Revision at which the task template last changed. Tasks with another template version are replaced.
     pub template_version: Version,
-    /// The template, shared with its tasks.
+    /// The template, which is shared with the service's tasks.
     pub template: Arc<TaskTemplate>,
     /// Set by `service rm`. The service's tasks are stopped, and then the service is deleted.
     pub removing: bool,
-    /// The newest update; `None` before the first one.
+    /// The newest update; `None` before the first update.
     #[serde(default)]
     pub update: Option<UpdateState>,
-    /// The state of its schedule; `None` without one.
+    /// The state of the schedule; `None` if the service has no schedule.
     #[serde(default)]
     pub schedule: Option<ScheduleState>,
-    /// The state of its autoscaling; `None` before the first step.
+    /// The state of autoscaling; `None` before the first step.
     #[serde(default)]
     pub scaling: Option<ScaleState>,
-    /// The user who created it; `None` if unknown.
+    /// The user who created the service; `None` if unknown.
     #[serde(default)]
     pub created_by: Option<Actor>,
 }
@@ -362,12 +362,12 @@ impl Service {
         self.update_policy().order.or_else(|| writes().then_some(Order::StopFirst))
     }
 
-    /// Whether an update is replacing its tasks.
+    /// Whether an update is replacing the service's tasks.
     pub fn is_rolling(&self) -> bool {
         self.update.as_ref().is_some_and(|update| update.phase == UpdatePhase::Rolling)
     }
 
-    /// Whether its update is paused.
+    /// Whether the service's update is paused.
     pub fn is_paused(&self) -> bool {
         self.update.as_ref().is_some_and(|update| update.phase == UpdatePhase::Paused)
     }

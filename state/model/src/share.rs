@@ -36,10 +36,10 @@ impl Share {
         }
     }
 
-    /// Checks the rules that the type cannot express. `field` is its name in the spec.
+    /// Checks the rules that the type cannot express. `field` is the share's name in the spec.
     ///
     /// # Errors
-    /// When it is more than 100 %.
+    /// When the share is more than 100 %.
     pub(crate) fn validate(self, field: &str) -> Result<(), SpecError> {
         match self {
             Self::Percent(percent) if percent > 100 => {

@@ -1,4 +1,4 @@
-//! Finds the name that a user probably meant when they misspelt one.
+//! Finds the name that a user probably meant by a misspelt name.
 
 /// The maximum number of letters that are compared. The cost of a comparison grows with the product of the two
 /// lengths.
@@ -19,14 +19,14 @@ pub fn by_similarity<N: AsRef<str> + Ord>(
     names.into_iter().map(|(_, name)| name).collect()
 }
 
-/// The name that was probably meant by `given`; `None` if all differ too much.
+/// The name that was probably meant by `given`; `None` if all names differ too much.
 pub fn meant<'n>(given: &str, names: &[&'n str]) -> Option<&'n str> {
     let best = by_similarity(given, names.iter().copied()).into_iter().next()?;
     let (steps, _) = distance(&letters(given), best);
     (steps <= 1 + best.len() / 4).then_some(best)
 }
 
-/// The edit distances to the most similar part of the name and to the whole name.
+/// Two edit distances: to the most similar part of the name, and to the whole name.
 fn distance(given: &str, name: &str) -> (usize, usize) {
     let name = letters(name);
     let whole = strsim::levenshtein(given, &name);

@@ -22,7 +22,7 @@ pub enum Slot {
         /// The run's number.
         #[serde(rename = "Run")]
         run: u64,
-        /// Its number in the run, from 1.
+        /// The slot's number in the run, starting at 1.
         #[serde(rename = "Index")]
         index: u32,
     },
@@ -38,7 +38,7 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// The run to which it belongs, for a job.
+    /// The run that the slot belongs to, if the service is a job.
     pub fn run(self) -> Option<u64> {
         match self {
             Self::Job { run, .. } | Self::JobNode { run, .. } => Some(run),

@@ -22,7 +22,7 @@ impl SpecError {
 /// Checks the length of a text.
 ///
 /// # Errors
-/// When it is longer than `most` bytes.
+/// When the text is longer than `most` bytes.
 pub(crate) fn at_most(field: &str, text: &str, most: usize) -> Result<(), SpecError> {
     if text.len() > most {
         let reason = format!("{} bytes are more than the {most} allowed", text.len());

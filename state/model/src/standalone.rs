@@ -1,7 +1,8 @@
 //! Standalone containers, as `docker run` creates them.
 //!
-//! Such a container is a job with one task on one node. It runs only when a user starts it, and each start is a
-//! run of the job. Its files stay on the node until the container is removed. See docs/design/standalone.md.
+//! A standalone container is a job with one task on one node. The container runs only when a user starts it, and
+//! each start is a run of the job. The container's files stay on the node until the container is removed. See
+//! docs/design/standalone.md.
 
 use std::collections::BTreeMap;
 
@@ -17,21 +18,22 @@ pub struct StandaloneSpec {
     /// The node that holds the container's files. That node sets this field when it creates the container.
     #[serde(rename = "NodeID")]
     pub node: NodeId,
-    /// The standard input of its program.
+    /// The standard input of the container's program.
     pub input: Input,
-    /// Whether it is removed when its program ends.
+    /// Whether the container is removed when its program exits.
     pub auto_remove: bool,
     /// Annotations from the client that created the container. Only `swarm.options` has an effect: it holds
     /// settings for the container's node.
     pub annotations: BTreeMap<String, String>,
-    /// Whether the container always uses the volume directories on its own node, even if a service's slots keep
-    /// their data of these volumes on other nodes. The node sets this field only if all members can read the
-    /// field.
+    /// Whether the container always uses the volume directories on its own node. This applies even if a service
+    /// that mounts the same volumes keeps its data on other nodes. The node sets this field only if all members
+    /// can read the field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub local_volumes: bool,
 }
 
-/// The label of a container whose standard input stays open for attached clients. Its value is `open` or `once`.
+/// The label of a container whose standard input stays open for attached clients. The label's value is `open` or
+/// `once`.
 pub const STDIN_LABEL: &str = "swarm.stdin";
 
 /// The standard input of a program.
@@ -42,7 +44,7 @@ pub enum Input {
     /// It is empty.
     #[default]
     Closed,
-    /// Attached clients write to the input, and it is never closed.
+    /// Attached clients write to the input, and the input is never closed.
     Open,
     /// The input is closed when the first attached client ends its own input. A terminal is not closed.
     Once,

@@ -72,17 +72,17 @@ impl Subnet {
         self.first
     }
 
-    /// The prefix length: the number of bits that its addresses have in common.
+    /// The prefix length: the number of leading bits that the subnet's addresses have in common.
     pub fn prefix(self) -> u8 {
         self.prefix
     }
 
-    /// The number of its addresses.
+    /// The number of addresses in the subnet.
     pub fn size(self) -> u64 {
         1 << (WHOLE - self.prefix)
     }
 
-    /// Whether it contains an address.
+    /// Whether the subnet contains an address.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         Self::around(address, self.prefix) == self
     }

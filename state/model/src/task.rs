@@ -23,11 +23,11 @@ use crate::units::Timestamp;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ExitStatus {
-    /// Exit code, if it exited by itself.
+    /// The exit code, if the program exited by itself.
     pub code: Option<i32>,
-    /// Signal, if it was ended by one.
+    /// The signal that killed the program, if any.
     pub signal: Option<i32>,
-    /// Whether it was killed because of its memory limit.
+    /// Whether the program was killed for exceeding its memory limit.
     #[serde(rename = "OOMKilled")]
     pub oom_killed: bool,
 }
@@ -57,16 +57,15 @@ pub struct TaskStatus {
     pub message: String,
     /// An error, or the reason for waiting; may be empty.
     pub error: String,
-    /// Process id on its node, while it runs.
+    /// The process id on the task's node, while the program runs.
     #[serde(rename = "PID")]
     pub pid: Option<u32>,
     /// How the task ended. While the post hook is still running, this says how the main program ended.
     pub exit: Option<ExitStatus>,
-    /// The results of its probes; `None` if it has none.
+    /// The results of the task's probes; `None` if the task has no probes.
     #[serde(default)]
     pub health: Option<Health>,
-    /// If the node chose the number of at least one published port, all published ports of the task. Empty
-    /// otherwise.
+    /// All published ports of the task, if the node chose the number of at least one port. Empty otherwise.
     #[serde(default)]
     pub ports: Vec<Port>,
 }
@@ -92,7 +91,7 @@ impl TaskStatus {
         at_most("Status.Health.Message", said, PROBE_TEXT_MAX)
     }
 
-    /// The same status with texts of the allowed length.
+    /// The same status, with its texts truncated to the allowed length.
     #[must_use]
     pub fn shortened(mut self) -> Self {
         for text in [&mut self.message, &mut self.error] {
@@ -104,24 +103,24 @@ impl TaskStatus {
         self
     }
 
-    /// Whether its program is running and not unhealthy.
+    /// Whether the task's program is running and not unhealthy.
     pub fn runs(&self) -> bool {
         self.state == ObservedState::Running && self.exit.is_none()
     }
 
-    /// Whether its program has ended and only its post hook still runs.
+    /// Whether the task's program has exited, and only the post hook still runs.
     pub fn outlives_program(&self) -> bool {
         self.exit.is_some() && !self.state.is_terminal()
     }
 
-    /// Whether it failed because its program exited or was killed.
+    /// Whether the task failed because its program exited or was killed.
     pub fn failed_by_program(&self) -> bool {
         let by_program = ["exit code ", "ended by "];
         self.state == ObservedState::Failed
             && by_program.iter().any(|start| self.error.starts_with(start))
     }
 
-    /// Whether it may receive traffic: it is running, and its readiness probe, if any, succeeds.
+    /// Whether the task may receive traffic: the task is running, and its readiness probe, if any, succeeds.
     pub fn is_ready(&self) -> bool {
         self.runs() && self.health.as_ref().is_none_or(|it| it.ready)
     }
@@ -172,7 +171,7 @@ pub struct Task {
     pub service: ServiceId,
     /// The task's position in its service.
     pub slot: Slot,
-    /// Its node; never changes once set.
+    /// The task's node; never changes once set.
     #[serde(rename = "NodeID")]
     pub node: Option<NodeId>,
     /// The version of the template that the task was created from.
@@ -185,11 +184,11 @@ pub struct Task {
     pub status: TaskStatus,
     /// The task is not started before this time.
     pub not_before: Option<Timestamp>,
-    /// The restarts of its slot.
+    /// The restart record of the task's slot.
     pub restart: RestartRecord,
     /// Set if the task must stop although it has not failed.
     pub eviction: Option<Eviction>,
-    /// The newest update of its service at the time the task was created.
+    /// The service's newest update at the time the task was created.
     #[serde(default)]
     pub update: Option<Revision>,
     /// When the leader recorded that the task was running. Only set if the task has a health probe, or if its
@@ -207,7 +206,7 @@ impl Task {
         }
     }
 
-    /// Whether it was preempted by a task of higher priority.
+    /// Whether the task was preempted by a task of higher priority.
     pub fn is_preempted(&self) -> bool {
         match self.eviction {
             Some(Eviction::Preempted { .. }) => true,
@@ -215,12 +214,12 @@ impl Task {
         }
     }
 
-    /// Whether it is running or will run: it is desired and has not ended.
+    /// Whether the task is running or will run: it has not been told to stop, and has not ended.
     pub fn is_active(&self) -> bool {
         self.desired <= DesiredState::Running && !self.status.state.is_terminal()
     }
 
-    /// Whether it may receive new traffic: it is ready and not about to stop.
+    /// Whether the task may receive new traffic: it is ready and not about to stop.
     pub fn takes_work(&self) -> bool {
         self.desired == DesiredState::Running && self.status.is_ready()
     }
@@ -235,12 +234,12 @@ impl Task {
             && self.status.health.as_ref().is_some_and(is_well)
     }
 
-    /// Whether it occupies its slot: it is desired, or may still have a process.
+    /// Whether the task occupies its slot: it has not been told to stop, or it may still have a process.
     pub fn takes_slot(&self) -> bool {
         self.is_active() || self.holds_node()
     }
 
-    /// Its published ports, with the numbers that its node chose.
+    /// The task's published ports, with the numbers that its node chose.
     pub fn ports(&self) -> &[Port] {
         if self.status.ports.is_empty() { &self.template.ports } else { &self.status.ports }
     }
@@ -255,7 +254,7 @@ impl Task {
         needs
     }
 
-    /// Whether it may still have a process on its node.
+    /// Whether the task may still have a process on its node.
     pub fn holds_node(&self) -> bool {
         self.node.is_some() && !self.status.state.is_terminal()
     }

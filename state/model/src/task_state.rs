@@ -1,4 +1,4 @@
-//! The two states of a task: the desired and the observed one.
+//! The two states of a task: the desired state and the observed state.
 
 use std::fmt;
 
@@ -29,7 +29,7 @@ pub enum ObservedState {
     New,
     /// Waits for a suitable node.
     Pending,
-    /// Is assigned to a node.
+    /// The task is assigned to a node.
     Assigned,
     /// The node has stored the assignment durably.
     Accepted,

@@ -1,4 +1,4 @@
-//! Task templates: the part of a service's spec from which its tasks are created.
+//! Task templates: the part of a service's spec that describes the service's tasks.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -70,8 +70,7 @@ pub struct TaskTemplate {
     /// SIGHUP.
     #[serde(default)]
     pub reload_signal: Option<Signal>,
-    /// The addresses of the node at which ports in host mode answer. A port without an entry answers at all
-    /// addresses.
+    /// The node addresses that ports in host mode are bound to. A port without an entry is bound to all addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listen_addresses: Vec<ListenAddress>,
     /// Whether a task only counts as running after the first success of its readiness probe, so that updates wait
@@ -139,7 +138,7 @@ impl TaskTemplate {
         self.runtime.container()?.standalone.as_ref()
     }
 
-    /// Size of its texts in bytes, including separators.
+    /// Total size of the template's strings in bytes, including separators.
     pub(crate) fn weight(&self) -> usize {
         let process = self.runtime.program();
         let hooks = process.pre.iter().chain(&process.post).map(|hook| &hook.command);
@@ -237,7 +236,8 @@ impl TaskTemplate {
     /// Checks the ports.
     ///
     /// # Errors
-    /// For target 0, a port that is published twice, too many ports, or a task that cannot listen.
+    /// When a target port is 0, a port is published twice, there are too many ports, or the task cannot listen on
+    /// ports.
     pub(crate) fn validate_ports(&self) -> Result<(), SpecError> {
         let refuse = |reason: String| Err(SpecError::new("TaskTemplate.Ports", reason));
         let count = self.ports.len();

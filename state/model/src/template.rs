@@ -11,8 +11,8 @@ use crate::slot::Slot;
 
 /// The syntax for two literal opening braces.
 const BRACES: &str = r#"{{"{{"}}"#;
-/// The stored form of [`BRACES`]. Version 0.1.0 reads it as a label. It cannot clash with a real label, because no
-/// label key contains a space.
+/// The stored form of [`BRACES`]. Version 0.1.0 reads this form as a label. The form cannot clash with a real
+/// label, because no label key contains a space.
 const BRACES_FIELD: &str = r#".Service.Labels. "{{""#;
 /// Fields that version 0.1.0 does not know, with their stored forms. Like [`BRACES_FIELD`], each stored form looks
 /// like a label.
@@ -151,8 +151,8 @@ pub fn pieces<'t>(
     })
 }
 
-/// Replaces every `{{field}}` in `text`. A label that is not set is empty. If the directory of the configs is `/`,
-/// `{{.Configs}}/app.conf` is `/app.conf`.
+/// Replaces every `{{field}}` in `text`. A label that is not set expands to an empty string. If the directory of
+/// the configs is `/`, then `{{.Configs}}/app.conf` expands to `/app.conf`.
 ///
 /// # Errors
 /// For an unclosed or unknown field.
@@ -209,19 +209,20 @@ pub fn stored(text: &str) -> String {
     out
 }
 
-/// A stored template as users write it.
+/// Converts a stored template back to the syntax that users write.
 pub fn written(text: &str) -> String {
     let braces = text.replace(&format!("{{{{{BRACES_FIELD}}}}}"), BRACES);
     let fields = NEWER_FIELDS.iter();
     fields.fold(braces, |text, (written, stored)| text.replace(stored, written))
 }
 
-/// Escapes `text`, so that it reaches the program unchanged. The result is a template as users write it.
+/// Escapes `text`, so that it reaches the program unchanged. The result is a template in the syntax that users
+/// write.
 pub fn literal(text: &str) -> String {
     text.replace("{{", BRACES)
 }
 
-/// Reverses [`literal`] for a stored template. Fields stay as users write them.
+/// Reverses [`literal`] for a stored template. Fields are not expanded, and appear in the syntax that users write.
 pub fn plain(text: &str) -> String {
     written(text).replace(BRACES, "{{")
 }
@@ -308,7 +309,8 @@ mod tests {
     fn mistakes_are_named() {
         assert!(matches!(check("{{.Service.Nam}}"), Err(Error::UnknownField(_))));
         assert!(matches!(check("{{.Service.Name"), Err(Error::Unclosed(_))));
-        // Replicas of all versions must give the same answer: the first error is the one reported.
+        // Replicas of all versions must get the same result, so the first error is always the one that is
+        // reported.
         assert!(matches!(check("{{.Service.Nam}} {{"), Err(Error::UnknownField(_))));
     }
 }

@@ -26,7 +26,7 @@ impl Timestamp {
         self.0
     }
 
-    /// This time plus `span`, at most the largest timestamp.
+    /// This time plus `span`, saturating at the largest timestamp.
     #[must_use]
     pub fn after(self, span: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))

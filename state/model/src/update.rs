@@ -1,4 +1,4 @@
-//! Updates: the rules for changing a service to another template, and the progress.
+//! Updates: the rules for changing a service to another template, and the progress of such a change.
 //!
 //! Plain data and its validation; node/control decides when tasks are replaced.
 
@@ -13,7 +13,7 @@ use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
-/// The longest delay, monitor time and start time-out.
+/// Upper limit for the delay, the monitor time and the start timeout.
 pub const UPDATE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 
 /// What happens when too many slots fail during an update.
@@ -59,9 +59,9 @@ impl fmt::Display for FailureAction {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Order {
-    /// The new task starts first; when it runs, the old one is stopped.
+    /// The new task starts first. Once it runs, the old task is stopped.
     StartFirst,
-    /// The old task is stopped first; then the new one starts.
+    /// The old task is stopped first. Then the new task starts.
     StopFirst,
 }
 
@@ -91,7 +91,7 @@ impl fmt::Display for Order {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdatePolicy {
-    /// Number of slots that are replaced at the same time; 0 is all.
+    /// Number of slots that are replaced at the same time; 0 means all slots.
     pub parallelism: u32,
     /// Pause between the replacements of two slots.
     pub delay_ms: u64,
@@ -106,11 +106,12 @@ pub struct UpdatePolicy {
     pub order: Option<Order>,
     /// Time limit for a new task to reach Running. A task that exceeds it counts as failed.
     pub start_timeout_ms: u64,
-    /// Slots that are updated first; the others wait until the canary is promoted. Not available for rollbacks.
+    /// The slots that are updated first. The other slots wait until the canary is promoted. Not available for
+    /// rollbacks.
     pub canary: Option<Share>,
     /// Whether a successful canary is promoted automatically.
     pub auto_promote: bool,
-    /// Slots that keep their version for as long as this is set, also in later updates. Not available for
+    /// Slots that keep their version while this field is set, even through later updates. Not available for
     /// rollbacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
@@ -248,7 +249,7 @@ pub enum Canary {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct UpdateState {
-    /// The revision at which it started; identifies the update.
+    /// The revision at which the update started. It identifies the update.
     #[serde(rename = "ID")]
     pub id: Revision,
     /// Its direction.
@@ -261,11 +262,11 @@ pub struct UpdateState {
     pub to: Version,
     /// When it started.
     pub started_at: Timestamp,
-    /// When it was completed.
+    /// When the update was completed.
     pub ended_at: Option<Timestamp>,
-    /// Why it is paused, or was rolled back; may be empty.
+    /// Why the update is paused, or was rolled back; may be empty.
     pub reason: String,
-    /// The state of its canary, if it has one.
+    /// The state of the update's canary, if there is a canary.
     #[serde(default)]
     pub canary: Option<Canary>,
 }
@@ -279,17 +280,19 @@ impl UpdateState {
         }
     }
 
-    /// Whether its canary has run successfully and waits for `promote`.
+    /// Whether the update's canary has run successfully and waits for `promote`.
     pub fn awaits_promotion(&self) -> bool {
         self.phase == UpdatePhase::Rolling && self.canary == Some(Canary::Waiting)
     }
 
-    /// Whether it waits for a user's decision. Until the user decides, some tasks keep the previous version.
+    /// Whether the update waits for a user's decision. Until the user decides, some tasks keep the previous
+    /// version.
     pub fn awaits_user(&self) -> bool {
         self.phase == UpdatePhase::Paused || self.awaits_promotion()
     }
 
-    /// The word for its kind and phase, as in Docker, which has no canaries.
+    /// The word for the update's kind and phase. The words are the same as in Docker, except for `canary`, which
+    /// Docker lacks.
     pub fn word(&self) -> &'static str {
         match (self.kind, self.phase) {
             (UpdateKind::Update, UpdatePhase::Rolling) if self.awaits_promotion() => "canary",

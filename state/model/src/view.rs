@@ -29,7 +29,7 @@ use crate::volume_data::VolumeData;
 /// The resources that the tasks on one node use. A task counts until it has ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeUsage {
-    /// Their reservations and published ports.
+    /// The tasks' reservations and published ports.
     pub reserved: Resources,
     /// Their number.
     pub tasks: u32,
@@ -52,7 +52,7 @@ pub struct View {
     pub objects: OrdMap<ObjectId, Arc<Object>>,
     /// Earlier specs of objects, by version, if services still refer to them.
     pub former_objects: OrdMap<(ObjectId, Version), Arc<ObjectSpec>>,
-    /// The nodes that have data of each volume. A removed volume stays here until all its data is deleted.
+    /// The nodes that hold data for each volume. A removed volume stays in this map until all its data is deleted.
     pub volume_data: OrdMap<ObjectId, Arc<VolumeData>>,
     /// The earlier specs of services, from their first update on.
     pub histories: OrdMap<ServiceId, Arc<History>>,
@@ -60,7 +60,7 @@ pub struct View {
     pub intent: Revision,
     /// The runs of jobs, by number.
     pub runs: OrdMap<(ServiceId, u64), Arc<Run>>,
-    /// The marks of the newest leaders.
+    /// The lineage marks of the most recent leaders.
     pub lineage: Lineage,
     /// The addresses in networks.
     pub addresses: OrdMap<(ObjectId, Holder), Ipv4Addr>,
@@ -69,9 +69,9 @@ pub struct View {
     /// Index: the addresses that are in use, by network, with their holders. Only an address that users chose can
     /// have several holders.
     pub taken: OrdSet<(ObjectId, Ipv4Addr, Holder)>,
-    /// Index: services by name, without those that are being removed.
+    /// Index: services by name, excluding services that are being removed.
     pub service_names: OrdMap<Name, ServiceId>,
-    /// Index: the services that depend on a name, without those that are being removed.
+    /// Index: for each service name, the services that depend on it, excluding services that are being removed.
     pub dependents: OrdSet<(Name, ServiceId)>,
     /// Index: objects by kind and name.
     pub object_names: OrdMap<(Kind, Name), ObjectId>,
@@ -113,8 +113,8 @@ impl View {
             .filter_map(|(_, _, task)| self.tasks.get(task))
     }
 
-    /// The template with that version, shared with the tasks that use it. If no task uses it, returns a copy of
-    /// `same`, which must be equal to that template.
+    /// The template with the given version, shared with the tasks that use the template. If no task uses the
+    /// template, returns a copy of `same`, which must be equal to the template.
     pub fn shared_template(
         &self,
         service: ServiceId,
@@ -126,8 +126,8 @@ impl View {
         shared.map_or_else(|| Arc::new(same.clone()), |task| task.template.clone())
     }
 
-    /// `service` with its former template. New tasks get the former template in slots that the update has not
-    /// reached yet. `None` if such tasks get the current template.
+    /// A copy of `service` with the template from before the current update. New tasks get that template in slots
+    /// that the update has not reached yet. `None` if such tasks get the current template.
     pub fn former(&self, service: &Service) -> Option<Service> {
         let record = self.histories.get(&service.id)?.former(service)?;
         let template_version = record.template_version;
@@ -141,7 +141,7 @@ impl View {
     /// target if the job has no history yet and has completed a run.
     pub fn is_proven(&self, service: &Service) -> bool {
         if service.spec.mode.is_job() {
-            // Once a job has a history, successful runs are recorded there when they complete.
+            // Once a job has a history, the history records each successful run when the run completes.
             let first = !self.histories.contains_key(&service.id);
             return first && self.runs_of(service.id).any(|run| run.phase == RunPhase::Complete);
         }
@@ -163,8 +163,8 @@ impl View {
         self.runs_of(service).next_back()
     }
 
-    /// The run of `service` to show. This is the newest active run. If there is none, it is the newest run that
-    /// was not skipped, or failing that the newest run.
+    /// The run of `service` to show. In order of preference: the newest active run, the newest run that was not
+    /// skipped, or the newest run.
     pub fn current_run(&self, service: ServiceId) -> Option<&Arc<Run>> {
         let took_place = |run: &&Arc<Run>| !matches!(run.phase, RunPhase::Skipped { .. });
         let newest = || self.runs_of(service).rev();
@@ -203,7 +203,7 @@ impl View {
         self.service_names.get(name).and_then(|id| self.services.get(id))
     }
 
-    /// The services that depend on a service of that name, whether it exists or not.
+    /// The services that depend on the service `name`, whether or not that service exists.
     pub fn dependents_of(&self, name: &Name) -> impl Iterator<Item = &Arc<Service>> {
         self.dependents
             .range((name.clone(), ServiceId::from_raw(0))..)
@@ -228,7 +228,7 @@ impl View {
         found.filter(|(_, spec)| spec.kind() == it.kind)
     }
 
-    /// The volumes that have data on `node`, without those being removed.
+    /// The volumes that have data on `node`, excluding volumes that are being removed.
     pub fn volumes_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Object>> {
         let there = self.volume_data.iter().filter(move |(_, data)| data.nodes.contains_key(&node));
         there.filter_map(|(id, _)| self.objects.get(id))
@@ -256,7 +256,8 @@ impl View {
             Some((task.node?, &task.status.ports))
         }
         let (was, is) = (held(before), held(after));
-        // A task's node and template never change once it has them, but the node may choose its ports again.
+        // A task's node and template never change once they are set, but the node may choose the task's ports
+        // again.
         if was != is {
             if let (Some((node, _)), Some(task)) = (was, before) {
                 let usage = self.usage.entry(node).or_default();
@@ -337,7 +338,7 @@ impl View {
         }
     }
 
-    /// Stores an object and updates the indexes. Its name never changes.
+    /// Stores an object and updates the indexes. An object's name never changes.
     pub fn put_object(&mut self, object: Object) {
         let name = (object.spec.kind(), object.spec.name().clone());
         self.object_names.insert(name, object.id);

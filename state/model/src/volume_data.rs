@@ -1,4 +1,4 @@
-//! The location of the data of volumes.
+//! Where the data of volumes is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,19 +7,20 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::object::Object;
 
-/// The nodes that have data of a volume, each in a directory of its own.
+/// The nodes that hold data for a volume. Each node has a separate directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VolumeData {
     /// For each node, the numbers of the slots whose tasks use the data on that node. Slots with the same number
     /// share the data, even if they belong to different services.
     pub nodes: BTreeMap<NodeId, BTreeSet<u32>>,
-    /// The volume's object, if a user has removed the volume. The nodes then delete its data.
+    /// The volume's object, if a user has removed the volume. The nodes then delete the volume's data.
     pub removed: Option<Object>,
 }
 
 impl VolumeData {
     /// The node that has the data for slot `number` (from 1); `None` if the slot's task may start on any node.
-    /// Data that no slot uses yet, for example after an import, is given to the first slots without data.
+    /// Data that no slot uses yet, for example after an import, is assigned to the lowest-numbered slots that have
+    /// no data.
     pub fn home(&self, number: u32) -> Option<NodeId> {
         let own = self.nodes.iter().find(|(_, slots)| slots.contains(&number));
         if let Some((node, _)) = own {

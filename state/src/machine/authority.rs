@@ -1,5 +1,5 @@
 //! Commands that replace the cluster's certificate authority (CA). Both CAs are trusted until every member has a
-//! certificate from the new one.
+//! certificate from the new CA.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use swarm_model::spec_error::SpecError;
 
 use super::{Change, DONE};
 
-/// Number of earlier CAs that are kept: a node that missed more replacements has to join again.
+/// Number of earlier CAs that are kept. A node that has missed more replacements than this has to join again.
 const FORMER_MAX: usize = 3;
 
 fn refused(field: &'static str, why: impl Into<String>) -> Rejection {

@@ -1,5 +1,5 @@
 //! Steps of autoscaling: the leader's measurements of a service's CPU use, and the resulting number of tasks.
-//! Updates and rollbacks never restore an earlier number of tasks.
+//! Updates and rollbacks of an autoscaled service never restore an earlier number of tasks.
 
 use std::sync::Arc;
 
@@ -12,11 +12,12 @@ use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use super::Change;
 
 impl Change<'_> {
-    /// Applies a step; `None` if the service has changed since the decision, or if the number of tasks would be
-    /// outside its limits.
+    /// Applies a step. Returns `None` if the service has changed since the decision, or if the number of tasks
+    /// would be outside the service's limits.
     ///
-    /// The new number is stored in the spec, but the history does not record it, because no user made the change.
-    /// A measurement alone does not raise the service's version, so it never conflicts with a user's change.
+    /// The new number of tasks is stored in the spec. The history does not record the change, because no user made
+    /// it. A step that only records a measurement does not raise the service's version, so such a step never
+    /// conflicts with a user's change.
     pub(super) fn step_scaling(
         &mut self,
         id: ServiceId,
@@ -66,8 +67,8 @@ impl Change<'_> {
     }
 }
 
-/// The spec for a rollback of `service` to `spec`. It keeps the autoscaled number of tasks, within the limits of
-/// `spec`. Without this, a rollback under full load could stop tasks that are needed.
+/// The spec for a rollback of `service` to `spec`. The result keeps the autoscaled number of tasks, clamped to the
+/// limits of `spec`. Otherwise a rollback under full load could stop tasks that are needed.
 pub(super) fn keep_scale(service: &Service, spec: &Arc<ServiceSpec>) -> Arc<ServiceSpec> {
     let ServiceMode::Replicated { replicas: now } = service.spec.mode else { return spec.clone() };
     let replicas = match (&spec.autoscale, &service.spec.autoscale) {

@@ -34,7 +34,7 @@ impl Change<'_> {
     }
 
     /// Refuses `ports` if a balancer other than `own` has published one of these ports. `kind` is the kind of
-    /// object that the rejection names.
+    /// object to name in the rejection.
     pub(super) fn check_ports_of_balancers(
         &self,
         own: Option<ObjectId>,

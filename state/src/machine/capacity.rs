@@ -1,7 +1,7 @@
 //! Free resources of nodes: checks that the tasks of a plan still fit on their nodes.
 //!
 //! The leader uses the same rules for its decisions, so a plan that is based on the newest view is never refused.
-//! Without this check, two plans that are unaware of each other could assign the same resources twice.
+//! Without this check, two plans based on the same view could assign the same resources twice.
 
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::port::Port;

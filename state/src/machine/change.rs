@@ -1,4 +1,5 @@
-//! Applies plans of the leader: small changes, each refused separately if its object has changed.
+//! Applies the leader's plans. A plan consists of small changes, and each change is refused separately if its
+//! object has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +30,8 @@ impl Change<'_> {
         Done::Plan { applied, refused }
     }
 
-    /// Applies one change. Returns `None` if its object has changed since the decision, or if the change is not
-    /// possible any more.
+    /// Applies one change. Returns `None` if the change's object has changed since the decision, or if the change
+    /// is no longer possible.
     fn decide(&mut self, plan: &mut PlanState, decision: &Decision) -> Option<()> {
         match decision {
             Decision::CreateTask(new) => self.fill(plan, new),
@@ -52,8 +53,8 @@ impl Change<'_> {
             }
             Decision::SetDesired { task, version, desired } => {
                 let task = self.task_at(*task, *version)?;
-                // If the replacement of an ended task was refused, leave the ended task unchanged, so that the
-                // next plan handles it again.
+                // If the replacement for an ended task was refused, leave the ended task unchanged, so that the
+                // next plan tries again.
                 let unfilled = plan.unfilled.contains(&(task.service, task.slot));
                 if unfilled && task.status.state.is_terminal() {
                     return None;
@@ -130,7 +131,8 @@ impl Change<'_> {
         }
         task.desired = desired;
         if task.node.is_none() && desired >= DesiredState::Shutdown {
-            // A task without a node has no agent that would report its end.
+            // A task without a node has no agent to report that the task has stopped, so mark the task as stopped
+            // here.
             task.status.state = ObservedState::Shutdown;
             task.status.since = self.now;
         }
@@ -150,9 +152,9 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Whether another log entry changed `service` or one of its tasks after the plan's base. Without this check,
-    /// two plans based on the same view could each use the update's full parallelism, and a plan could continue an
-    /// update that was just paused.
+    /// Whether another log entry changed `service` or one of its tasks after the plan's base revision. Without
+    /// this check, two plans based on the same view could each use the update's full parallelism, and a plan could
+    /// continue an update that was just paused.
     fn moved_on(&self, plan: &mut PlanState, service: ServiceId) -> bool {
         let base = plan.base;
         *plan.changed.entry(service).or_insert_with(|| {
@@ -167,8 +169,8 @@ impl Change<'_> {
         meta.version > base.into() && meta.version != self.at.into()
     }
 
-    /// Stops a task to make room for the task `by`. `by` must still need a node, and must have a higher priority
-    /// than the stopped task.
+    /// Stops a task to make room for the task `by`. The task `by` must still need a node, and must have a higher
+    /// priority than the stopped task.
     fn preempt(
         &mut self,
         plan: &mut PlanState,
@@ -183,7 +185,7 @@ impl Change<'_> {
             let service = self.view.services.get(&task.service);
             service.map_or(Priority::default(), |service| service.spec.priority)
         };
-        // Without this check, two plans from one view would stop twice as many tasks as needed.
+        // Without this check, two plans based on the same view would stop twice as many tasks as needed.
         let moved_on = self.view.makers_of_room(by).any(|other| self.is_later(other.meta, base));
         let lesser = priority(&task) < priority(waiting);
         let bounded = self.view.services.get(&task.service);
@@ -205,7 +207,7 @@ impl Change<'_> {
         is_current.then(|| Task::clone(task))
     }
 
-    /// Creates a task. If that is refused, records its slot as unfilled.
+    /// Creates a task. If the task is refused, records the task's slot as unfilled.
     fn fill(&mut self, plan: &mut PlanState, new: &NewTask) -> Option<()> {
         let moved_on = new.voluntary && self.moved_on(plan, new.service);
         let created = if moved_on { None } else { self.create_task(plan, new) };
@@ -227,8 +229,8 @@ impl Change<'_> {
         };
         let known = self.view.tasks.contains_key(&new.id);
         let lost = new.node.is_some_and(|node| !self.has_room(node, new.service, &template));
-        // If the leader gives up on a plan too early, it may propose a second plan from the same view. Without
-        // this check, the two plans would fill the slot twice.
+        // If the leader wrongly assumes that a plan was lost, it may propose a second plan based on the same view.
+        // Without this check, the two plans would fill the slot twice.
         let mut moved_on =
             self.view.tasks_in(new.service, new.slot).any(|task| self.is_later(task.meta, base));
         plant(Mistake::FillSlotTwice, &mut moved_on, false);

@@ -1,8 +1,9 @@
-//! Addresses that users choose: checks them, reserves them, and gives them to the tasks of standalone containers.
+//! Addresses that users choose. This module checks and reserves such addresses, and gives them to the tasks of
+//! standalone containers.
 //!
-//! The service holds its chosen address, so nothing else is given that address. Several standalone containers may
-//! choose the same address, as long as only one of them runs. This is needed because Compose creates a new
-//! container before it removes the old one.
+//! A service holds its chosen address, so that address is not assigned automatically to anything else. Several
+//! standalone containers may choose the same address, as long as only one of them runs. Sharing is needed because
+//! Compose creates a new container before it removes the old container.
 
 use core::net::Ipv4Addr;
 
@@ -36,7 +37,7 @@ impl Chooser {
     }
 }
 
-/// What the holder of an address does when a service chooses it.
+/// What happens to the current holder of an address when a service chooses that address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Response {
     /// The holder and the service share the address.
@@ -47,12 +48,12 @@ enum Response {
     Refuses,
 }
 
-/// The reference of `template` to a network; `None` if it is not in that network.
+/// The reference of `template` to a network; `None` if the template is not attached to that network.
 fn reference(template: &TaskTemplate, network: ObjectId) -> Option<&NetworkReference> {
     template.runtime.program().networks.iter().find(|it| it.network == network)
 }
 
-/// Whether `address` is the first or the last one of `subnet`, which has to contain it.
+/// Whether `address` is the first or the last address of `subnet`. `subnet` must contain `address`.
 fn is_reserved(subnet: Subnet, address: Ipv4Addr) -> bool {
     let offset = u64::from(u32::from(address) - u32::from(subnet.first()));
     offset == 0 || offset == subnet.size() - 1
@@ -130,7 +131,7 @@ impl Change<'_> {
     fn response(&self, holder: Holder, chooser: Chooser, wanted: (ObjectId, Ipv4Addr)) -> Response {
         match (holder, chooser) {
             (Holder::Last, _) | (Holder::Task(_), Chooser::Stopped(_)) => Response::Shares,
-            // During a restart, the new task waits for the old one.
+            // During a restart, the new task waits until the old task has released the address.
             (Holder::Task(task), Chooser::Running(id))
                 if self.view.tasks.get(&task).is_some_and(|it| it.service == id) =>
             {
@@ -161,8 +162,8 @@ impl Change<'_> {
             let shares = shares && other.template.standalone().is_some();
             return if shares { Response::Shares } else { Response::Refuses };
         }
-        // If this same command has assigned the address, no client knows it yet, so its holder can get another
-        // address. The order of the services in a stack therefore does not matter.
+        // If the current command has only just assigned the address, no client knows the address yet, so its
+        // holder can be given another address. As a result, the order of the services in a stack does not matter.
         let before =
             other.previous_spec.as_ref().and_then(|it| reference(&it.task_template, network));
         let is_new = other.meta.version == self.at.into() && before.is_none();
@@ -207,8 +208,8 @@ impl Change<'_> {
         }
     }
 
-    /// Gives the task of a standalone container its chosen address. While that address is in use, the task has no
-    /// address, and its node reports the problem.
+    /// Gives the task of a standalone container its chosen address. If that address is in use, the task gets no
+    /// address, and the task's node reports the problem.
     pub(super) fn give_chosen(&mut self, task: &Task, network: ObjectId, address: Ipv4Addr) {
         let holder = Holder::Task(task.id);
         if !self.view.addresses.contains_key(&(network, holder))

@@ -110,7 +110,7 @@ impl Change<'_> {
         })
     }
 
-    /// Marks the key for secrets as outdated, because one of the nodes that know the key is no longer a manager.
+    /// Marks the key for secrets as outdated. Called when a node that knows the key is no longer a manager.
     pub(super) fn outdate_sealing_key(&mut self) {
         let Some(cluster) = &mut self.view.cluster else { return };
         if let Some(SealingKey { id, outdated: false }) = cluster.sealing_key {

@@ -1,4 +1,4 @@
-//! Dependencies between services. A cycle is refused, because none of its services could ever start.
+//! Dependencies between services. A cycle is refused, because no service in the cycle could ever start.
 //!
 //! A dependency on a service that does not exist or run yet is accepted, because that service may appear later.
 
@@ -11,12 +11,12 @@ use swarm_model::spec_error::SpecError;
 use super::Change;
 
 impl Change<'_> {
-    /// Checks that `spec` would not make a service depend on itself through others.
+    /// Checks that `spec` would not make a service depend on itself through other services.
     ///
     /// # Errors
     /// The error names the shortest cycle.
     pub(super) fn check_cycle(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
-        // For each service, the service through which the search reached it.
+        // For each visited service, its predecessor in the search.
         let mut by_way_of: BTreeMap<&Name, &Name> = BTreeMap::new();
         let mut next = VecDeque::from([spec]);
         while let Some(waiting) = next.pop_front() {

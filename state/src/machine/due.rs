@@ -1,4 +1,4 @@
-//! Due times of jobs: decides which of them start a run.
+//! Due times of jobs: decides which due times start a run.
 //!
 //! The leader reports due times. This module ensures that each due time has at most one run, and applies the rule
 //! for overlaps.
@@ -13,8 +13,8 @@ use swarm_model::units::Timestamp;
 use super::Change;
 use crate::mistake::{Mistake, plant};
 
-/// Maximum number of concurrent runs of one job, even if they may overlap. Without a limit, programs that never
-/// end would pile up.
+/// Maximum number of concurrent runs of one job, even if runs may overlap. Without a limit, programs that never
+/// exit would pile up.
 pub(super) const ACTIVE_RUNS_MAX: usize = 100;
 
 impl Change<'_> {
@@ -34,7 +34,7 @@ impl Change<'_> {
     }
 
     /// Starts or skips a run for each due time. Returns `None` if due times have been handled since the leader's
-    /// decision. The service keeps its version, so that this never conflicts with a user's change.
+    /// decision. The service keeps its version, so that a scheduled run never conflicts with a user's change.
     pub(super) fn fire(
         &mut self,
         id: ServiceId,
@@ -52,12 +52,12 @@ impl Change<'_> {
         }
         state.cursor = cursor;
         self.view.put_service(service.clone());
-        // If a wrong clock had advanced the cursor, the leader reports earlier due times again. Skip those that
-        // already have a run.
+        // After a wrong clock has advanced the cursor, the leader reports earlier due times again. Skip the due
+        // times that already have a run.
         let undecided: Vec<Timestamp> =
             due.iter().copied().filter(|due| !self.has_run(id, *due)).collect();
         if undecided.is_empty() {
-            // The event makes the leader look at the job again.
+            // No run starts, so emit an event to make the leader reconcile the job again.
             let why =
                 if due.is_empty() { "the clock was ahead" } else { "each due time had its run" };
             let more = [("schedule", format!("continues from {cursor}: {why}"))];

@@ -1,7 +1,7 @@
-//! Several changes of declared objects as one command: either all are applied, or none.
+//! Several changes to declared objects as one command: either all changes are applied, or none.
 //!
-//! Services that are set to follow new versions of their configs are updated at the end. Each service is therefore
-//! updated only once, even if several of its configs change.
+//! Services that follow new versions of their configs are updated after all other changes. Each service is
+//! therefore updated only once, even if several of its configs change.
 
 use std::collections::BTreeSet;
 
@@ -68,8 +68,8 @@ impl Change<'_> {
         }
     }
 
-    /// Refuses the change of an object that has changed since version `given`. A missing object passes this check;
-    /// applying the change reports that error.
+    /// Refuses an edit if its object has changed since version `given`. A missing object passes this check,
+    /// because that error is reported when the edit is applied.
     fn check_version(&self, kind: Kind, id: ObjectId, given: Version) -> Result<(), Rejection> {
         match self.view.objects.get(&id).filter(|object| object.meta.version != given) {
             None => Ok(()),

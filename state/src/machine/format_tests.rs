@@ -1,4 +1,4 @@
-//! Stored snapshots of this format and the previous one.
+//! Stored snapshots in the current format and in the previous format.
 
 use swarm_model::command::{Command, Op};
 use swarm_model::fuzz::sample;

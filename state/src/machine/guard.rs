@@ -4,9 +4,9 @@
 //! or the cluster's settings. It also becomes outdated when an update is paused or rolled back, and when a user
 //! starts or stops a job run. Changes of tasks and scheduled runs do not count.
 //!
-//! The revision of the newest such change is not recorded until the first command with `if_revision`, because
-//! snapshots written by older programs do not contain that revision. If recording began earlier, a replica
-//! restored from such a snapshot would decide differently from the others.
+//! The revision of the newest such change is tracked only from the first command that uses `if_revision`.
+//! Snapshots written by older programs do not contain that revision. If tracking began earlier, a replica restored
+//! from such a snapshot would decide differently from the other replicas.
 
 use swarm_model::autoscale::ScaleStep;
 use swarm_model::command::{Command, Op};

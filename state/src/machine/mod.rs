@@ -1,9 +1,9 @@
 //! The state machine: applies one command at a time to the view, with the same result on every node.
 //!
-//! Synchronous and deterministic; time, ids and choices are inside the command. A command either changes the view
-//! and returns what was done, or changes nothing and returns the reason. Texts that are stored in the view, such
-//! as the reason of a skipped run, are part of the state. Members of all versions must therefore write the same
-//! texts.
+//! The machine is synchronous and deterministic: time, ids and choices are inside the command. A command either
+//! changes the view and returns what was done, or changes nothing and returns the reason. Texts that are stored in
+//! the view, such as the reason for a skipped run, are part of the state. Members of all versions must therefore
+//! write the same texts.
 
 mod authority;
 mod autoscale;
@@ -50,7 +50,7 @@ pub struct Machine {
     requests: Requests,
 }
 
-/// A command that is being applied: the view that it changes, and its events.
+/// A command that is being applied, with the view that it changes and the events that it emits.
 struct Change<'a> {
     view: &'a mut View,
     at: Revision,
@@ -87,7 +87,7 @@ impl Machine {
         let mut change = Change { view: &mut self.view, at, now, actor, events };
         let outcome = change.guarded(term, command);
         let events = change.events;
-        // The node will repeat the request with the new key, so this answer is not final.
+        // This rejection is not remembered, because the node will repeat the same request with the new key.
         let is_final = !matches!(outcome, Err(Rejection::KeyReplaced));
         if let Some(request) = command.request.filter(|_request| is_final) {
             self.requests.remember(request, command.at, at, outcome.clone());
@@ -95,13 +95,14 @@ impl Machine {
         (outcome, events)
     }
 
-    /// The revision at which a repeated command was first applied. `None` if its answer is no longer stored.
+    /// The revision at which a repeated command was first applied. `None` if the command's answer is no longer
+    /// stored.
     pub fn applied_at(&self, command: &Command) -> Option<Revision> {
         command.request.and_then(|request| self.requests.revision(request))
     }
 
-    /// A copy of `view` for dry runs of commands. It remembers no requests, so its snapshot differs from the
-    /// original's.
+    /// A machine with a copy of `view`, for dry runs of commands. The machine remembers no requests, so its
+    /// snapshot differs from the original machine's snapshot.
     pub fn trial(view: View) -> Self {
         Self { view, requests: Requests::default() }
     }
@@ -188,7 +189,7 @@ impl Change<'_> {
         Meta::new(self.at, self.now)
     }
 
-    /// Emits an event, with the user who asked for the change, if there is one.
+    /// Emits an event. If a user asked for the change, the event names that user.
     fn emit(&mut self, subject: Subject, action: Action, name: &str, more: &[(&str, String)]) {
         let by = self.actor.uid.map(|_uid| ("by".to_owned(), self.actor.to_string()));
         self.events.push(Event {

@@ -1,6 +1,6 @@
 //! Networks: their subnets, and the addresses of services and tasks.
 //!
-//! The choice of an address depends only on the state, so all replicas choose the same one.
+//! The choice of an address depends only on the state, so all replicas choose the same address.
 
 use core::net::{Ipv4Addr, SocketAddrV4};
 
@@ -27,7 +27,7 @@ fn invalid(reason: String) -> Rejection {
 }
 
 impl Change<'_> {
-    /// Gives a new network its subnet. Other objects need nothing.
+    /// Gives a new network its subnet. Does nothing for other kinds of objects.
     pub(super) fn lay_out(&mut self, id: ObjectId, spec: &ObjectSpec) -> Result<(), Rejection> {
         let Some(spec) = NetworkSpec::of(spec) else { return Ok(()) };
         let known = self.view.networks().filter_map(|(id, it)| Some((self.view.subnet(id)?, it)));
@@ -124,14 +124,14 @@ impl Change<'_> {
         }
     }
 
-    /// Assigns addresses to a new task, and releases them when the task has ended.
+    /// Assigns addresses to a new task, or releases the addresses of a task that has ended.
     pub(super) fn address_task(&mut self, task: &Task) {
         if !task.takes_slot() {
             return self.forget_task_addresses(task);
         }
         for joined in &task.template.runtime.program().networks {
-            // An address that a service chooses is the service's virtual address. Only the task of a standalone
-            // container gets the chosen address itself.
+            // For a service, the chosen address is the virtual address, so its tasks get other addresses. Only the
+            // task of a standalone container gets the chosen address itself.
             match joined.address.filter(|_| task.template.standalone().is_some()) {
                 Some(address) => self.give_chosen(task, joined.network, address),
                 None => self.give(joined.network, Holder::Task(task.id)),
@@ -146,8 +146,8 @@ impl Change<'_> {
         }
     }
 
-    /// Gives `holder` the next free address of a network. If none is free, a task gets no address, and its node
-    /// reports the problem.
+    /// Gives `holder` the next free address of a network. If no address is free, a task gets no address, and the
+    /// task's node reports the problem.
     pub(super) fn give(&mut self, network: ObjectId, holder: Holder) {
         let Some(subnet) = self.view.subnet(network) else { return };
         if self.view.addresses.contains_key(&(network, holder)) {

@@ -31,7 +31,7 @@ fn check(description: &NodeDescription, addr: &str) -> Result<(), Rejection> {
     description.validate().and_then(|()| validate_addr(addr)).map_err(invalid)
 }
 
-/// The changes of the labels: `+zone=south -rack`.
+/// Describes the changes to the labels, like `+zone=south -rack`.
 fn relabelled(before: Option<&Labels>, after: &Labels) -> String {
     let none = Labels::new();
     let before = before.unwrap_or(&none);
@@ -173,7 +173,8 @@ impl Change<'_> {
         Ok(self.put_node(node, Action::Update))
     }
 
-    /// Records the key of a node that has none. A recorded key never changes: renewed certificates keep it.
+    /// Records the key of a node that has no recorded key. A recorded key never changes, because renewed
+    /// certificates use the same key.
     pub(super) fn pin_key(&mut self, id: NodeId, key: PublicKey) -> Outcome {
         let mut node = self.node(id)?;
         match node.certificate.public_key {

@@ -162,7 +162,7 @@ impl Change<'_> {
     }
 
     /// Replaces [`NEWEST`] by the current newest versions. All references to one object in a template get the same
-    /// version. With [`OnChange::Signal`], the template names no version, and always uses the newest one.
+    /// version. With [`OnChange::Signal`], the template names no version, and always uses the newest version.
     pub(super) fn settle_versions(&self, spec: &mut ServiceSpec) {
         if spec.task_template.on_change == OnChange::Signal {
             let program = spec.task_template.runtime.program_mut();
@@ -176,7 +176,8 @@ impl Change<'_> {
         }
     }
 
-    /// Drops earlier versions of objects that neither a service nor a spec in a history uses.
+    /// Drops the earlier versions of objects that are no longer used by any service or by any spec in a service's
+    /// history.
     pub(super) fn forget_former_objects(&mut self) {
         if self.view.former_objects.is_empty() {
             return;

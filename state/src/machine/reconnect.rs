@@ -14,7 +14,7 @@ fn networks(template: &TaskTemplate) -> Vec<ObjectId> {
     template.runtime.program().networks.iter().map(|it| it.network).collect()
 }
 
-/// Whether a task with the template `old` can take the networks of `new` without a restart.
+/// Whether a task with the template `old` can switch to the networks of `new` without a restart.
 fn can_follow(old: &TaskTemplate, new: &TaskTemplate) -> bool {
     let has_namespace =
         |it: &TaskTemplate| it.runtime.has_own_network() || !networks(it).is_empty();

@@ -1,7 +1,7 @@
-//! The one change that is never proposed: a surviving node founds the next epoch of the cluster.
+//! The only change that is never proposed through Raft: a surviving node founds the next epoch of the cluster.
 //!
-//! The change is applied to the state of a stopped node, and the result becomes the first snapshot of the new
-//! epoch. The change cannot be proposed because there is no majority.
+//! The change cannot be proposed because there is no majority. Instead, it is applied to the state of a stopped
+//! node, and the result becomes the first snapshot of the new epoch.
 
 use swarm_model::actor::Actor;
 use swarm_model::epoch::{Encounter, Recovery};

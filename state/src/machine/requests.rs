@@ -1,8 +1,8 @@
 //! Answers to earlier requests: a retried request gets its first answer, and is not applied again.
 //!
-//! Answers are evicted mainly by count. Their age is measured with the leaders' wall clocks. If answers were
-//! evicted by age alone, a leader whose clock is off by days could evict all of them. For that reason, age matters
-//! only when there are very many answers.
+//! Answers are evicted mainly by count. The age of an answer is measured with the leaders' wall clocks. If answers
+//! were evicted by age alone, a leader whose clock is off by days could evict all answers. Age is therefore
+//! considered only when there are very many answers.
 
 use std::time::Duration;
 
@@ -15,11 +15,12 @@ use swarm_model::units::Timestamp;
 
 /// Number of answers that are always kept: ten seconds' worth at 3,000 requests per second.
 const KEPT_LEAST: usize = 32_768;
-/// Number of answers that are kept while they are young: ten seconds' worth at 13,000 requests per second.
+/// Maximum number of answers that are kept if they are still young: ten seconds' worth at 13,000 requests per
+/// second.
 const KEPT_MOST: usize = 131_072;
-/// How long an answer counts as young. This is longer than the time for which a node retries a client's request.
+/// How long an answer counts as young. This is longer than a node keeps retrying a client's request.
 const YOUNG: Duration = Duration::from_secs(30);
-/// Maximum number of answers that one request drops, so that no command takes long.
+/// Maximum number of answers that are evicted per request, so that no single command takes long.
 const DROPPED_MOST: usize = 2;
 
 /// An earlier answer.

@@ -36,7 +36,7 @@ impl Change<'_> {
         Ok(done)
     }
 
-    /// Stops one run, or all active ones, at a user's request.
+    /// Stops one run, or all active runs, at a user's request.
     pub(super) fn stop_runs(&mut self, id: ServiceId, number: Option<u64>) -> Outcome {
         let service = self.job_at(id)?;
         let stopped = self.end_runs(&service, number, &RunPhase::Stopped);
@@ -55,7 +55,8 @@ impl Change<'_> {
         Err(Rejection::NotAJob { service: service.spec.name.to_string() })
     }
 
-    /// Ends the active runs of `service`, or only the one with `number`; returns how many.
+    /// Ends the active runs of `service`, or only the run with `number`. Returns the number of runs that were
+    /// ended.
     pub(super) fn end_runs(
         &mut self,
         service: &Service,
@@ -85,8 +86,8 @@ impl Change<'_> {
         } else {
             self.emit_run(&run);
             self.view.runs.insert((run.service, run.number), Arc::new(run));
-            // Old runs can be dropped now. The previous run may have been kept only because this run's number had
-            // to be derived from it.
+            // Old runs can be dropped now. The newest run is always kept, because it determines the next run's
+            // number, and the previous run is no longer the newest.
             self.forget_runs(service);
         }
     }
@@ -119,8 +120,8 @@ impl Change<'_> {
         }
     }
 
-    /// Drops the oldest ended runs of `service`; skipped runs are counted separately. The newest run always stays:
-    /// the next run's number is derived from it.
+    /// Drops the oldest ended runs of `service`. Skipped runs are counted separately. The newest run is always
+    /// kept, because it determines the next run's number.
     pub(super) fn forget_runs(&mut self, service: &Service) {
         let id = service.id;
         let most = usize::try_from(service.spec.job.keep_runs).unwrap_or(usize::MAX);
@@ -157,7 +158,7 @@ impl Change<'_> {
 
     /// Ends a run, following a decision that the leader made at revision `base`. Returns `None` if the run has
     /// already ended, or has made less progress than the decision assumed. Also returns `None` if the job has
-    /// changed, because its deadline or number of attempts may now differ.
+    /// changed, because the job's deadline or number of attempts may now differ.
     pub(super) fn end_run(
         &mut self,
         base: Revision,
@@ -190,7 +191,7 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Counts a task in its run, when the end of the task is recorded.
+    /// Counts the result of a task towards its run. Called when the end of the task is recorded.
     pub(super) fn count_end(&mut self, task: &Task) {
         let Some(number) = task.slot.run() else { return };
         let Some(found) = self.view.runs.get(&(task.service, number)) else { return };
@@ -260,7 +261,8 @@ impl Change<'_> {
     }
 }
 
-/// Does nothing, except for a planted mistake: a repeated success counts for another index.
+/// Does nothing unless a test has planted the mistake `CountTwice`. With that mistake, a repeated success is
+/// counted for another index.
 fn plant_count_twice(run: &mut Run, is_new: bool) {
     if !planted(Mistake::CountTwice) {
         return;

@@ -1,7 +1,7 @@
-//! The limit of concurrent tasks in the run of a job: whether the run may have one more task.
+//! The limit on concurrent tasks in a job's run. This module checks whether the run may have one more task.
 //!
-//! Without this check, a plan from an older view could create too many tasks, or create one for a slot that has
-//! succeeded in the meantime.
+//! Without this check, a plan based on an older view could create too many tasks, or create a task for a slot that
+//! has succeeded in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -95,10 +95,10 @@ impl Change<'_> {
         Ok(done)
     }
 
-    /// A service that is not being removed.
+    /// Looks up a service that is not being removed.
     ///
     /// # Errors
-    /// When there is none, or when it does not have the expected version.
+    /// When there is no such service, or when the service does not have the expected version.
     pub(super) fn service_at(
         &self,
         id: ServiceId,

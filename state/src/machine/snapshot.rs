@@ -74,7 +74,7 @@ struct Stored {
     addresses: Vec<((ObjectId, Holder), Ipv4Addr)>,
 }
 
-/// `object` as a config, if it is one.
+/// Converts `object` to a config; `None` for other kinds of objects.
 fn config(object: &Object) -> Option<Config> {
     let spec = ConfigSpec::of(&object.spec)?.clone();
     Some(Config { id: object.id, meta: object.meta, spec })
@@ -175,8 +175,8 @@ impl Machine {
             lineage: view.lineage.clone(),
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
         };
-        // Choose the oldest format that knows all of these fields. `encode_snapshot` would find that format too,
-        // but only after writing the rest of the snapshot in each older format.
+        // Choose the oldest format that knows all fields in use. `encode_snapshot` would find that format too, but
+        // only after a costly failed attempt in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
         let oldest = if !stored.addresses.is_empty() {
@@ -217,8 +217,8 @@ impl Machine {
             ..View::default()
         };
         for service in stored.services {
-            // Restore the sharing: a service and its tasks with the current template use one copy of that
-            // template.
+            // Share the templates again: a service and all its tasks that have the current template use a single
+            // copy of that template.
             templates
                 .entry((service.id, service.template_version))
                 .and_modify(|template| *template = service.template.clone());

@@ -15,7 +15,7 @@ use super::Change;
 /// Attributes of an event.
 type Attributes = Vec<(&'static str, String)>;
 
-/// The attributes that identify the events of a standalone container, even after its removal.
+/// The attributes that identify the events of a standalone container, even after the container is removed.
 pub(super) fn event_attributes(template: &TaskTemplate) -> Attributes {
     let Some(standalone) = template.standalone() else { return Vec::new() };
     vec![("container_on", standalone.node.to_string()), ("image", template.runtime.image())]
@@ -74,7 +74,8 @@ impl Change<'_> {
         attributes
     }
 
-    /// Removes a container with `auto_remove` after its `task` has ended, unless the container was started again.
+    /// Removes a container that has `auto_remove` set, after the container's `task` has ended. Does nothing if the
+    /// container was started again.
     pub(super) fn remove_at_end(&mut self, task: &Task) {
         let Some(service) = self.view.services.get(&task.service) else { return };
         let is_wanted = service.template.standalone().is_some_and(|it| it.auto_remove);

@@ -173,7 +173,8 @@ fn issue_3_retry_is_recognized_with_wrong_clocks() {
     let mut log = Log::with_cluster();
     let (request, day) = (Some(RequestId::from_raw(5)), 24 * 3600 * 1000);
     let first = log.command(request, create(7, "web"));
-    // A leader whose clock is ten days ahead, one with the right time, one that is ten days behind.
+    // Three leaders: the first has a clock that is ten days ahead, the second has the right time, and the third is
+    // ten days behind.
     for (number, at) in [(1, 20 * day), (2, 10 * day), (3, 0)] {
         let command = Command {
             request: Some(RequestId::from_raw(100 + number)),
@@ -432,8 +433,8 @@ fn a_task_makes_room_only_for_one_that_waits() {
         version,
         by: TaskId::from_raw(by),
     };
-    // The first three are refused, because the preempting task has a node, is the task itself, or has the same
-    // priority. The last one is valid.
+    // The first three preemptions are refused: the preempting task already has a node, is the victim itself, or
+    // has the same priority as the victim. The last preemption is valid.
     let changes = vec![preempt(1, 3), preempt(2, 2), preempt(1, 4), preempt(1, 2)];
     let base = Revision(log.next);
     let done = log.apply(Op::ApplyPlan { term: TERM, base, changes });

@@ -30,7 +30,7 @@ impl Change<'_> {
         self.renew(service, Arc::new(spec.clone()), Cause::Updated);
     }
 
-    /// Resumes a paused update as a new one: earlier failures no longer count.
+    /// Resumes a paused update as a new update, so that earlier failures no longer count.
     pub(super) fn resume(&mut self, mut service: Service) -> Done {
         match &mut service.update {
             Some(update) if update.phase == UpdatePhase::Paused => {
@@ -176,8 +176,8 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Restores the spec of `record`, including its template version: tasks that were created from that template
-    /// are up to date again.
+    /// Restores the spec of `record`, including its template version. Tasks that were created from that template
+    /// then count as up to date again.
     fn go_back(&mut self, service: &mut Service, record: SpecRecord, reason: String) {
         if record.template_version != service.template_version {
             let template = self.known_template(service.id, &record.spec.task_template).1;
@@ -188,8 +188,8 @@ impl Change<'_> {
         self.renew(service, spec, Cause::RolledBack { to: record.version });
     }
 
-    /// Adjusts the spec of an automatic rollback. If the number of tasks was last changed without a change of the
-    /// template, the rollback keeps that number, because the number is unrelated to the failed version.
+    /// Adjusts the spec of an automatic rollback. If the number of tasks was last changed separately from the
+    /// template, the rollback keeps the current number, because that number is unrelated to the failed version.
     fn keep_number(&self, id: ServiceId, back: &mut SpecRecord) {
         let records = self.view.histories.get(&id).map(|history| history.records());
         let since = records.unwrap_or_default().iter().filter(|it| it.version >= back.version);
@@ -201,8 +201,8 @@ impl Change<'_> {
         }
     }
 
-    /// Stores a service with its new spec. A job with a new template starts a run, unless it has a schedule. A
-    /// standalone container starts only if the update is forced.
+    /// Stores a service with its new spec. A job with a new template starts a run, unless the job has a schedule.
+    /// A standalone container starts only if the update is forced.
     pub(super) fn put_renewed(&mut self, service: Service) -> Done {
         let old = self.view.services.get(&service.id);
         let before = old.map(|old| old.template_version);
@@ -220,8 +220,8 @@ impl Change<'_> {
         done
     }
 
-    /// Starts an update to another template, if the service has tasks. Jobs are not updated this way: their tasks
-    /// keep their template, and their runs are replaced instead.
+    /// Starts an update to another template, if the service has tasks. Jobs are not updated this way: a job's
+    /// tasks keep their template, and the job's runs are replaced instead.
     fn begin(
         &mut self,
         service: &mut Service,
@@ -248,8 +248,8 @@ impl Change<'_> {
         service.template = template;
     }
 
-    /// The version of `template` and its shared copy. If the history already has the same template, its version is
-    /// reused. If not, the template gets a new version.
+    /// The version of `template`, and a shared copy of the template. If the history already has the same template,
+    /// that version is reused. Otherwise the template gets a new version.
     fn known_template(
         &self,
         id: ServiceId,
@@ -262,7 +262,7 @@ impl Change<'_> {
         (version, self.view.shared_template(id, version, template))
     }
 
-    /// Replaces the spec of the service, and records it in the history.
+    /// Replaces the spec of the service, and records the new spec in the history.
     fn renew(&mut self, service: &mut Service, spec: Arc<ServiceSpec>, cause: Cause) {
         let before = std::mem::replace(&mut service.spec, spec);
         scale_anew(service, &before);
@@ -290,8 +290,8 @@ impl Change<'_> {
         history.push(SpecRecord { version, template_version, spec, at, by, cause, proven });
     }
 
-    /// Called before the spec changes. Starts the history with the current spec. If the current template is
-    /// running and no update is open, marks the template as a rollback target.
+    /// Called before the spec changes. If the service has no history yet, starts the history with the current
+    /// spec. If the current template is running and no update is open, marks the template as a rollback target.
     fn note_proven_template(&mut self, service: &Service) {
         let runs = self.view.is_proven(service);
         if !self.view.histories.contains_key(&service.id) {
@@ -307,8 +307,8 @@ impl Change<'_> {
     }
 }
 
-/// If the new spec changes the canary, the canary starts again, unless the other tasks are already being
-/// updated.
+/// Restarts the canary phase if the new spec changes the canary settings. Does nothing if the remaining tasks are
+/// already being updated.
 fn retry_canary(service: &mut Service) {
     let canary = |spec: &ServiceSpec| (spec.update.canary, spec.update.auto_promote);
     if service.previous_spec.as_deref().map(canary) == Some(canary(&service.spec)) {

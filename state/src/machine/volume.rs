@@ -1,5 +1,5 @@
-//! Volumes: a service that mounts a volume implicitly declares it, and the state records which nodes have its
-//! data.
+//! Volumes. A service that mounts a volume implicitly declares the volume. The state records which nodes hold the
+//! volume's data.
 //!
 //! Data is recorded when a task has run with the volume, not when the task was assigned. Nodes delete data only if
 //! the state says that a user removed the volume, and never because a volume is missing from the state.
@@ -58,7 +58,7 @@ impl Change<'_> {
         ObjectId::from_raw(fnv::hash128(bytes.copied()))
     }
 
-    /// Records that the volumes of `task` have data on its node, if its program has run there.
+    /// If the program of `task` has run, records that the task's volumes have data on the task's node.
     pub(super) fn note_data(&mut self, task: &Task) {
         let (Some(node), status) = (task.node, &task.status) else { return };
         if status.state != ObservedState::Running && status.exit.is_none() {
@@ -131,8 +131,8 @@ impl Change<'_> {
         Ok(Done::Nothing)
     }
 
-    /// Removes the record that `node` has data of `volume`. A removed volume is forgotten when no node has data
-    /// of it any more.
+    /// Removes the record that `node` holds data for `volume`. A removed volume is forgotten once no node holds
+    /// any of its data.
     fn drop_data(&mut self, volume: ObjectId, node: NodeId) {
         let Some(data) = self.view.volume_data.get(&volume) else { return };
         let mut data = VolumeData::clone(data);
@@ -168,7 +168,7 @@ impl Change<'_> {
         ids.into_iter().for_each(|id| self.drop_data(id, node));
     }
 
-    /// Tasks that may still use a volume or a network although their service no longer does.
+    /// Tasks that may still use a volume or a network that their service no longer uses.
     pub(super) fn tasks_using(&self, id: ObjectId) -> Vec<String> {
         let uses = |task: &&Arc<Task>| {
             task.holds_node() && task.template.runtime.program().uses().any(|it| it.id == id)
@@ -186,8 +186,9 @@ fn number_of(task: &Task) -> Option<u32> {
     }
 }
 
-/// Binds each directory that no slot uses yet to the slot that would get it now. Otherwise a slot could get the
-/// new directory of a standalone container instead of the existing data.
+/// Binds each directory that no slot uses yet to the slot that would get the directory now. Without this binding,
+/// a standalone container could add a new directory, and the slot could then get that directory instead of the
+/// existing data.
 fn bind_unused(data: &mut VolumeData) {
     let mut number = 0;
     while data.nodes.values().any(BTreeSet::is_empty) {

@@ -18,7 +18,7 @@ pub type SecretVersion = (ObjectId, Version);
 pub enum SecretWrite {
     /// Sets the value of a version.
     Put(SecretVersion, Vec<u8>),
-    /// Removes a version; a missing one is not an error.
+    /// Removes a version; a missing version is not an error.
     Remove(SecretVersion),
 }
 
@@ -40,7 +40,7 @@ impl SecretTable {
     /// The value of a version.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if it cannot be read back.
+    /// [`Error::Damaged`] if the value cannot be read back.
     pub fn get(&self, secret: SecretVersion) -> Result<Option<Vec<u8>>, Error> {
         let Some(bytes) = self.kv.get(&key(secret)) else { return Ok(None) };
         let opened = codec::open(Kind::Agent, &bytes).map(<[u8]>::to_vec);

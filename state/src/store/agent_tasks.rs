@@ -1,4 +1,5 @@
-//! The data that the agent needs after a reboot without peers: one opaque record per task.
+//! The data that the agent needs to resume after a reboot, even if no peer is reachable: one opaque record per
+//! task.
 
 use swarm_model::id::TaskId;
 
@@ -14,7 +15,7 @@ pub(super) const PREFIX: u8 = b'a';
 pub enum AgentWrite {
     /// Sets a task's record.
     Put(TaskId, Vec<u8>),
-    /// Removes a task; a missing one is not an error.
+    /// Removes a task; a missing task is not an error.
     Remove(TaskId),
 }
 
@@ -35,7 +36,7 @@ impl AgentTable {
         Self { kv }
     }
 
-    /// The secrets of these tasks, which are in the same files.
+    /// The table with the secrets of these tasks. Both tables are stored in the same files.
     pub fn secrets(&self) -> SecretTable {
         SecretTable::new(self.kv.clone())
     }
@@ -49,7 +50,7 @@ impl AgentTable {
     /// The record of one task.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if it cannot be read back.
+    /// [`Error::Damaged`] if the record cannot be read back.
     pub fn get(&self, task: TaskId) -> Result<Option<Vec<u8>>, Error> {
         self.kv.get(&key(task)).map(|bytes| self.open(task, &bytes)).transpose()
     }
@@ -70,8 +71,8 @@ impl AgentTable {
         Ok(records)
     }
 
-    /// Applies all writes with one sync; durable when this returns. After a crash, either all of them exist or
-    /// none, unless together they exceed 4 MiB.
+    /// Applies all writes with one sync; durable when this returns. The writes are atomic across a crash, unless
+    /// together they exceed 4 MiB.
     ///
     /// # Errors
     /// [`Error::TooLarge`] for a record over 1 MiB; otherwise errors of writing.

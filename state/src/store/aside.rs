@@ -1,4 +1,5 @@
-//! Sets damaged tables aside, so that a node can start again without them. Keeps one copy.
+//! Sets damaged tables aside, so that a node can start again without them. Only the most recent copy of the
+//! damaged tables is kept.
 //!
 //! The caller decides when tables are set aside. The caller must first record the decision durably, because a
 //! replica that starts over has forgotten its votes.
@@ -11,20 +12,20 @@ use super::impact::Impact;
 use super::kv::{self, Kv};
 use super::{Error, FOLDER, Store, Table, migrate, rollback_counter};
 
-/// The folders of Raft's tables. The map (`kv`) is moved first: if the node crashes after that, the next start
-/// finds the map missing and refuses the other tables.
+/// The folders of Raft's tables. The key-value map (`kv`) is moved first. If the node crashes after that move, the
+/// next start finds the map missing and refuses the remaining tables.
 const REPLICA: [&str; 3] = ["kv", "log", "snapshots"];
 
 impl Store {
-    /// Moves the table `lost`, and every table that is lost with it ([`Table::impact`]), to
-    /// `store/replica.damaged` or `store/agent.damaged`. Any earlier copy in that folder is replaced. The store
-    /// gets empty tables in place of the moved ones. The call can be repeated after a crash. Returns the folder.
+    /// Moves the table `lost` to `store/replica.damaged` or `store/agent.damaged`, together with all tables that
+    /// count as lost with it ([`Table::impact`]). Any earlier copy in that folder is replaced. The store gets
+    /// empty tables in place of the moved tables. The call can be repeated after a crash. Returns the folder.
     ///
     /// A node without its replica must neither vote nor campaign before it is readmitted. Record this restriction
     /// durably *before* this call.
     ///
     /// # Errors
-    /// [`Error::InUse`], or errors of the disk: call it again.
+    /// [`Error::InUse`], or errors of the disk. Repeat the call.
     pub fn set_aside(dir: &Path, lost: Table) -> Result<PathBuf, Error> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::locked(dir)?);
         Self::set_aside_on(&disk, dir, lost)
@@ -61,8 +62,8 @@ impl Store {
     }
 }
 
-/// Reads two values from the surviving map: the rollback counter, and the lost map's write count. Both are 0 if
-/// both maps are lost.
+/// Reads two values from the surviving map: the rollback counter, and the lost map's count of durable batches.
+/// Both values are 0 if both maps are lost.
 fn known_to(disk: &Arc<dyn Disk>, dir: &Path, table: Table) -> Result<(u64, u64), Error> {
     if is_empty(&**disk, dir) {
         return Ok((0, 0));

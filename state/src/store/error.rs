@@ -50,8 +50,8 @@ pub enum Error {
         /// A description of the mismatch.
         what: String,
     },
-    /// A table is older than the other tables indicate. Either it is an old copy, or the disk did not keep what it
-    /// had synced. Nothing was changed.
+    /// A table is older than the other tables indicate. Either the table is an old copy, or the disk lost data
+    /// that it had reported as synced. Nothing was changed.
     #[error(
         "{file} ({table}) has {found}, but {expected} was stored durably here before: it is an \
          old copy or the disk lost writes; {}", table.advice()
@@ -59,7 +59,7 @@ pub enum Error {
     RolledBack {
         /// The table that is too old.
         table: Table,
-        /// Its file or folder.
+        /// The table's file or folder.
         file: PathBuf,
         /// The expected position.
         expected: String,
@@ -108,7 +108,7 @@ pub enum Error {
         /// The size limit in bytes.
         limit: usize,
     },
-    /// The caller left a gap in the log, or tried to overwrite it.
+    /// The caller left a gap in the log, or tried to overwrite existing records.
     #[error("log record {found} cannot be appended: {expected} comes next")]
     NotNext {
         /// The index that comes next.
@@ -175,7 +175,7 @@ impl Error {
             if let Some(found) = error.downcast_ref::<Self>() {
                 return Some(found);
             }
-            // The `source` of an `io::Error` skips the error that it wraps, so look inside.
+            // `io::Error::source` skips the wrapped error, so get that error with `get_ref`.
             let wrapped = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
             next = match wrapped {
                 Some(wrapped) => Some(wrapped),

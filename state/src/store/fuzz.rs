@@ -31,7 +31,8 @@ pub(crate) const BATCH: Target = Target::new("state.batch", kv::feed_batch, || {
 pub(crate) const ENVELOPE: Target = Target::new("state.value", envelope, || {
     [Kind::Vote, Kind::Meta, Kind::Agent].map(|kind| codec::seal(kind, b"abc")).to_vec()
 });
-/// A data directory with one file replaced: the file's position in the list, then its bytes.
+/// A data directory with one file replaced. The input is the file's position in the list of files, followed by the
+/// file's bytes.
 pub(crate) const FILES: Target = Target::new("state.directory", directory, || {
     let with_place = |(at, path): (usize, &PathBuf)| {
         let mut bytes = vec![u8::try_from(at).expect("are few")];
@@ -55,7 +56,7 @@ fn segment(count: u64) -> Vec<u8> {
     bytes
 }
 
-/// Walks the records like recovery, up to the first invalid one.
+/// Walks the records as recovery does, up to the first invalid record.
 fn walk(bytes: &[u8]) -> usize {
     let (mut at, mut found) = (HEADER.min(bytes.len()), 0);
     while let Stored::Record(head) = record::decode(bytes, at, EPOCH) {

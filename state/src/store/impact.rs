@@ -1,5 +1,6 @@
 //! Maps an error to its table, and to the consequence for the node. The consequence says which tables are lost
-//! together, whether the node can continue without them, and whether a restart or more disk space would help.
+//! together, whether the node can continue without those tables, and whether a restart or more disk space would
+//! help.
 
 use std::fmt;
 
@@ -21,8 +22,8 @@ pub enum Table {
 /// The consequence of an error for the whole node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Impact {
-    /// Raft's tables (log, vote, positions, snapshots) are lost together. A node without them must neither vote
-    /// nor answer until it is readmitted.
+    /// Raft's tables (log, vote, positions, snapshots) are lost together. A node without these tables must neither
+    /// vote nor respond to Raft calls until it is readmitted.
     Replica,
     /// The agent's table is lost. The replica is intact; the leader and the runtime still know the tasks.
     Agent,

@@ -101,7 +101,7 @@ impl MetaTable {
         Ok(Some(Identity { cluster, node }))
     }
 
-    /// Assigns the directory to `identity`, durably. Repeating it is not an error.
+    /// Durably assigns the directory to `identity`. Repeating the call is not an error.
     ///
     /// # Errors
     /// [`Error::OtherCluster`] or [`Error::OtherNode`] if the directory belongs to another cluster or node.
@@ -133,7 +133,8 @@ impl MetaTable {
         self.position(HIGH_WATER_KEY)
     }
 
-    /// Sets the mark durably, together with the noted committed record if that record is below the mark.
+    /// Durably sets the high-water mark. The noted committed record is written at the same time, if the mark
+    /// covers that record.
     pub(super) fn set_high_water(&self, mark: Option<Position>) -> Result<(), Error> {
         let mut writes = vec![match mark {
             Some(mark) => Self::put(HIGH_WATER_KEY, &mark.to_bytes()),
@@ -149,13 +150,15 @@ impl MetaTable {
         written
     }
 
-    /// Writes the mark without a sync: it survives a killed process, but possibly not a power cut.
+    /// Writes the high-water mark without a sync. The mark survives a killed process, but possibly not a power
+    /// cut.
     pub(super) fn hint_high_water(&self, mark: Position) -> Result<(), Error> {
         let writes = [Self::put(HIGH_WATER_KEY, &mark.to_bytes())].into_iter();
         self.kv.apply(&writes.chain(self.new_hint(mark.index + 1)).collect::<Vec<_>>())
     }
 
-    /// Writes the noted committed record without a sync, if it is below `durable_end` and was not written yet.
+    /// Writes the noted committed record without a sync, if the record is below `durable_end` and was not written
+    /// yet.
     pub(super) fn hint_committed(&self, durable_end: u64) -> Result<(), Error> {
         self.kv.apply(&self.new_hint(durable_end).into_iter().collect::<Vec<_>>())
     }
@@ -195,7 +198,7 @@ impl MetaTable {
         self.kv.apply_durably(&[Self::put(PURGED_KEY, &last.to_bytes())])
     }
 
-    /// The newest committed record that was noted; after a crash possibly an older one.
+    /// The newest committed record that was noted. After a crash, this may be an older record.
     ///
     /// # Errors
     /// [`Error::Damaged`].

@@ -1,8 +1,8 @@
-//! Migrates a data directory of an older format to the current one. A new directory gets its format before
-//! anything else is written.
+//! Migrates a data directory from an older format to the current format. In a new directory, the format is written
+//! before anything else.
 //!
-//! A program reads formats N and N-1. Each migration step rewrites one table and then sets the format, so that the
-//! step is repeated after a crash in between.
+//! A program reads formats N and N-1. Each migration step rewrites one table and only then sets the format. If the
+//! node crashes in between, the step is repeated.
 
 use super::kv::{Kv, Write};
 use super::meta::{FORMAT, MetaTable};

@@ -69,8 +69,8 @@ impl Store {
     /// Opens the data directory `dir`; creates it if necessary.
     ///
     /// # Errors
-    /// [`Error::InUse`] if another process uses it; [`Error::Damaged`], [`Error::RolledBack`] and
-    /// [`Error::OtherFormat`] if it must not be used. [`Error::impact`] says which part is lost;
+    /// [`Error::InUse`] if another process uses the directory. [`Error::Damaged`], [`Error::RolledBack`] and
+    /// [`Error::OtherFormat`] if the directory must not be used. [`Error::impact`] says which part is lost;
     /// [`Store::set_aside`] lets the node start again without that part.
     pub fn open(dir: &Path) -> Result<Self, Error> {
         let disk = RealDisk::locked(dir)?;
@@ -120,8 +120,8 @@ impl Store {
         Ok(Self { log, vote, meta, snapshots, agent_tasks, fault, counter })
     }
 
-    /// A number that grows with every start and every vote in this data directory. It keeps growing even if some
-    /// tables were set aside. An older copy of the directory has a lower number.
+    /// A number that grows with every start and every vote in this data directory. The number keeps growing even
+    /// if some tables were set aside. An older copy of the directory has a lower number.
     pub fn counter(&self) -> u64 {
         self.counter.current()
     }
@@ -137,11 +137,11 @@ impl Store {
     /// Removes every table below `dir`, for a node that has left its cluster; other files stay.
     ///
     /// # Errors
-    /// [`Error::InUse`] while a process uses the directory; [`Error::Io`] if only a part was removed: call it
-    /// again.
+    /// [`Error::InUse`] while a process uses the directory. [`Error::Io`] if only some tables were removed; repeat
+    /// the call.
     pub fn wipe(dir: &Path) -> Result<(), Error> {
         let lock = RealDisk::locked(dir)?;
-        // Rename the folder first, so that a partly removed one is never mistaken for a store.
+        // Rename the folder first, so that a partly removed folder is never mistaken for a store.
         let (folder, gone) = (dir.join(FOLDER), dir.join("store.gone"));
         let absent_is_fine = |result: io::Result<()>| match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

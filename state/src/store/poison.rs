@@ -13,7 +13,7 @@ use super::Error;
 
 type Tell = Box<dyn FnOnce(String) + Send>;
 
-/// Whether a sync of any table of a store has failed; clones share it.
+/// Whether a sync of any table of a store has failed. Clones share this state.
 #[derive(Clone, Default)]
 pub struct DiskFault(Arc<Inner>);
 
@@ -41,7 +41,7 @@ impl DiskFault {
         }
     }
 
-    /// Calls `tell` with the disk's error as soon as a sync fails, or at once if one has already failed.
+    /// Calls `tell` with the disk's error as soon as a sync fails, or at once if a sync has already failed.
     ///
     /// `tell` runs on the thread that synced and must not block.
     pub fn on_failure(&self, tell: impl FnOnce(String) + Send + 'static) {

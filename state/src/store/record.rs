@@ -1,11 +1,11 @@
 //! The binary form of a record, and the header of its file. Pure: no I/O.
 //!
-//! Every file of the log and of the key-value journal consists of a [`Header`], followed by records up to the
-//! first zero byte. A record has its length, index, term and the checksum of the previous record. Two CRC32Cs
-//! protect each record: one covers the record's head, so that the length can be trusted, and the other covers the
-//! whole record. Both checksums are seeded with the file's epoch, so that bytes from another file are never valid.
-//! The head and the record each end with a non-zero byte, so an incomplete write is recognizable in a zero-filled
-//! file.
+//! Every file of the log and of the key-value journal consists of a [`Header`], followed by records and then by
+//! zeros. A record's head has the record's length, index and term, and the checksum of the previous record. Two
+//! CRC32Cs protect each record. The first covers the head, so that the length can be trusted, and the second
+//! covers the whole record. Both checksums are seeded with the file's epoch, so that bytes from another file are
+//! never valid. The head and the record each end with a non-zero byte, so an incomplete write is recognizable in a
+//! zero-filled file.
 
 use crc32c::{crc32c, crc32c_append};
 
@@ -29,9 +29,9 @@ const SECTOR: usize = 512;
 pub(crate) struct Header {
     /// Identifies the table to which the file belongs.
     pub(crate) magic: [u8; 8],
-    /// Increases with each new file in a folder and is never reused.
+    /// The file's sequence number. It increases with each new file in a folder, and is never reused.
     pub(crate) epoch: u64,
-    /// Index of its first record. In older files, the records from this index on are invalid.
+    /// Index of the file's first record. In older files, the records from this index on are invalid.
     pub(crate) first: u64,
     /// Records below this index were durable when the file was created.
     pub(crate) durable_end: u64,
@@ -95,7 +95,7 @@ impl Header {
 pub(crate) struct Head {
     pub(crate) index: u64,
     pub(crate) term: u64,
-    /// Records below this index were durable when this one was written.
+    /// Records below this index were durable when this record was written.
     pub(crate) durable_end: u64,
     /// Checksum of the previous record.
     pub(crate) prev: u32,
@@ -123,7 +123,7 @@ pub(crate) enum Stored {
     Damaged(&'static str),
 }
 
-/// Appends a record to `buf` and returns its checksum. The payload is within [`MAX_PAYLOAD`].
+/// Appends a record to `buf` and returns the record's checksum. The payload must not exceed [`MAX_PAYLOAD`].
 pub(crate) fn encode(
     buf: &mut Vec<u8>,
     epoch: u64,
@@ -172,9 +172,9 @@ pub(crate) fn decode_head(bytes: &[u8], epoch: u64) -> Option<Head> {
     })
 }
 
-/// Classifies the bytes at `at` in `file`. An incomplete write leaves zeros at the end of a record or its head, or
-/// zeroed sectors within the record. Complete bytes with a wrong checksum are damage (etcd's log distinguishes
-/// them in the same way).
+/// Classifies the bytes at `at` in `file`. An incomplete write leaves zeros at the end of a record or of its head,
+/// or zeroed sectors within the record. Complete bytes with a wrong checksum are damage. etcd's log distinguishes
+/// the two cases in the same way.
 pub(crate) fn decode(file: &[u8], at: usize, epoch: u64) -> Stored {
     let bytes = file.get(at..).unwrap_or_default();
     if bytes.iter().take(HEAD).all(|&byte| byte == 0) {

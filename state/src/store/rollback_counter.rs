@@ -1,5 +1,5 @@
-//! A number that only grows, stored both in the replica's map and in the agent's. If either map is an old copy or
-//! missing, the difference is detected when both are opened.
+//! A number that only grows, stored both in the replica's map and in the agent's map. If either map is an old copy
+//! or missing, the two numbers differ, which is detected when the maps are opened.
 //!
 //! The number grows with each start and each vote. The replica's map is written first, so its number may be one
 //! ahead after a crash. Any other difference means that a file is too old. If both maps are restored from the same
@@ -13,7 +13,7 @@ use super::{Error, Table};
 
 const KEY: &[u8] = b"t";
 
-/// The number and its two maps; clones share them.
+/// The number, and the two maps that store it. Clones share the number and the maps.
 #[derive(Debug, Clone)]
 pub(super) struct RollbackCounter {
     votes: Kv,
@@ -28,7 +28,7 @@ pub(super) struct Now {
     agent: u64,
 }
 
-/// The number in a map; 0 if it has none.
+/// The number in a map; 0 if the map has no number.
 pub(super) fn read(map: &ReadMap) -> Result<u64, Error> {
     let Some(bytes) = map.map.get(KEY) else { return Ok(0) };
     let counter = codec::open(kind(map.table), bytes)
@@ -95,7 +95,7 @@ impl RollbackCounter {
         Ok(())
     }
 
-    /// Writes the replica's number to the agent's map, durably, if it differs.
+    /// Durably copies the number from the replica's map to the agent's map, if the two numbers differ.
     pub(super) fn settle(&self) -> Result<(), Error> {
         let mut now = self.now();
         if now.agent != now.votes {

@@ -1,4 +1,5 @@
-//! One append-only file of records: creating it, reading it, and classifying its end after a crash.
+//! One append-only file of records: creating the file, reading it, and determining after a crash whether it ends
+//! cleanly.
 //!
 //! The log and the journal decide how to handle an incomplete or damaged file.
 
@@ -31,7 +32,7 @@ pub(crate) struct Walk {
     pub(crate) offset: usize,
     /// The index of the next record.
     pub(crate) next: u64,
-    /// Checksum of the last record, or the header's.
+    /// Checksum of the last record. If there is no record, this is the `prev` value from the header.
     pub(crate) prev: u32,
     /// Why the walk stopped.
     pub(crate) end: End,
@@ -79,7 +80,7 @@ pub(crate) struct Found {
     pub(crate) header: Option<Header>,
 }
 
-/// Reads only the header of the file of `epoch` in `dir`; `None` if it was not written completely.
+/// Reads only the header of the file of `epoch` in `dir`; `None` if the header was not written completely.
 pub(crate) fn read_header(
     disk: &dyn Disk,
     dir: &Path,
@@ -119,7 +120,7 @@ impl Found {
         Ok(Self { path, file, bytes, epoch, header })
     }
 
-    /// Walks the records below `limit`. Checks each record, and that it follows the previous one.
+    /// Walks the records below `limit`. Checks that each record is valid and follows the previous record.
     pub(crate) fn walk(
         &self,
         header: &Header,
@@ -168,7 +169,7 @@ impl Found {
         walk
     }
 
-    /// The highest durable end that this file records. All records below that index are proven to have been
+    /// The highest `durable_end` that is stored in this file. All records below that index are proven to have been
     /// durable.
     pub(crate) fn evidence(&self, from: usize) -> u64 {
         let header = self.header.map_or(0, |header| header.durable_end);
@@ -189,7 +190,7 @@ pub(crate) fn write_zeroed(
     step: u64,
 ) -> std::io::Result<u64> {
     let end = offset + u64::try_from(bytes.len()).map_err(std::io::Error::other)?;
-    // Leave at least one byte after the records, so that they always end at a zero byte and never at the end of
+    // Leave at least one zero byte after the records, so that a reader always finds that byte before the end of
     // the file.
     let target = if end < zeroed { zeroed } else { (end + 1).next_multiple_of(step) };
     if target > zeroed {

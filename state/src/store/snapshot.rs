@@ -1,4 +1,5 @@
-//! Snapshots: one file each, written as a stream, checked as a whole, replaced by the next one.
+//! Snapshots. Each snapshot is one file, which is written as a stream, checked as a whole, and replaced by the
+//! next snapshot.
 //!
 //! This module does not know the content of snapshots. Only the newest snapshot is kept. A damaged snapshot is an
 //! error, never a reason to return to an older state.
@@ -54,7 +55,7 @@ impl SnapshotTable {
         let newest = numbers.iter().copied().max().unwrap_or(0);
         let newest_kept = Arc::new(Mutex::new(newest));
         let table = Self { disk, dir: dir.to_owned(), newest: newest_kept, fault };
-        // The name of the newest snapshot must be durable before the older ones are removed.
+        // The name of the newest snapshot must be durable before the older snapshots are removed.
         table.disk.sync_dir(dir).map_err(Error::io("sync", dir))?;
         for number in numbers.into_iter().filter(|&number| number != newest) {
             table.remove(number);
@@ -83,7 +84,7 @@ impl SnapshotTable {
         *self.newest.lock().expect("no holder of the number panics") == 0
     }
 
-    /// Starts a snapshot with opaque `meta`; it takes effect only after [`SnapshotWriter::finish`].
+    /// Starts a snapshot with opaque `meta`. The snapshot takes effect only after [`SnapshotWriter::finish`].
     ///
     /// # Errors
     /// [`Error::TooLarge`] for metadata over 1 MiB; otherwise errors of the disk.
@@ -92,7 +93,7 @@ impl SnapshotTable {
         if meta.len() > MAX_META {
             return Err(Error::TooLarge { size: meta.len(), limit: MAX_META });
         }
-        // Two snapshots may be written at the same time, one built here and one received, so each needs its own
+        // A locally built snapshot and a received snapshot may be written at the same time, so each needs its own
         // file name.
         static UNFINISHED: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
         let turn = UNFINISHED.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -111,7 +112,7 @@ impl SnapshotTable {
         Ok(writer)
     }
 
-    /// Opens the newest snapshot and checks all of it; `None` if there is none.
+    /// Opens the newest snapshot and checks the whole file; `None` if there is no snapshot.
     ///
     /// # Errors
     /// [`Error::Damaged`] names the file.
@@ -204,7 +205,7 @@ impl Drop for SnapshotWriter {
     }
 }
 
-/// A complete snapshot. It stays readable after a newer one has replaced it.
+/// A complete snapshot. It stays readable after a newer snapshot has replaced it.
 #[derive(Debug, Clone)]
 pub struct SnapshotReader {
     path: PathBuf,
@@ -230,7 +231,7 @@ impl SnapshotReader {
         self.crc
     }
 
-    /// Up to `size` bytes of the body from `offset`; fewer only at its end.
+    /// Reads `size` bytes of the body from `offset`. Returns fewer bytes only at the end of the body.
     ///
     /// # Errors
     /// Errors of the disk. The bytes were checked when the snapshot was opened, and are not checked again.

@@ -1,6 +1,6 @@
 //! This node's vote. It is made durable before any other node sees it.
 //!
-//! Raft defines the bytes.
+//! The vote is opaque here: the Raft crate defines its bytes.
 
 use std::path::Path;
 
@@ -31,7 +31,7 @@ impl VoteTable {
     /// The last vote saved.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if it cannot be read back.
+    /// [`Error::Damaged`] if the vote cannot be read back.
     pub fn read(&self) -> Result<Option<Vec<u8>>, Error> {
         let Some(bytes) = self.kv.get(KEY) else { return Ok(None) };
         match codec::open(Kind::Vote, &bytes) {
@@ -54,8 +54,8 @@ impl VoteTable {
     }
 
     /// Records in another file that there is a newer vote, so that an old copy of this table is detected. Call
-    /// this function soon after [`VoteTable::save`], off the critical path. If it is not called, the next `save`
-    /// does the recording. Blocks for one sync if there is anything to record.
+    /// this function soon after [`VoteTable::save`], off the critical path. If the call is omitted, the next
+    /// `save` does the recording. Blocks for one sync if there is anything to record.
     ///
     /// # Errors
     /// Errors of writing.

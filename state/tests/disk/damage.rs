@@ -1,5 +1,5 @@
-//! Damages individual files on a real file system. Each start either refuses the damaged file and names it, or is
-//! not affected. Intact tables are kept, and nothing changes silently.
+//! Damages individual files on a real file system. Each start either fails with an error that names the damaged
+//! file, or is not affected. Intact tables are kept, and nothing changes silently.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ fn start(dir: &Path) -> Result<Store, Error> {
     open(Arc::new(RealDisk::new()), dir)
 }
 
-/// Runs a store with data in all tables; it ends with a clean stop, or the process is killed.
+/// Runs a store with data in all tables. The run ends with either a clean stop or a killed process.
 fn live(seed: u64, clean: bool) -> Original {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let mut store = start(dir.path()).expect("room");

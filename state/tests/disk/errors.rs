@@ -72,8 +72,9 @@ fn check(seed: u64, kind: FaultKind, after: u32) {
     }
 }
 
-/// Seeds 28 and 266 cover this case: a sync of the vote's table fails. The next start must not rely on the bytes
-/// that the kernel still returns. A later power cut would remove those bytes, and the table would then be refused.
+/// Seeds 28 and 266 cover the case that a sync of the vote's table fails. The next start must not rely on the
+/// bytes that the kernel still returns from its cache. A later power cut would remove those bytes, and the table
+/// would then be refused.
 #[test]
 fn failed_sync_is_followed_by_neither_a_promise_nor_a_loss() {
     for seed in seeds(2) {

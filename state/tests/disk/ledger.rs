@@ -1,8 +1,8 @@
 //! A random script of calls to a store, and a ledger of the store's answers. The ledger determines what a restart
 //! must find.
 //!
-//! After a restart, acknowledged data must exist. Data that was being written may exist, but never in part. There
-//! must be no other data.
+//! After a restart, acknowledged data must exist. Data that was still being written must either exist completely
+//! or not at all. There must be no other data.
 
 use std::collections::BTreeMap;
 
@@ -235,7 +235,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Compares a reopened store with its acknowledged content, and continues from there.
+    /// Compares a reopened store with the acknowledged content, and continues from the store's actual content.
     pub(crate) fn judge(&mut self, store: &Store, when: &str) {
         let found = Content::read(store).unwrap_or_else(|error| panic!("{when}: {error}"));
         let (kept, asked) = (&self.kept, &self.asked);

@@ -1,5 +1,5 @@
-//! The power is cut, or the process is killed, at each write, sync, creation, rename and removal of a script: no
-//! acknowledged data is lost, and the store opens.
+//! Cuts the power, or kills the process, at each write, sync, creation, rename and removal in a script. No
+//! acknowledged data may be lost, and the store must open again.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn end(disk: &MemDisk, of_machine: bool) {
     if of_machine { disk.crash() } else { disk.kill() }
 }
 
-/// Cuts the power at change `at`, restarts, cuts the power again early in that start, and continues.
+/// Cuts the power at change `at`, restarts, cuts the power again early during the restart, and continues.
 fn check(seed: u64, at: u64) {
     let when = format!("seed {seed}, cut at change {at}");
     let disk = MemDisk::new(seed << 32 | at);

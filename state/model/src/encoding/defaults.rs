@@ -1,4 +1,4 @@
-//! The values of fields that are not written.
+//! The default values of fields that are omitted from the encoding.
 //!
 //! The usual default is the value that is encoded as a single zero: `None`, `false`, 0, an empty text, list or
 //! map, the first variant of an enum (if that variant has no fields), or a struct whose fields are all left out.
@@ -59,7 +59,7 @@ static ENCODED: LazyLock<BTreeMap<(&str, &str), Vec<u8>>> = LazyLock::new(|| {
     DEFAULTS.into_iter().map(|(name, field, value)| ((name, field), encoded(value))).collect()
 });
 
-/// The encoded value of a field of `owner` that was not written.
+/// The encoded default of a field of `owner`, used when the field was omitted.
 pub(super) fn encoded((name, variant): Owner, field: &'static str) -> &'static [u8] {
     let found = if variant.is_empty() { ENCODED.get(&(name, field)) } else { None };
     found.map_or(&[0], Vec::as_slice)

@@ -14,7 +14,7 @@ pub enum Error {
         name: &'static str,
         /// The field or variant.
         part: &'static str,
-        /// The first format that knows it.
+        /// The first format that knows the field or variant.
         since: Format,
     },
     /// The bytes have a field or variant that this program does not know: a newer program wrote them.

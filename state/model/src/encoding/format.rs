@@ -21,7 +21,8 @@ pub enum Format {
     Seventh,
 }
 
-/// The formats from the third onwards, newest first, each with the first release that can read it.
+/// The formats from the third onwards, newest first. Each format is paired with the first release that can read
+/// it.
 const SINCE: [(Release, Format); 5] = [
     (Release(0, 6), Format::Seventh),
     (Release(0, 5), Format::Sixth),

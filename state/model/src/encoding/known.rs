@@ -1,9 +1,9 @@
-//! The names of fields and variants in the older formats. They are frozen in `known.txt`.
+//! The names of fields and variants in the older formats. The names are frozen in `known.txt`.
 //!
 //! Each line lists the variants of an enum (`Op::`), or the fields of a struct or of a variant (`Op::StopRun`).
-//! Vertical bars divide the line. The second format added the names after the first bar, the third format those
-//! after the second bar, and so on. An unlisted type belongs to the same format as the field or variant that
-//! contains it.
+//! Vertical bars divide the line. The names after the first bar were added in the second format, the names after
+//! the second bar in the third format, and so on. An unlisted type belongs to the same format as the field or
+//! variant that contains the type.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

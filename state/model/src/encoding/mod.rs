@@ -12,8 +12,8 @@
 //! length.
 //!
 //! `known.txt` lists the names that the older formats know. A new field or variant is not listed, so it
-//! automatically belongs to the newest format. A value is written in the oldest format that can express it, so the
-//! previous version of the program can read all values until a new feature is used.
+//! automatically belongs to the newest format. A value is written in the oldest format that can express it. The
+//! previous version of the program can therefore read all values until a new feature is used.
 //!
 //! The format is a runtime value, so each type is compiled once for all formats. The caller writes the version
 //! byte.
@@ -65,7 +65,7 @@ pub fn beyond<T: Serialize + ?Sized>(format: Format, value: &T) -> Option<String
     }
 }
 
-/// Reads a value in `format`; also returns the number of bytes after it.
+/// Reads a value in `format`. Also returns the number of bytes that remain after the value.
 ///
 /// A length that exceeds the input is refused before memory is allocated for it.
 ///

@@ -12,13 +12,13 @@ use super::number::{array, split, take, take_signed};
 use super::type_names::is_declaration;
 use super::{Error, Format, defaults};
 
-/// A struct without written fields is one byte of input, but may take hundreds of bytes in memory. The reader
-/// therefore limits the number of such structs. This constant is the number that is always accepted.
+/// A struct whose fields are all omitted takes one byte of input, but may take hundreds of bytes in memory. The
+/// reader therefore limits the number of such structs. Up to this many are always accepted.
 const EMPTY_MIN: usize = 4096;
 /// Beyond [`EMPTY_MIN`], the reader accepts one more such struct per `EMPTY_COST` bytes of input.
 const EMPTY_COST: usize = 16;
 
-/// Reads a value; also returns the number of bytes after it.
+/// Reads a value. Also returns the number of bytes that remain after the value.
 pub(super) fn read<T: DeserializeOwned>(format: Format, bytes: &[u8]) -> Result<(T, usize), Error> {
     let empty = EMPTY_MIN + bytes.len() / EMPTY_COST;
     let mut reader = Reader { bytes, format, named: false, empty };
@@ -308,7 +308,7 @@ enum Known {
     First(usize),
 }
 
-/// The fields of a struct by position; missing ones get their default.
+/// Reads the fields of a struct by position. Missing fields get their defaults.
 struct Positions<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
@@ -338,7 +338,7 @@ impl<'de> SeqAccess<'de> for Positions<'_, 'de> {
     }
 }
 
-/// Fields by name, in any order; then the omitted fields with their defaults.
+/// Reads the written fields by name, in any order, and then supplies defaults for the omitted fields.
 struct Pairs<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,

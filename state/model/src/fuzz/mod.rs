@@ -1,5 +1,5 @@
-//! The interface between a decoder and the fuzz driver: the decoder's name, a function that calls it, and valid
-//! inputs.
+//! The interface between a decoder and the fuzz driver: the decoder's name, a function that calls the decoder, and
+//! valid inputs.
 //!
 //! Every crate that reads bytes from a peer, a disk or a client lists its decoders in its own `fuzz` module; the
 //! driver is `chaos-tests/src/decoders/`. The program itself calls none of this.

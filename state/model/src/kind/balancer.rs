@@ -24,14 +24,14 @@ pub struct BalancerSpec {
     /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// The name of its network.
+    /// The name of the balancer's network.
     pub network: String,
-    /// Its DNS name in the network; the balancer's name when unset.
+    /// The DNS name in the network; the balancer's name when unset.
     #[serde(default)]
     pub hostname: Option<String>,
     /// The labels that a container must have, like {"app": "web"}.
     pub selector: BTreeMap<String, String>,
-    /// Its ports, like [{"Port": 80, "TargetPort": 8080, "PublishedPort": 30080}].
+    /// The ports, like [{"Port": 80, "TargetPort": 8080, "PublishedPort": 30080}].
     #[serde(default)]
     pub ports: Vec<BalancerPort>,
     /// Whether the balancer's name resolves to one virtual address (vip) or to the addresses of the tasks (dnsrr).
@@ -63,7 +63,7 @@ pub struct BalancerPort {
 }
 
 impl BalancerSpec {
-    /// The ports on which all nodes answer.
+    /// The ports that are published on all nodes.
     pub fn published(&self) -> impl Iterator<Item = Port> {
         self.ports.iter().filter_map(|it| {
             let (protocol, target) = (it.protocol, it.target_port);

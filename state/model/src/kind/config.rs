@@ -20,13 +20,13 @@ use crate::template::{self, Context};
 /// Maximum size of one config in bytes.
 pub const CONFIG_BYTES_MAX: usize = 1000 * 1024;
 
-/// The label that makes the content of a config a template. It is a label and not a field, so that members of
+/// The label that makes the content of a config a template. A label is used instead of a field, so that members of
 /// version 0.5.0 can store such a config.
 pub const TEMPLATE_LABEL: &str = "swarm.template-driver";
 /// The only value of [`TEMPLATE_LABEL`], as in Docker.
 pub const TEMPLATE_DRIVER: &str = "golang";
 
-/// Bytes that are encoded as base64 in JSON. Cheap to clone. The debug output does not show them.
+/// Bytes that are encoded as base64 in JSON. Cheap to clone. The `Debug` output does not show the bytes.
 #[derive(Clone, PartialEq, Eq, Default)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(value_type = String, format = Byte))]
 pub struct Data(Arc<[u8]>);
@@ -128,7 +128,7 @@ impl ConfigSpec {
         match template::expand_up_to(&template::stored(text), context, CONFIG_BYTES_MAX) {
             Ok(text) if text.len() <= CONFIG_BYTES_MAX => Ok(text.into_bytes().into()),
             Ok(_) => Err(invalid(&format!("the result exceeds {CONFIG_BYTES_MAX} bytes"))),
-            // This error would quote the whole content.
+            // Use a fixed message, because the original error would quote the whole content.
             Err(template::Error::Unclosed(_)) => Err(invalid("it has \"{{\" without \"}}\"")),
             Err(error @ template::Error::UnknownField(_)) => Err(invalid(&error.to_string())),
         }

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Kind, Named, ObjectSpec};
 
-/// The spec of a named object of one kind. The table of kinds implements it.
+/// The spec of a named object of one kind. The table of kinds generates the implementations.
 pub trait Declaration:
     Named + Clone + Serialize + DeserializeOwned + Into<ObjectSpec> + Send + Sync + 'static
 {

@@ -1,8 +1,8 @@
 //! The kinds of objects.
 //!
 //! Configs, secrets, volumes, networks and balancers are *named objects*: their ids, versions, events, snapshots,
-//! permissions, API routes and command lines are derived from the table below. A new kind needs a file here with
-//! its spec, which implements [`Named`], and a row at the end of the table.
+//! permissions, API routes and command lines are derived from the table below. To add a kind, put its spec in a
+//! new file here, implement [`Named`] for the spec, and append a row to the table.
 
 pub mod balancer;
 pub mod config;
@@ -38,7 +38,7 @@ kinds! {
     Config("config", "swarm config ls") = ConfigSpec,
     /// A join token.
     Token("token", "swarm join-token"),
-    /// Like a config, but only the tasks that use it can read it.
+    /// Like a config, but readable only by the tasks that use the secret.
     Secret("secret", "swarm secret ls") = SecretSpec,
     /// A directory that outlives tasks.
     Volume("volume", "swarm volume ls") = VolumeSpec,

@@ -1,4 +1,4 @@
-//! Networks: they connect the containers of services on all nodes.
+//! Networks, which connect the containers of services across all nodes.
 
 use core::net::Ipv4Addr;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub struct NetworkSpec {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
     pub subnet: Option<Subnet>,
-    /// Whether its containers cannot connect to the outside.
+    /// Whether the network's containers are cut off from the outside.
     #[serde(default)]
     pub internal: bool,
 }

@@ -38,7 +38,7 @@ impl SecretSpec {
     /// Checks the content before it is sealed.
     ///
     /// # Errors
-    /// When it is too long.
+    /// When the content is too long.
     pub fn validate_content(&self) -> Result<(), SpecError> {
         let length = self.data.as_slice().len();
         if length > SECRET_BYTES_MAX {

@@ -30,7 +30,8 @@ macro_rules! kinds {
                 None
             }
 
-            /// The schemas of this kind's spec and of the types in it, by name. The spec is the first.
+            /// The schemas of this kind's spec and of the types that the spec contains, by name. The spec's own
+            /// schema comes first.
             #[cfg(feature = "schema")]
             pub fn schemas(self) -> Vec<(String, utoipa::openapi::RefOr<utoipa::openapi::Schema>)> {
                 let mut all = Vec::new();

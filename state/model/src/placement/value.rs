@@ -7,7 +7,7 @@ use super::NodeAttribute;
 /// The brackets around an IPv6 address that is followed by a port.
 pub(super) const BRACKETS: [char; 2] = ['[', ']'];
 
-/// Whether a node's value equals the rule's, or is an address in the rule's network.
+/// Whether a node's value equals the rule's value, or is an address in the rule's network.
 pub(super) fn is_same(attribute: &NodeAttribute, actual: &str, value: &str) -> bool {
     let within = || {
         let address = actual.parse().ok();

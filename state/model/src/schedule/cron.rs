@@ -1,6 +1,6 @@
 //! Cron expressions: the five usual fields, or six with seconds first.
 //!
-//! Matches times of day and days; independent of clocks and time zones.
+//! An expression matches days and times of day. This module is independent of clocks and time zones.
 
 use std::fmt;
 use std::str::FromStr;
@@ -111,15 +111,16 @@ impl<'de> Deserialize<'de> for Cron {
 
 impl Cron {
     /// Whether the expression matches a day. `month` and `day` count from 1; `weekday` counts from 0, which is
-    /// Sunday. If both the day of the month and the day of the week are restricted, one match is enough. A field
-    /// that begins with a star, such as `*/2`, does not count as restricted (as in Vixie's cron).
+    /// Sunday. If both the day of the month and the day of the week are restricted, it is enough that one of the
+    /// two fields matches. A field that begins with a star, such as `*/2`, does not count as restricted (as in
+    /// Vixie's cron).
     pub fn has_day(&self, month: u8, day: u8, weekday: u8) -> bool {
         let (in_month, in_week) = (self.days.has(day), self.weekdays.has(weekday));
         let day = if self.both { in_month && in_week } else { in_month || in_week };
         self.months.has(month) && day
     }
 
-    /// Whether it matches a time of day.
+    /// Whether the expression matches a time of day.
     pub fn has_time(&self, hour: u8, minute: u8, second: u8) -> bool {
         self.hours.has(hour) && self.minutes.has(minute) && self.seconds.has(second)
     }
@@ -140,13 +141,13 @@ impl Cron {
         Some((hour, self.minutes.next(0, 59)?, self.seconds.next(0, 59)?))
     }
 
-    /// Whether it matches every hour, in any notation. When daylight saving time starts or ends, such a schedule
-    /// follows elapsed time instead of the wall clock.
+    /// Whether the expression matches every hour, however that is written. When daylight saving time starts or
+    /// ends, such a schedule follows elapsed time instead of the wall clock.
     pub fn matches_every_hour(&self) -> bool {
         (0..24).all(|hour| self.hours.has(hour))
     }
 
-    /// Whether it matches any day at all.
+    /// Whether the expression matches any day at all.
     pub fn is_ever_due(&self) -> bool {
         // Weekdays need not be checked, because each day of a month falls on each weekday in some year.
         const LENGTHS: [u8; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];

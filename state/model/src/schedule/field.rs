@@ -11,7 +11,7 @@ const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 pub(super) struct Field(u64);
 
 impl Field {
-    /// Whether it matches `number`.
+    /// Whether the field matches `number`.
     pub(super) fn has(self, number: u8) -> bool {
         number < 64 && self.0 & 1 << number != 0
     }

@@ -16,7 +16,7 @@ use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
-/// What happens when a run is due while another one is active.
+/// What happens when a run is due while another run is active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -72,7 +72,7 @@ words! {
     CatchUp: "last, none, all", Last "last" None "none" All "all";
 }
 
-/// Maximum number of due times in one decision, and of missed runs that are caught up.
+/// Maximum number of due times in one decision. This is also the maximum number of missed runs that are caught up.
 pub const DUE_MAX: usize = 100;
 
 /// The schedule of a job.

@@ -112,8 +112,8 @@ fn a_chosen_address_is_never_assigned_even_after_its_task_has_ended() {
 #[test]
 fn containers_share_a_chosen_address_but_only_one_of_them_runs() {
     let mut log = with_network();
-    // A standalone container does not use its virtual address, so it gives the address up when another container
-    // chooses it.
+    // A standalone container does not use its virtual address, so it gives up that address when another container
+    // chooses the address.
     add(&mut log, container(19, None)).expect("is valid");
     add(&mut log, container(20, Some("172.30.0.1"))).expect("is free");
     assert_eq!(start(&mut log, 20, 50), Ok(Some(1)));

@@ -1,4 +1,4 @@
-//! `if_revision`: which changes count, and that all replicas agree.
+//! `if_revision`: which changes make a view outdated, and whether all replicas agree.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use swarm_model::update::UpdateStep;
 
 use super::*;
 
-/// `op` from a caller that saw `revision`.
+/// Applies `op` on behalf of a caller that saw `revision`.
 fn guarded(log: &mut Log, revision: u64, op: Op) -> Outcome {
     log.next += 1;
     let at = Timestamp::from_millis(1000 * log.next);
@@ -20,7 +20,8 @@ fn conflict(have: u64, given: u64) -> Outcome {
     Err(Rejection::RevisionConflict { have: Revision(have), given: Revision(given) })
 }
 
-/// Service `web` (revision 2) with a task (3) that runs (4), and a config (5).
+/// A cluster with the service `web` (revision 2), a task (created at revision 3, running at revision 4), and a
+/// config (revision 5).
 fn world() -> Log {
     let mut log = Log::with_cluster();
     log.apply(create(7, "web")).expect("new");

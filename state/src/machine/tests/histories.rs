@@ -1,4 +1,5 @@
-//! Random histories of commands: every replica reaches the same state, even one that is restored from a snapshot.
+//! Random histories of commands: every replica reaches the same state, even a replica that is restored from a
+//! snapshot.
 
 use swarm_model::object::{NEWEST, ObjectSpec};
 use swarm_model::runtime::{ConfigReference, SecretReference};
@@ -77,7 +78,8 @@ fn any_object_op() -> impl Strategy<Value = Op> {
     })
 }
 
-/// One to three new objects or services; occasionally also a removal, which fails unless its version is right.
+/// One to three new objects or services. Occasionally there is also a removal, which fails unless it names the
+/// right version.
 fn any_edits() -> impl Strategy<Value = Op> {
     let made = (0usize..4, 0usize..3, any::<u8>()).prop_map(|(kind, name, content)| match kind {
         3 => {

@@ -1,4 +1,4 @@
-//! Ports on which every node answers: their network, and which service owns them.
+//! Ingress ports, which every node listens on: their network, and which service owns each port.
 
 use swarm_model::container::ContainerSpec;
 use swarm_model::ingress::{INGRESS, INGRESS_ID};

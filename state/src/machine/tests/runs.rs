@@ -7,7 +7,7 @@ use super::jobs::{JOB, created, end, in_slot, job, run};
 use super::*;
 use crate::machine::due::ACTIVE_RUNS_MAX;
 
-/// A job with a schedule (version 2) and `runs` runs of it, a minute apart.
+/// A job with a schedule (version 2) and `runs` runs, which are a minute apart.
 fn scheduled(overlap: Overlap, keep_runs: u32, runs: u64) -> Log {
     let mut log = Log::with_cluster();
     let mut spec = job(1, 0);

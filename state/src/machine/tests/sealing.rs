@@ -1,5 +1,5 @@
-//! The key with which managers seal secrets. The state records the key's id, and marks the key as outdated when a
-//! node that is not a manager knows it.
+//! The key that managers use to seal secrets. The state records the key's id, and marks the key as outdated when a
+//! node that is not a manager knows the key.
 
 use swarm_model::cluster::SealingKey;
 use swarm_model::id::{ObjectId, RequestId, SealingKeyId};

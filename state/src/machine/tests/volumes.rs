@@ -1,4 +1,4 @@
-//! Volumes: services declare them, and snapshots keep the location of their data.
+//! Volumes: services declare them, and snapshots preserve the location of the volumes' data.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A disk in memory that loses data like a real one: a crash drops or tears writes that were not synced.
+//! An in-memory disk that loses data like a real disk: a crash drops or tears writes that were not synced.
 //!
 //! For simulations and tests. A random prefix of the unsynced writes survives a crash. The last surviving write
 //! may be cut off at any byte, or may lack individual sectors. Likewise, a random prefix of the unsynced renames,
@@ -16,7 +16,7 @@ use platter::{Inode, NameOp, Platter, eio, put};
 /// The operation that fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// A write fails with EIO after a part of it was done.
+    /// A write fails with EIO after some of its bytes were written.
     Write,
     /// A sync of a file or folder fails with EIO, and the data that was to be synced is lost.
     Sync,
@@ -47,8 +47,8 @@ impl MemDisk {
         self.0.lock().expect("no holder of the disk panics")
     }
 
-    /// Cuts the power: unsynced writes and names are lost or torn, open handles become invalid, injected faults
-    /// are removed.
+    /// Cuts the power. Unsynced writes and directory changes are lost or torn, open handles become invalid, and
+    /// injected faults are removed.
     pub fn crash(&self) {
         let mut platter = self.platter();
         platter.begin_life();
@@ -311,8 +311,8 @@ impl DiskFile for MemFile {
         let inode = &mut platter.inodes[self.inode];
         let pending = std::mem::take(&mut inode.pending);
         if failed {
-            // Linux marks the pages clean. They remain readable, but they are never written, and no second error
-            // is reported.
+            // After a failed sync, Linux marks the dirty pages as clean. The pages remain readable, but are never
+            // written, and no second error is reported.
             return Err(eio());
         }
         for (offset, bytes) in pending {

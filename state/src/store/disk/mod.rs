@@ -17,15 +17,15 @@ pub use real::RealDisk;
 
 /// The part of a file system that the tables need.
 pub trait Disk: Debug + Send + Sync + 'static {
-    /// Creates a folder and its parents, durably; an existing one is not an error.
+    /// Creates a folder and its parents, durably; an existing folder is not an error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// The file names in a folder, sorted; empty if the folder does not exist.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Creates an empty file, or truncates an existing one. Its name is durable after [`Disk::sync_dir`].
+    /// Creates an empty file, or truncates an existing file. The file's name is durable after [`Disk::sync_dir`].
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens a file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
-    /// Renames a file over another. Durable after [`Disk::sync_dir`].
+    /// Renames a file, replacing any existing file at `to`. Durable after [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file; open handles keep reading it. Durable after [`Disk::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
@@ -33,13 +33,13 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 }
 
-/// One open file. Callers pass positions, so that threads can share it.
+/// One open file. Callers pass offsets explicitly, so that threads can share the file.
 pub trait DiskFile: Debug + Send + Sync {
-    /// Its length in bytes.
+    /// The file's length in bytes.
     fn size(&self) -> io::Result<u64>;
     /// Fills `buf` from `offset`; reads less only at the end of the file. Returns the number of bytes read.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
-    /// Writes all of `bytes` at `offset`. After an error, any part of them may have been written.
+    /// Writes all of `bytes` at `offset`. After an error, any part of `bytes` may have been written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Makes everything written before the call durable (`fdatasync`).
     fn sync(&self) -> io::Result<()>;

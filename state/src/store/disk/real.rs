@@ -17,8 +17,8 @@ pub(super) const LOCK: &str = "lock";
 /// How long to wait for a killed process to release the lock.
 const EXIT: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
-/// Real files, readable for their owner only. A locked disk holds the lock of its data directory. All tables share
-/// the disk, so the lock is released with the last table.
+/// Real files, readable only by their owner. A locked disk holds the lock of its data directory. All tables share
+/// the disk, so the lock is released when the last table is dropped.
 #[derive(Debug, Default)]
 pub struct RealDisk {
     lock: Option<File>,

@@ -1,4 +1,4 @@
-//! Both disks behave in the same way, and the one in memory loses data as documented.
+//! The real disk and the in-memory disk behave in the same way, and the in-memory disk loses data as documented.
 
 use std::path::PathBuf;
 

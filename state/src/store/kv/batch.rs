@@ -6,7 +6,7 @@ use super::file::FoundJournal;
 use crate::store::record::MAX_PAYLOAD;
 use crate::store::{Error, Table};
 
-/// Bytes of a write besides key and value.
+/// Size of an encoded write in bytes, excluding key and value.
 const OVERHEAD: usize = 6;
 const REMOVED: u32 = u32::MAX;
 
@@ -18,7 +18,7 @@ pub(in crate::store) type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 pub enum Write {
     /// Sets a key.
     Put(Vec<u8>, Vec<u8>),
-    /// Removes a key; a missing one is not an error.
+    /// Removes a key; a missing key is not an error.
     Remove(Vec<u8>),
 }
 
@@ -36,7 +36,7 @@ pub(super) fn weight(key: &[u8], value: &[u8]) -> u64 {
     u64::try_from(OVERHEAD + key.len() + value.len()).expect("usize fits u64")
 }
 
-/// Splits writes into as few groups as possible that each fit into one record.
+/// Splits writes into as few groups as possible, so that each group fits into one record.
 pub(super) fn split(mut writes: &[Write]) -> Vec<&[Write]> {
     let mut parts = Vec::new();
     while !writes.is_empty() {

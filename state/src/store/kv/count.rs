@@ -1,9 +1,9 @@
 //! Counts the durable batches of a map. The count is recorded both in the map itself and in the store's other map.
 //! This module does no I/O.
 //!
-//! After each durable batch, the count is written to the other map without a sync. The recorded count is never too
-//! high. It survives a killed process, but a power cut may revert it. The next start uses the count to detect a
-//! missing durable batch, even if all remaining bytes are valid.
+//! After each durable batch, the count is written to the other map without a sync. The count in the other map is
+//! therefore never too high. It survives a killed process, but a power cut may revert it to a lower value. The
+//! next start compares the counts to detect a missing durable batch, even if all remaining bytes are valid.
 
 use super::batch::{Map, Write};
 
@@ -29,7 +29,7 @@ pub(in crate::store) fn write(count: u64) -> Write {
     Write::Put(OWN.to_vec(), count.to_le_bytes().to_vec())
 }
 
-/// Sets the other map's count.
+/// Sets this map's record of the other map's count.
 pub(super) fn partner_write(count: u64) -> Write {
     Write::Put(PARTNER.to_vec(), count.to_le_bytes().to_vec())
 }

@@ -25,10 +25,11 @@ pub(super) struct FoundJournal {
 }
 
 impl FoundJournal {
-    /// Returns the file for appending, with everything durable; `None` if it must be rewritten.
+    /// Makes the journal's content durable, and returns the file for appending. Returns `None` if the file must be
+    /// rewritten.
     ///
     /// After a failed sync and a restart, the kernel may return cached bytes that it will never write to disk.
-    /// This function therefore writes them again.
+    /// This function therefore writes those bytes again.
     pub(super) fn secure(self, disk: &dyn Disk, dir: &Path) -> Result<Option<Journal>, Error> {
         let Some(journal) = self.journal else { return Ok(None) };
         journal.file.write_at(0, &self.bytes).map_err(Error::io("write", &self.path))?;
@@ -38,7 +39,7 @@ impl FoundJournal {
     }
 }
 
-/// Reads the newest journal in `dir`. It changes nothing except for removing unfinished files.
+/// Reads the newest journal in `dir`. Changes nothing on disk, except that unfinished files are removed.
 pub(super) fn read(
     disk: &dyn Disk,
     dir: &Path,
@@ -107,14 +108,14 @@ pub(super) struct Journal {
     prev: u32,
     /// Records below this index are durable.
     durable_end: u64,
-    /// The index after the last batch; later records are marks.
+    /// The index after the last batch. Any later records are durability marks; see `synced`.
     batches_end: u64,
-    /// Whether a write failed half-way: later records must not follow its bytes.
+    /// Whether a write failed half-way. No record may be appended after the bytes of such a write.
     dirty_tail: bool,
 }
 
 impl Journal {
-    /// Writes the whole map to a new file and makes it the current one, durably.
+    /// Writes the whole map to a new file, and durably makes that file the current journal.
     pub(super) fn write(
         disk: &dyn Disk,
         (dir, table): (&Path, Table),
@@ -173,11 +174,12 @@ impl Journal {
         self.durable_end >= self.batches_end
     }
 
-    /// Records that everything below `end` is durable, and writes a mark to the file if no other write follows.
-    /// Without the mark, damage to the last batch could look like an incomplete write.
+    /// Records that everything below `end` is durable. If no other write follows, also appends a mark: an empty
+    /// record that proves the preceding batches durable. Without the mark, damage to the last batch could look
+    /// like an incomplete write.
     ///
-    /// The mark itself needs no sync. Only a power cut can lose the mark, and the mark is never written before the
-    /// batches are durable.
+    /// The mark itself needs no sync. It can only be lost in a power cut. It is never wrong, because it is written
+    /// only after the batches are durable.
     pub(super) fn synced(&mut self, end: u64) {
         self.durable_end = end;
         let room = self.offset + u64::try_from(record::OVERHEAD).expect("a small constant");
@@ -191,7 +193,7 @@ impl Journal {
         }
     }
 
-    /// Appends a batch, not durable yet.
+    /// Appends a batch without making it durable.
     pub(super) fn append(&mut self, payload: &[u8]) -> Result<(), Error> {
         self.write_record(payload)?;
         self.batches_end = self.next;

@@ -1,8 +1,8 @@
 //! A small ordered map on disk for vote, metadata and agent records.
 //!
-//! It is held in memory and written as a journal of batches, in the log's record format. The journal is rewritten
-//! when it has grown to several times its content. It is not meant for large data. docs/design/storage.md explains
-//! why sled is not used.
+//! The map is held in memory, and is written to disk as a journal of batches in the log's record format. The
+//! journal is rewritten when it has grown to several times the size of the map. The map is not meant for large
+//! data. docs/design/storage.md explains why sled is not used.
 
 mod batch;
 mod count;
@@ -27,7 +27,7 @@ use file::Journal;
 
 /// A journal shorter than this is never rewritten.
 const COMPACT_FLOOR: u64 = 64 << 10;
-/// A journal is rewritten when it is this many times as long as its content.
+/// A journal is rewritten when it has grown to this many times the size of the map's content.
 const COMPACT_FACTOR: u64 = 4;
 
 /// The map; clones share it. All calls block.
@@ -124,7 +124,7 @@ impl Kv {
         self.0.fresh
     }
 
-    /// Whether it has no entries.
+    /// Whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.inner().map.is_empty()
     }
@@ -159,8 +159,8 @@ impl Kv {
         keys.take_while(|key| key.starts_with(prefix)).cloned().collect()
     }
 
-    /// Writes a batch: visible at once, durable after [`Kv::sync`]. After a crash, the map has the whole batch or
-    /// none of it, unless the batch is larger than one record (4 MiB).
+    /// Writes a batch, which is visible at once and durable after [`Kv::sync`]. The batch is atomic across a
+    /// crash, unless it is larger than one record (4 MiB).
     ///
     /// # Errors
     /// [`Error::TooLarge`], [`Error::DiskFull`], [`Error::Io`]: nothing changed, and the call may be retried.
@@ -264,7 +264,7 @@ impl Kv {
         }
     }
 
-    /// Links two maps of one store, so that each records the number of durable batches of the other.
+    /// Links two maps of one store, so that each map records the other map's number of durable batches.
     pub(super) fn link(&self, other: &Self) {
         for (one, two) in [(self, other), (other, self)] {
             // This is set once, when the store is opened.

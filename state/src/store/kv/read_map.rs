@@ -1,4 +1,5 @@
-//! A map that was read but not changed yet, for callers that first decide whether it can be used.
+//! A map that has been read but not yet opened for writing. Callers use it to decide first whether the map can be
+//! used.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -45,7 +46,7 @@ impl ReadMap {
             Some(journal) => journal,
             None => Journal::write(&*disk, (&dir, table), epoch, &map, &fault)?,
         };
-        // Older journals are removed only after this one is durable.
+        // Older journals are removed only after the current journal is durable.
         file::remove_others(&*disk, &dir, &journal)?;
         let live = map.iter().map(|(key, value)| batch::weight(key, value)).sum();
         let compact_at = COMPACT_FLOOR.max(live * COMPACT_FACTOR);
@@ -55,7 +56,7 @@ impl ReadMap {
     }
 }
 
-/// Refuses a map that has fewer batches than the other map has recorded for it.
+/// Refuses a map that has fewer batches than the count that the other map has recorded.
 pub(in crate::store) fn check_counts(one: &ReadMap, two: &ReadMap) -> Result<(), Error> {
     for (map, other) in [(one, two), (two, one)] {
         let (found, expected) = (own(&map.map), partner_of(&other.map));

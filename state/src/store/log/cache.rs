@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::Record;
 
-/// Memory of a cached record besides its payload.
+/// Memory that a cached record takes in addition to its payload.
 const OVERHEAD: usize = 64;
 
 /// A range of records that ends at the log's end.

@@ -2,8 +2,8 @@
 //!
 //! The digests are kept only in memory, and take eight bytes per record. A record's digest is the sum of the
 //! hashes of all records up to and including that record. Replicas purge at different positions, so their sums
-//! start at different records. They therefore cannot compare the sums directly, only the difference between two
-//! sums.
+//! start at different records. Replicas therefore cannot compare the sums directly. Instead, they compare how much
+//! the sum grows between two positions.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use crate::store::Position;
 pub struct Digest {
     /// The index after the last record that is covered.
     pub end: u64,
-    /// The term of that last record; 0 before the first one.
+    /// The term of the last covered record; 0 if no record is covered.
     pub term: u64,
     /// The sum of the records' hashes. If two replicas have the same records between two positions, the sum grows
     /// by the same amount between those positions on both replicas. If the records differ, the amounts almost
@@ -103,7 +103,7 @@ fn hash(at: Position, payload: &[u8]) -> u64 {
     for byte in words.remainder() {
         hash = mix(hash, u64::from(*byte));
     }
-    // The last step of MurmurHash3: in a sum, every bit must depend on all others.
+    // The finalizer of MurmurHash3. The hashes are summed, so every bit of a hash must depend on all input bits.
     hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     hash ^ (hash >> 33)

@@ -1,4 +1,4 @@
-//! The records of the log, and its sizes.
+//! The records of the log, and the log's size settings.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::store::Position;
 /// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its index; the next record's is one higher.
+    /// The record's index. Indexes are consecutive.
     pub index: u64,
     /// The Raft term; it never decreases along the log.
     pub term: u64,
@@ -16,13 +16,13 @@ pub struct Record {
 }
 
 impl Record {
-    /// Its index and term.
+    /// The record's index and term.
     pub fn position(&self) -> Position {
         Position { index: self.index, term: self.term }
     }
 }
 
-/// Sizes; the defaults are those of the `swarm` binary.
+/// The log's size settings. The `swarm` binary uses the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOptions {
     /// Length at which a new segment begins.

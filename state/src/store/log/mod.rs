@@ -38,7 +38,7 @@ pub struct LogTable {
 }
 
 impl LogTable {
-    /// Opens the log in `dir`, or creates an empty one; `meta` has its recorded positions.
+    /// Opens the log in `dir`, or creates an empty log. `meta` holds the log's recorded positions.
     ///
     /// # Errors
     /// [`Error::Damaged`] and [`Error::RolledBack`] if durable records cannot be read back. Incomplete records
@@ -156,8 +156,8 @@ impl LogTable {
             end >= self.shared.options.segment_bytes && !segment.offsets.is_empty()
         };
         if self.dirty_tail {
-            // The new segment must be durable. If it were not, a crash could bring back the records of the failed
-            // write in place of the new ones.
+            // The new segment must be durable. Otherwise a crash could bring back the records of the failed write
+            // in place of the new records.
             let handle = self.sync_handle();
             let _no_sync_meanwhile = handle.pause()?;
             let end = self.shared.state().end;
@@ -195,8 +195,8 @@ impl LogTable {
         Ok(())
     }
 
-    /// Removes every record up to `last`, which may be beyond the log's end (after a snapshot from another node).
-    /// Durable. Files are removed as a whole, so disk space is freed in steps.
+    /// Durably removes every record up to `last`. After a snapshot from another node, `last` may be beyond the
+    /// log's end. Only whole files are removed, so disk space is freed in steps.
     ///
     /// # Errors
     /// Errors of the disk: either all of the records were purged, or none.
@@ -208,7 +208,8 @@ impl LogTable {
         }
         // Sync first: the remaining records must not depend on files that are removed.
         handle.sync_paused(&mut mark)?;
-        // The purged position is written first, so that a restart can always explain why old files are missing.
+        // The purged position is written before any file is removed, so that a restart never mistakes the removed
+        // files for damage.
         self.shared.meta.set_last_purged(last)?;
         let beyond = {
             let mut state = self.shared.state();
@@ -218,7 +219,7 @@ impl LogTable {
             state.jump_gap()
         };
         if beyond {
-            // Until the new segment exists, no record may be appended to the old one.
+            // The old segment must not receive further records, even if creating the new segment fails.
             self.dirty_tail = true;
             self.shared.begin_segment(Some(last.index + 1))?;
             self.dirty_tail = false;

@@ -1,4 +1,4 @@
-//! Reads the log from any thread: new records from memory, others from the segments.
+//! Reads the log from any thread. Recent records come from memory, and older records from the segments.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::store::disk::DiskFile;
 use crate::store::record::{self, HEAD, OVERHEAD, Stored};
 use crate::store::{Error, Position, Table};
 
-/// Reads a log; clones share it. All calls block (for a cached record only on a short lock).
+/// Reads a log; clones share the log. All calls block, but reading a cached record only waits for a short lock.
 #[derive(Debug, Clone)]
 pub struct LogReader {
     shared: Arc<Shared>,
@@ -83,7 +83,7 @@ impl LogReader {
     }
 
     /// Reads consecutive records of `range`, up to `max_bytes` of payload in total, or up to the log's end. The
-    /// first record is returned even if it is larger.
+    /// first record is returned even if it is larger than `max_bytes`.
     ///
     /// # Errors
     /// [`Error::Absent`] if `range.start` was purged; [`Error::Damaged`] if stored bytes changed.

@@ -1,10 +1,10 @@
-//! Reads the log after a restart and classifies its end.
+//! Reads the log after a restart, and determines whether the log ends cleanly.
 //!
-//! A segment invalidates the records of older segments, starting at the newer segment's first index. Creating one
-//! new file is therefore enough to truncate the log. If the records end too early, there are three possible
-//! causes: an incomplete write, damage, or an old copy. An incomplete write whose sync never finished is cut off
-//! with a warning; damage and old copies are refused. The three causes are distinguished by the high-water mark,
-//! by the durable position in later records, and by the zeros that an incomplete write leaves.
+//! A new segment invalidates all records in older segments from its own first index on. Creating one new file is
+//! therefore enough to truncate the log. If the records end too early, there are three possible causes: an
+//! incomplete write, damage, or an old copy. An incomplete write whose sync never finished is cut off with a
+//! warning; damage and old copies are refused. Three kinds of evidence distinguish the causes: the high-water
+//! mark, the durable position that later records contain, and the zeros that an incomplete write leaves.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -25,8 +25,8 @@ use crate::store::{DiskFault, Error, Position, Table};
 
 /// The files of a log, classified.
 struct Files {
-    /// The segments that have valid records, in order. Each comes with the first index that a newer segment
-    /// invalidates.
+    /// The segments that have valid records, in order. Each segment is paired with the first index that a newer
+    /// segment invalidates.
     live: Vec<(Header, u64)>,
     /// Files in which every record is outdated or purged.
     dead: Vec<u64>,
@@ -68,7 +68,7 @@ struct Recovery<'a> {
     last: Option<Position>,
     prev: u32,
     next: u64,
-    /// Why the records end before the files do.
+    /// The reason, if the valid records end before the end of the files.
     cut: Option<&'static str>,
 }
 
@@ -199,7 +199,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Compares with the high-water mark.
+    /// Compares the end of the log with the high-water mark.
     fn check_mark(&self) -> Result<(), Error> {
         let Some(mark) = self.mark.filter(|mark| mark.index >= self.start) else { return Ok(()) };
         let found = match self.term_at_mark {
@@ -260,7 +260,7 @@ pub(super) fn open(
     })
 }
 
-/// Starts a new segment if the last one cannot be continued, and removes outdated files.
+/// Starts a new segment if the last segment cannot be continued, and removes outdated files.
 fn finish(found: &mut Recovery<'_>, files: &Files, options: LogOptions) -> Result<(), Error> {
     let (disk, dir) = (found.disk, found.dir);
     if found.next < found.start {

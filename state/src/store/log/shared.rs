@@ -24,7 +24,7 @@ pub(super) struct Shared {
     pub(super) meta: MetaTable,
     pub(super) options: LogOptions,
     pub(super) fault: DiskFault,
-    /// Held during a sync, and by operations that must not overlap with one.
+    /// Held during a sync, and by operations that must not overlap with a sync.
     pub(super) syncing: Mutex<Mark>,
     pub(super) state: Mutex<State>,
     /// Records below this index are durable.
@@ -42,7 +42,7 @@ pub(super) struct Mark {
 
 #[derive(Debug)]
 pub(super) struct State {
-    /// In the order of their epochs; never empty.
+    /// The segments, ordered by their file epochs; never empty.
     pub(super) segments: VecDeque<Segment>,
     pub(super) cache: Cache,
     pub(super) digests: Digests,
@@ -74,7 +74,7 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// The index after its last record.
+    /// The index after the segment's last record.
     pub(super) fn next(&self) -> u64 {
         self.first + to_u64(self.offsets.len())
     }
@@ -208,7 +208,7 @@ impl Shared {
         })
     }
 
-    /// The position of a record in the log, or of the last one that was purged.
+    /// The position of a record that is in the log or is the most recently purged record.
     pub(super) fn position(&self, index: u64) -> Result<Position, Error> {
         let purged = self.state().purged;
         match purged.filter(|purged| purged.index == index) {
@@ -295,8 +295,8 @@ pub(super) fn make(
     let zeroed = match write_zeroed(&*file, 0, header.encode().to_vec(), 0, step) {
         Ok(zeroed) => zeroed,
         Err(error) => {
-            // Remove the file durably. If its header reappeared after a crash, it would invalidate the records
-            // that are written from now on.
+            // Remove the file durably. If the file's header reappeared after a crash, the header would invalidate
+            // the records that are written from now on.
             fault.watch(&path, disk.remove(&path).and_then(|()| disk.sync_dir(dir)))?;
             return Err(Error::io("write", &path)(error));
         }

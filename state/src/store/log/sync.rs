@@ -1,7 +1,8 @@
-//! Makes the log durable, from any thread, and maintains the high-water mark.
+//! Makes the log durable, from any thread. Also maintains the high-water mark, which is the stored position of the
+//! newest record that is known to be durable.
 //!
-//! One sync covers every record that was appended before it began. The mark is saved rarely: it costs a sync of
-//! its own.
+//! One sync covers every record that was appended before the sync began. The mark is saved rarely, because saving
+//! it costs an additional sync.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -21,14 +22,15 @@ impl SyncHandle {
         Self { shared }
     }
 
-    /// Waits for a running sync and prevents others from starting.
+    /// Waits for a running sync to finish, and prevents new syncs from starting.
     pub(super) fn pause(&self) -> Result<MutexGuard<'_, Mark>, Error> {
         let guard = self.shared.syncing.lock().expect("no holder of the sync lock panics");
         self.shared.fault.check()?;
         Ok(guard)
     }
 
-    /// Makes durable every record that was appended before the call, and returns the newest one.
+    /// Makes durable every record that was appended before the call, and returns the position of the newest such
+    /// record.
     ///
     /// # Errors
     /// [`Error::Poisoned`] if the disk fails. All later calls then return the same error, and only records that
@@ -71,8 +73,8 @@ impl SyncHandle {
         self.shared.durable_end()
     }
 
-    /// Makes the log durable and records its end. Call it at a clean stop, and when nothing was appended for about
-    /// a second. It writes nothing if nothing changed.
+    /// Makes the log durable and records the log's end. Call this at a clean stop, and when nothing was appended
+    /// for about a second. The call writes nothing if nothing changed.
     ///
     /// # Errors
     /// Errors of the disk; the older mark stays valid.
@@ -85,8 +87,8 @@ impl SyncHandle {
         Ok(())
     }
 
-    /// Writes the index of the newest committed record without a sync: it survives a killed process, but possibly
-    /// not a power cut.
+    /// Writes the index of the newest committed record without a sync. The index survives a killed process, but
+    /// possibly not a power cut.
     ///
     /// # Errors
     /// Errors of the disk; the older index stays valid.
@@ -108,8 +110,9 @@ impl SyncHandle {
     }
 
     /// Writes the mark without a sync. If the process is killed, the mark lets the next start recognize a broken
-    /// end of the log as damage. The mark is not written if a record was appended after `last`, because that
-    /// record would itself show that `last` was durable.
+    /// end of the log as damage. The mark is written only if `last` is still the newest record. A later record
+    /// stores how far the log was durable when that record was written, so it serves as evidence instead of the
+    /// mark.
     fn hint(&self, saved: &mut Mark, last: Option<Position>) -> Result<(), Error> {
         let Some(last) = last.filter(|last| Some(*last) != saved.at) else { return Ok(()) };
         if planted(Mistake::LoseHighWater) {

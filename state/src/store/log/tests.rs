@@ -1,5 +1,5 @@
-//! The guarantees of the log: by example here, against a model with crashes in `model`, and against flipped bits
-//! in `damage`.
+//! Example-based tests of the log's guarantees. `model` tests the log against a model with crashes, and `damage`
+//! tests it against flipped bits.
 
 mod damage;
 mod model;
@@ -231,7 +231,7 @@ fn failed_sync_is_never_followed_by_success() {
     assert!(matches!(log.append(&records(3..4, 1)), Err(Error::Poisoned { .. })));
     assert_eq!(log.sync_handle().durable_end(), 0);
     drop(log);
-    // The kernel still returns the lost bytes: the next start must write them again.
+    // The kernel still returns the lost bytes from its cache, so the next start must write those bytes again.
     disk.kill();
     assert_eq!(all(&open(&disk)), records(0..3, 1));
     disk.crash();

@@ -1,4 +1,4 @@
-//! The state of a simulated disk, and the effects of crashes and injected failures on it.
+//! The state of a simulated disk, and the effects of crashes and injected failures on that state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,7 +23,8 @@ pub(super) struct Platter {
     pub(super) faults: Vec<Fault>,
     /// Number of changes until the power is cut.
     pub(super) cut_after: Option<u64>,
-    /// After a file is created in this folder, the power is cut after this many changes.
+    /// A folder and a count. Once a file is created in the folder, the power is cut after that many further
+    /// changes.
     pub(super) trap: Option<(PathBuf, u64)>,
     /// The power is cut: every call fails until `crash` or `kill`.
     pub(super) dead: bool,
@@ -121,7 +122,7 @@ impl Platter {
         false
     }
 
-    /// Counts a change. Every function that changes the disk calls it first.
+    /// Counts a change. Every function that changes the disk calls this function first.
     pub(super) fn change(&mut self) -> io::Result<Change> {
         self.alive()?;
         self.changes += 1;
@@ -174,7 +175,8 @@ impl Platter {
         inode.synced = kept;
     }
 
-    /// An incomplete write: a prefix that ends at any byte, or everything except some sectors.
+    /// Applies an incomplete write: either a prefix that ends at any byte, or the whole write except for some
+    /// sectors.
     pub(super) fn tear(&mut self, kept: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
         if self.draw(2) == 0 {
             let length = self.draw(bytes.len() + 1);

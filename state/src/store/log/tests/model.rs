@@ -38,7 +38,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The records that the log must have, and those that it may have.
+/// The records that the log must have, and the records that it may have.
 #[derive(Default)]
 struct Model {
     start: u64,
@@ -63,7 +63,8 @@ impl Model {
         assert_eq!(log.last(), self.records.values().last().map(Record::position));
     }
 
-    /// After a restart the log must have every acknowledged record, may have some of the others, and nothing else.
+    /// After a restart, the log must have every acknowledged record. It may have some unacknowledged records, but
+    /// nothing else.
     fn check_restarted(&mut self, log: &LogTable, all_stay: bool) {
         let end = log.last().map_or(log.first_index(), |last| last.index + 1);
         assert_eq!(log.first_index(), self.start);
