@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::agent::container::{NoImages, VolumeDisk};
-use crate::agent::offers::Devices;
+use crate::agent::node_settings::Devices;
 use crate::agent::secrets::Secrets;
 use crate::agent::status_table::{PublishStatus, StatusTable};
 use crate::agent::{self, Agent};
@@ -39,11 +39,11 @@ use crate::membership::members::ReplicaMembers;
 use crate::membership::{maintenance, nearest_peers};
 use crate::node::Node;
 use crate::proxy::Proxy;
-use crate::reach::upgrader::Upgrader;
 use crate::recovery::loss::Loss;
 use crate::recovery::peer_incarnations::PeerIncarnations;
 use crate::recovery::quarantine::Quarantine;
 use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmission, start_count};
+use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
 use crate::session::MeshSessions;
 use crate::volumes;
@@ -251,7 +251,7 @@ fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
-    core.tasks.spawn("containers", crate::kept_files::run(core.clone()));
+    core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));
 }
 
 fn reason_of(quarantine: &Quarantine) -> String {

@@ -14,7 +14,7 @@ use swarm_model::id::{ClusterId, NodeId};
 use swarm_model::node::Availability;
 use swarm_model::spec_error::SpecError;
 
-use crate::agent::offers::Offers;
+use crate::agent::node_settings::Offers;
 
 /// The file name of the settings.
 pub const CONFIG_FILE: &str = "node.json";

@@ -31,10 +31,10 @@ use crate::leader::leadership::Leadership;
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
 use crate::proxy::Proxy;
-use crate::reach::upgrader::Upgrader;
 use crate::recovery::loss::Loss;
-use crate::recovery::order::Order;
 use crate::recovery::peer_incarnations::PeerIncarnations;
+use crate::recovery::request::RecoveryRequest;
+use crate::remote::upgrader::Upgrader;
 use swarm_runtime::Registry;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
@@ -121,7 +121,7 @@ pub struct Core {
     /// Records of this node that the cluster no longer has: [`crate::recovery::loss`].
     pub loss: Option<Loss>,
     /// Instructions for the next start, if a user decided to continue without a majority.
-    pub(crate) order: Mutex<Option<Order>>,
+    pub(crate) order: Mutex<Option<RecoveryRequest>>,
     /// The newest incarnations of other nodes that announced their start to this one.
     pub(crate) peer_incarnations: PeerIncarnations,
 }

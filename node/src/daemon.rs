@@ -15,16 +15,16 @@ use swarm_state::store::{self, Store};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::offers::Offers;
+use crate::agent::node_settings::Offers;
 use crate::api::Translator;
 use crate::assembly::AssemblyError;
 use crate::config::ConfigError;
 use crate::lifecycle::{clean_up, live};
 use crate::membership::keys::KeyError;
-use crate::reach::upgrader::Upgrader;
-use crate::recovery::order::Order;
 use crate::recovery::quarantine::OpenError;
+use crate::recovery::request::RecoveryRequest;
 use crate::recovery::start_count;
+use crate::remote::upgrader::Upgrader;
 use crate::setup::directory_lock::DAEMON_LOG;
 use crate::{api, disk};
 
@@ -91,7 +91,7 @@ pub enum DaemonError {
     Restart,
     /// A user has ordered the node to restart and continue without a majority.
     #[error("the node restarts to continue without a majority")]
-    Recovering(Order),
+    Recovering(RecoveryRequest),
     /// Consensus stopped because the disk failed.
     #[error("the node had to stop: {reason}")]
     Fault {

@@ -24,7 +24,7 @@ use crate::membership::departure::LeaveRequest;
 use crate::membership::join::{JoinGrant, JoinRequest};
 use crate::membership::keys::ManagerKeys;
 use crate::recovery::{epoch, incarnation, loss, quarantine, readmission};
-use crate::{agent, api, backup, propose, proxy, reach};
+use crate::{agent, api, backup, propose, proxy, remote};
 use swarm_runtime::logs::{LogLimits, LogLine, LogQuery, LogStream};
 
 /// The decoders of this crate.
@@ -80,16 +80,16 @@ pub const TARGETS: &[Target] = &[
         let none: Result<Vec<TaskLine>, _> = Err("gone".to_owned());
         vec![frame_of(&none), frame_of(&lines())]
     }),
-    reach::enter::fuzz::ASK,
-    reach::exec::fuzz::ASK,
-    reach::files::fuzz::ASK,
-    reach::forward::fuzz::ASK,
-    reach::load::fuzz::ASK,
-    reach::load::fuzz::ANSWER,
-    reach::top::fuzz::ASK,
-    reach::top::fuzz::ANSWER,
-    reach::upgrade::fuzz::ASK,
-    reach::volumes::fuzz::ASK,
+    remote::enter::fuzz::ASK,
+    remote::exec::fuzz::ASK,
+    remote::files::fuzz::ASK,
+    remote::forward::fuzz::ASK,
+    remote::load::fuzz::ASK,
+    remote::load::fuzz::ANSWER,
+    remote::top::fuzz::ASK,
+    remote::top::fuzz::ANSWER,
+    remote::upgrade::fuzz::ASK,
+    remote::volumes::fuzz::ASK,
     Target::new("node.config-file", json::<NodeConfig>, || {
         vec![
             br#"{"ClusterID":"f5lxx1zz5pnorynqglhzmsp33","NodeID":"f5lxx1zz5pnorynqglhzmsp33",

@@ -24,7 +24,7 @@ use swarm_state::store::{self, LogOptions, Store};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::offers::Offers;
+use crate::agent::node_settings::Offers;
 use crate::agent::resources;
 use crate::api::Translator;
 use crate::assembly::{Parts, assemble};
@@ -38,10 +38,10 @@ use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
 use crate::membership::{certificate, keys};
 use crate::node::Node;
-use crate::reach::upgrader::Upgrader;
 use crate::recovery::isolation::Isolation;
 use crate::recovery::quarantine::{self, RealHome};
 use crate::recovery::{epoch, recover};
+use crate::remote::upgrader::Upgrader;
 use crate::{api, disk, network, proxy, setup};
 
 /// The directory of the tasks' output.

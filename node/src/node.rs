@@ -38,11 +38,11 @@ use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::membership::{authority, leave, sealing};
-use crate::reach::cpu_use::TaskTop;
-use crate::reach::logs;
-use crate::reach::request::{Reach, ReachError};
 use crate::recovery::{epoch, running_node};
-use crate::{network, propose, reach};
+use crate::remote::cpu_use::TaskTop;
+use crate::remote::logs;
+use crate::remote::request::{Reach, ReachError};
+use crate::{network, propose, remote};
 use swarm_runtime::cgroup::Cgroups;
 use swarm_runtime::logs::LogQuery;
 
@@ -324,7 +324,7 @@ impl Backend for Node {
     }
 
     fn reach(&self, node: NodeId, ask: Reach) -> BoxFuture<'_, Result<MessageStream, ReachError>> {
-        async move { reach::open(&self.core, node, ask).await }.boxed()
+        async move { remote::open(&self.core, node, ask).await }.boxed()
     }
 
     fn top(
@@ -332,7 +332,7 @@ impl Backend for Node {
         node: NodeId,
         tasks: Vec<TaskId>,
     ) -> BoxFuture<'_, Result<Vec<TaskTop>, ReachError>> {
-        reach::top::ask(&self.core, node, tasks).boxed()
+        remote::top::ask(&self.core, node, tasks).boxed()
     }
 
     fn logs(

@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use crate::core::Core;
 use crate::doctor::peer_clocks;
 use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
-use crate::reach::{load, logs, top};
 use crate::recovery::{incarnation, readmission};
-use crate::{dispatch, images, network, propose, proxy, reach};
+use crate::remote::{load, logs, top};
+use crate::{dispatch, images, network, propose, proxy, remote};
 
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Handler for Router {
             | Method::Forward
             | Method::Volume
             | Method::Upgrade => {
-                reach::serve(core, Some(from.node_id), method, hello, stream).boxed()
+                remote::serve(core, Some(from.node_id), method, hello, stream).boxed()
             }
             other => {
                 tracing::warn!(peer = %from.node_id, method = ?other, "a plain call arrived as a stream");

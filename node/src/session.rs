@@ -17,7 +17,7 @@ use crate::agent::session::OpenSession;
 use crate::core::Core;
 use crate::dispatch;
 use crate::dispatch::wire::Hello;
-use crate::membership::dismissal;
+use crate::membership::removal_notice;
 
 /// Time limit for the leader to accept a session.
 const OPEN_DEADLINE: Duration = Duration::from_secs(3);
@@ -56,7 +56,7 @@ impl OpenSession for MeshSessions {
                 let opened =
                     core.transport.open(leader, Method::Session, hello, OPEN_DEADLINE).await;
                 if let Err(CallError::Refused(refusal)) = &opened {
-                    dismissal::heed(&core, leader, refusal);
+                    removal_notice::heed(&core, leader, refusal);
                 }
                 opened
             }

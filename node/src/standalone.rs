@@ -20,7 +20,7 @@ use crate::agent::container::VolumeDisk;
 use crate::agent::idle;
 use crate::agent::status_table::Stop;
 use crate::core::Core;
-use crate::reach::exec::{refuse, relay};
+use crate::remote::exec::{refuse, relay};
 use crate::standalone_options::StandaloneOptions;
 
 /// Maximum number of queued messages of a session.

@@ -12,7 +12,7 @@ use swarm_model::id::{IdSource as _, NodeId};
 use swarm_model::node::Role;
 use swarm_model::runtime::Signal;
 use swarm_net::ca::JoinToken;
-use swarm_node::agent::offers::Offers;
+use swarm_node::agent::node_settings::Offers;
 use swarm_node::api::Translator;
 use swarm_node::api::types::RecoveryReport;
 use swarm_node::backup::Backup;

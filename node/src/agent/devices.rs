@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::resources::DEVICE_PREFIX;
 
-use crate::agent::offers::Devices;
+use crate::agent::node_settings::Devices;
 
 /// Chooses the devices for a task that needs `needs`. For each class, it picks the first devices in `offered` that
 /// exist and are not `taken`. `there` lists the devices that exist. If the node has only a count for a class and

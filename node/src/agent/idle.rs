@@ -9,7 +9,7 @@ use swarm_model::slot::Slot;
 use swarm_model::template::Context;
 use swarm_runtime::{Container, Cpu, Launch, Network, Sharing, StandaloneState};
 
-use super::container::{ImageSupply, Order, VolumeDisk};
+use super::container::{ImageProvider, Order, VolumeDisk};
 use super::launch::{expanded, expanded_spec};
 use super::probe::Probes;
 
@@ -21,7 +21,7 @@ use super::probe::Probes;
 pub(crate) async fn launch(
     service: &Service,
     task: TaskId,
-    supply: Arc<dyn ImageSupply>,
+    supply: Arc<dyn ImageProvider>,
     volumes: VolumeDisk,
 ) -> Result<(Launch, Box<dyn Any + Send + Sync>), String> {
     let spec = service.template.runtime.container().ok_or("it is not a container")?;

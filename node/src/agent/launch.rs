@@ -348,7 +348,7 @@ pub(super) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::offers::Devices;
+    use crate::agent::node_settings::Devices;
     use std::sync::Arc;
     use swarm_model::runtime::RuntimeSpec;
 

@@ -5,10 +5,10 @@
 pub mod companion_health;
 pub mod container;
 mod devices;
+mod event_loop;
 pub(crate) mod idle;
-mod intake;
 mod launch;
-pub mod offers;
+pub mod node_settings;
 mod port_conflict;
 mod ports;
 mod probe;
@@ -39,14 +39,14 @@ use swarm_net::task::TaskGroup;
 use swarm_state::store::{AgentTable, AgentWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use self::container::{ImageSupply, Order, VolumeDisk};
+use self::container::{ImageProvider, Order, VolumeDisk};
 use self::launch::Here;
 use self::record::Record;
 use self::renewal::Renewer;
 use self::secrets::Secrets;
 use self::status_table::StatusTable;
 use self::task::{Beginning, End, TaskActor};
-use crate::agent::offers::Devices;
+use crate::agent::node_settings::Devices;
 use crate::proxy::{self, Proxy};
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{AdoptedState, Exit, Failure, Registry, Started, TaskRuntime};
@@ -80,7 +80,7 @@ pub struct Options {
     /// Connects tasks to their networks if this node has no root.
     pub proxy: Proxy,
     /// The source of images for containers.
-    pub images: Arc<dyn ImageSupply>,
+    pub images: Arc<dyn ImageProvider>,
     /// The containers' volumes.
     pub volumes: VolumeDisk,
     /// Receives the statuses.

@@ -12,7 +12,7 @@ use swarm_net::frame::{self, FrameError};
 use swarm_net::fuzz::message;
 
 use super::launch::Configs;
-use crate::agent::offers::Devices;
+use crate::agent::node_settings::Devices;
 
 /// One task of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

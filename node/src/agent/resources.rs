@@ -6,7 +6,7 @@ use swarm_model::node::NodeDescription;
 use swarm_model::resources::Resources;
 use swarm_model::units::{Bytes, MilliCpu};
 
-use crate::agent::offers::Offers;
+use crate::agent::node_settings::Offers;
 use crate::proxy::ROOTLESS_LABEL;
 
 /// Describes this machine: its CPUs and memory, and the configured `offers`.

@@ -30,8 +30,8 @@ use swarm_state::feed::Gone;
 
 use crate::doctor::peer_clocks::PeerClock;
 use crate::images::NodeImages;
-use crate::reach::cpu_use::TaskTop;
-use crate::reach::request::{Reach, ReachError};
+use crate::remote::cpu_use::TaskTop;
+use crate::remote::request::{Reach, ReachError};
 use swarm_runtime::logs::{LogLine, LogQuery};
 
 use super::types::{RecoveryReport, TokenRequest};

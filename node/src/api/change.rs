@@ -16,7 +16,7 @@ use super::request::Write;
 use super::resolve;
 use super::state::Api;
 use super::types::Written;
-use super::written;
+use super::write_response;
 
 /// A change of the object `{ref}`.
 #[derive(Debug)]
@@ -88,6 +88,6 @@ impl Change {
     ) -> Result<Written, ApiError> {
         let id = self.api.settle(&self.reference, find).await?;
         let applied = self.api.propose(&self.write, op(id)).await?;
-        Ok(written::of(&applied, id))
+        Ok(write_response::of(&applied, id))
     }
 }

@@ -16,7 +16,7 @@ use super::guards::{IfRevision, IfVersion};
 use super::request::{GUARD, Json, Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, LeaveRequest, Written};
-use super::written;
+use super::write_response;
 
 fn cluster(view: &View) -> Result<&Cluster, ApiError> {
     view.cluster.as_deref().ok_or_else(|| {
@@ -50,7 +50,7 @@ pub(super) async fn update(
     spec.validate().map_err(invalid)?;
     let applied = api.propose(&write, Op::UpdateCluster { version, spec }).await?;
     let id = api.backend.facts().cluster_id;
-    Ok(answer::json(StatusCode::OK, &written::of(&applied, id)))
+    Ok(answer::json(StatusCode::OK, &write_response::of(&applied, id)))
 }
 
 /// Makes this node leave the cluster. The answer is sent when the node has left. The daemon then empties its data

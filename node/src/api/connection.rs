@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout};
 
-use super::closing::{Closing, LAST_ANSWER};
+use super::shutdown::{LAST_ANSWER, Shutdown};
 
 /// Time limit for the head of the next request on a connection.
 const HEADER_PATIENCE: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ const FIRST_REQUEST: Duration = Duration::from_millis(50);
 /// Serves a connection until the client closes it, or the server ends.
 pub(super) async fn serve<F>(
     stream: UnixStream,
-    closing: &Closing,
+    closing: &Shutdown,
     answer: impl Fn(Request<Incoming>) -> F,
 ) where
     F: Future<Output = Response>,

@@ -12,7 +12,7 @@ use super::request::Params;
 use super::session::Client;
 use super::state::Api;
 use super::types::ErrorBody;
-use crate::reach::request::{EnterAsk, ExecAsk, Reach};
+use crate::remote::request::{EnterAsk, ExecAsk, Reach};
 use swarm_runtime::chunk::Size;
 use swarm_runtime::{Entrance, Errand, ExecRequest};
 

@@ -9,7 +9,7 @@ use super::request::Params;
 use super::session::Client;
 use super::state::Api;
 use super::types::ErrorBody;
-use crate::reach::request::{FilesAsk, Reach};
+use crate::remote::request::{FilesAsk, Reach};
 use swarm_runtime::archive::Transfer;
 
 /// Copies files out of or into a task, as a tar stream.

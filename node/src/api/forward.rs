@@ -25,7 +25,7 @@ use super::resolve;
 use super::session::{self, Client};
 use super::state::Api;
 use super::types::ErrorBody;
-use crate::reach::request::{ForwardAsk, Reach};
+use crate::remote::request::{ForwardAsk, Reach};
 use swarm_runtime::chunk::Chunk;
 
 /// Maximum number of a service's tasks that are tried for one connection.

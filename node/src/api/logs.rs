@@ -1,6 +1,6 @@
 //! `/v1/services/{ref}/logs` and `/v1/tasks/{ref}/logs`: output of tasks, merged from all nodes.
 //!
-//! One stream per node (see [`super::log_lane`]). Followers also get the lines of later tasks.
+//! One stream per node (see [`super::node_log_stream`]). Followers also get the lines of later tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use swarm_runtime::logs::{LogQuery, merge_by_time};
 use super::answer;
 use super::consistency::Read;
 use super::errors::ApiError;
-use super::log_lane::LogLane;
+use super::node_log_stream::NodeLogStream;
 use super::request::Params;
 use super::resolve;
 use super::state::Api;
@@ -135,7 +135,7 @@ fn merged(
     for (task, node) in placed {
         by_node.entry(node).or_default().push(task);
     }
-    let lane = |(node, tasks)| LogLane::new(backend.clone(), node, tasks, query).entries();
+    let lane = |(node, tasks)| NodeLogStream::new(backend.clone(), node, tasks, query).entries();
     merge_by_time(by_node.into_iter().map(lane).collect(), WINDOW, |entry: &LogEntry| entry.at)
 }
 

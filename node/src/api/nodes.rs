@@ -21,7 +21,7 @@ use super::request::{GUARD, Json, Params, Write};
 use super::resolve;
 use super::state::Api;
 use super::types::{ErrorBody, ManagerStatus, NodeEntry, NodeUpdate, Written};
-use super::written;
+use super::write_response;
 use crate::api::backend::{Applied, ProposeError};
 
 /// Filters of the list; `name` and `id` match prefixes, and `label` matches both kinds of labels.
@@ -153,7 +153,7 @@ pub(super) async fn update(
         let request = RequestId::from_raw(write.request.raw().wrapping_add(attempt));
         match api.try_propose(&write, request, op).await {
             Ok(Applied { revision, done }) => {
-                let mut answer = written::of(&Applied { revision, done }, node.id);
+                let mut answer = write_response::of(&Applied { revision, done }, node.id);
                 answer.warnings = warnings;
                 answer.warnings.extend(stranded);
                 return Ok(answer::json(StatusCode::OK, &answer));
@@ -240,7 +240,7 @@ pub(super) async fn remove(
         return Err(ApiError::conflict(message));
     }
     let applied = api.propose(&write, Op::RemoveNode { id, force }).await?;
-    Ok(answer::json(StatusCode::OK, &written::of(&applied, id)))
+    Ok(answer::json(StatusCode::OK, &write_response::of(&applied, id)))
 }
 
 #[cfg(test)]

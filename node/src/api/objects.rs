@@ -39,7 +39,7 @@ use super::route::Route;
 use super::state::Api;
 use super::types::{ErrorBody, NetworkAddresses, VolumeStatus, Written};
 use super::volumes;
-use super::written;
+use super::write_response;
 use crate::api::backend::{Applied, ProposeError};
 
 /// Filters of the lists; `name` and `id` match prefixes, and `names` matches whole names.
@@ -216,7 +216,7 @@ pub(super) async fn create<S: Declaration>(
     validate(&spec)?;
     let id = ObjectId::from_raw(api.backend.draw_id());
     let applied = store(&api, &write, id, spec, |spec| Op::create_object(id, spec)).await?;
-    Ok(answer::json(StatusCode::CREATED, &written::of(&applied, id)))
+    Ok(answer::json(StatusCode::CREATED, &write_response::of(&applied, id)))
 }
 
 /// Stores a new version of a config.
@@ -235,7 +235,7 @@ pub(super) async fn update<S: Declaration>(
     validate(&spec)?;
     let id = change.find(S::KIND).await?;
     let op = |spec| Op::update_object(id, version, spec);
-    let mut done = written::of(&store(&api, change.write(), id, spec, op).await?, id);
+    let mut done = write_response::of(&store(&api, change.write(), id, spec, op).await?, id);
     let view = api.view_at(Revision(done.version.0)).await;
     done.warnings.extend(done.id.parse().ok().and_then(|id| left_behind(&view, id)));
     Ok(answer::json(StatusCode::OK, &done))

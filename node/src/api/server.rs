@@ -18,10 +18,10 @@ use tokio::time::sleep;
 use swarm_model::actor::Actor;
 use swarm_net::task::TaskGroup;
 
-use super::closing::Closing;
 use super::connection;
 use super::replica::Replica;
 use super::routes;
+use super::shutdown::Shutdown;
 use super::socket::{self, BindError};
 use super::state::Api;
 use super::translator::{Native, Translator};
@@ -37,7 +37,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub struct Server {
     /// The socket of the native API, followed by the sockets of the other APIs.
     sockets: Vec<Socket>,
-    closing: Closing,
+    closing: Shutdown,
 }
 
 /// A bound socket.
@@ -57,7 +57,7 @@ impl Server {
     pub fn bind(path: &Path) -> Result<Self, BindError> {
         let native =
             Socket { listener: socket::bind(path)?, path: path.to_owned(), translator: None };
-        Ok(Self { sockets: vec![native], closing: Closing::default() })
+        Ok(Self { sockets: vec![native], closing: Shutdown::default() })
     }
 
     /// Also serves another API, on a socket in the same directory. If that socket cannot be created, this is
@@ -85,7 +85,7 @@ impl Server {
     }
 
     /// A handle for closing this server while it runs.
-    pub fn closing(&self) -> Closing {
+    pub fn closing(&self) -> Shutdown {
         self.closing.clone()
     }
 
@@ -174,7 +174,7 @@ async fn serve(
     stream: UnixStream,
     native: Native,
     translator: Option<Arc<dyn Translator>>,
-    closing: Closing,
+    closing: Shutdown,
     slot: OwnedSemaphorePermit,
 ) {
     let answer = |request: Request<Incoming>| {

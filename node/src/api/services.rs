@@ -40,7 +40,7 @@ use super::runs;
 use super::state::Api;
 use super::types::{ErrorBody, ServiceCounts, ServiceEntry, Written};
 use super::updates;
-use super::written;
+use super::write_response;
 
 /// Filters of the list; `name` and `id` match prefixes.
 const FILTERS: &[&str] = &["id", "label", "mode", "name"];
@@ -199,7 +199,7 @@ pub(super) async fn create(
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
     let applied = api.propose(&write, Op::CreateService { id, spec: Box::new(spec) }).await?;
-    let answer = with_warnings(&api, &write.caller, written::of(&applied, id)).await;
+    let answer = with_warnings(&api, &write.caller, write_response::of(&applied, id)).await;
     Ok(answer::json(StatusCode::CREATED, &answer))
 }
 

@@ -39,8 +39,8 @@ use super::request::Json;
 use super::state::Api;
 use super::{resolve, tasks};
 use crate::api::backend::Backend;
-use crate::reach::PING;
-use crate::reach::request::{Reach, ReachError};
+use crate::remote::PING;
+use crate::remote::request::{Reach, ReachError};
 use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, Ended};
 
 /// The protocol of the upgraded connection.

@@ -23,8 +23,8 @@ use super::request::Params;
 use super::state::Api;
 use super::types::ErrorBody;
 use super::{resolve, session, tasks};
-use crate::reach::cpu_use::{Busy, TaskTop};
-use crate::reach::top::TASKS_MAX;
+use crate::remote::cpu_use::{Busy, TaskTop};
+use crate::remote::top::TASKS_MAX;
 
 /// The processes of one task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -25,8 +25,8 @@ use swarm_model::units::Timestamp;
 use swarm_net::task::TaskGroup;
 
 use super::backend::{Backend, Facts, ProposeError};
-use super::closing::Closing;
 use super::replica::Replica;
+use super::shutdown::Shutdown;
 use super::{connection, kube_secrets};
 
 /// Why a body ended early.
@@ -60,7 +60,7 @@ pub struct Native {
     backend: Arc<dyn Backend>,
     replica: Replica,
     caller: Actor,
-    closing: Closing,
+    closing: Shutdown,
     tasks: TaskGroup,
 }
 
@@ -70,7 +70,7 @@ impl Native {
         backend: Arc<dyn Backend>,
         replica: Replica,
         caller: Actor,
-        closing: Closing,
+        closing: Shutdown,
         tasks: TaskGroup,
     ) -> Self {
         Self { router: TowerToHyperService::new(router), backend, replica, caller, closing, tasks }

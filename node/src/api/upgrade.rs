@@ -14,7 +14,7 @@ use super::resolve;
 use super::session::{self, Client};
 use super::state::Api;
 use super::types::ErrorBody;
-use crate::reach::request::{Reach, UpgradeAsk};
+use crate::remote::request::{Reach, UpgradeAsk};
 
 /// Sends a new program to a node, or asks for the progress of the upgrade.
 ///

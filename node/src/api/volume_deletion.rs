@@ -23,7 +23,7 @@ use super::state::Api;
 use super::types::ErrorBody;
 use super::{registry_access, resolve, session};
 use crate::api::backend::ProposeError;
-use crate::reach::request::{Reach, VolumeAsk, VolumeOperation};
+use crate::remote::request::{Reach, VolumeAsk, VolumeOperation};
 use crate::{volume_users, volumes};
 
 /// How many times a removal is decided again if other users change the cluster at the same time. Compose removes

@@ -25,7 +25,7 @@ use super::resolve;
 use super::session::{self, Client};
 use super::state::Api;
 use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
-use crate::reach::request::{Reach, VolumeAsk, VolumeOperation};
+use crate::remote::request::{Reach, VolumeAsk, VolumeOperation};
 use crate::{volume_users, volumes};
 
 /// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the

@@ -21,7 +21,7 @@ use swarm_raft::{Replica, beyond, found};
 use swarm_state::machine::Machine;
 use swarm_state::store::{self, Position, Store};
 
-use crate::agent::offers::Offers;
+use crate::agent::node_settings::Offers;
 use crate::agent::resources;
 use crate::backup::{Backup, sha256};
 use crate::config::{self, NodeConfig, Peers};

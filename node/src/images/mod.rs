@@ -13,11 +13,11 @@ mod messages;
 mod mirrors;
 mod peer;
 pub(crate) mod platforms;
+mod provider;
 mod schedule;
 mod scrub;
 pub(crate) mod serve;
-mod supply;
-mod suspects;
+mod suspect_layers;
 mod tasks;
 
 use std::collections::BTreeSet;
@@ -42,7 +42,7 @@ use tokio::time::timeout;
 pub(crate) use garbage_collection::needed;
 
 use self::messages::Named;
-use self::suspects::Suspects;
+use self::suspect_layers::SuspectLayers;
 use self::tasks::RunDirs;
 use crate::clock::SystemClock;
 
@@ -84,7 +84,7 @@ struct Inner {
     images: Images,
     builder: Builder,
     cluster: Connection,
-    suspects: Suspects,
+    suspects: SuspectLayers,
 }
 
 fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
@@ -127,7 +127,7 @@ impl NodeImages {
     ) -> Result<Self, Box<Error>> {
         let images = opened.map_err(Box::new)?;
         let builder = Builder::new(data_dir.join(BUILDS), images.clone(), Arc::new(SystemClock));
-        Ok(Self(Arc::new(Inner { images, builder, cluster, suspects: Suspects::default() })))
+        Ok(Self(Arc::new(Inner { images, builder, cluster, suspects: SuspectLayers::default() })))
     }
 
     /// Connects this node's images with those of other nodes. Returns true for the first call; later ones have no
@@ -146,7 +146,7 @@ impl NodeImages {
         &self.0.builder
     }
 
-    fn suspects(&self) -> &Suspects {
+    fn suspects(&self) -> &SuspectLayers {
         &self.0.suspects
     }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::NodeImages;
 use super::schedule::{Reach, Schedule};
-use super::suspects::Layers;
+use super::suspect_layers::Layers;
 use crate::core::Core;
 
 /// Number of bytes that are read between two pauses. With [`PAUSE`], this amounts to a tenth of the speed of a

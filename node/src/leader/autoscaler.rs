@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::cpu_meter::{Meter, Times};
 use crate::core::Core;
-use crate::reach::load;
+use crate::remote::load;
 
 /// Maximum number of nodes that are asked at the same time.
 const NODES_AT_ONCE: usize = 16;

@@ -7,7 +7,7 @@ use swarm_raft::Readmission;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::membership::departures::Departures;
+use crate::membership::departure_tracker::DepartureTracker;
 
 /// One term of leadership.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub struct Leadership {
     /// Cancelled at the end of the term.
     pub ended: CancellationToken,
     /// Nodes that are leaving.
-    pub(crate) departures: Departures,
+    pub(crate) departures: DepartureTracker,
 }
 
 /// A node that lost its replica asks to be removed from the group, so that it can start again as a learner.

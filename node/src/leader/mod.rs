@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 
 use crate::core::Core;
 use crate::leader::leadership::Leadership;
-use crate::membership::departures::Departures;
+use crate::membership::departure_tracker::DepartureTracker;
 use crate::membership::{authority, sealing};
 
 pub(crate) use voters::hand_over;
@@ -56,7 +56,7 @@ pub async fn run(core: Arc<Core>) {
             reports,
             readmissions,
             ended: ended.clone(),
-            departures: Departures::default(),
+            departures: DepartureTracker::default(),
         });
         core.leadership.send_replace(Some(leadership.clone()));
         let work = async {

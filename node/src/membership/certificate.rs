@@ -20,9 +20,9 @@ use swarm_net::transport::{Members as _, Membership, Peer};
 
 use crate::core::Core;
 use crate::membership::authority;
-use crate::membership::dismissal;
+use crate::membership::ca_adoption::{Accepted, CaOffers};
 use crate::membership::keys::{KeyRing, ManagerKeys};
-use crate::membership::offers::{Accepted, Offers};
+use crate::membership::removal_notice;
 
 /// A certificate is renewed after this percentage of its lifetime.
 const RENEW_AT: u64 = 60;
@@ -243,13 +243,13 @@ async fn ask_managers(
         let asked = core.transport.call_uncertified(node, method, body.clone(), DEADLINE).await;
         let certificate = asked.map_err(|error| {
             if let swarm_net::Error::Refused(refusal) = &error {
-                dismissal::heed(core, node, refusal);
+                removal_notice::heed(core, node, refusal);
             }
             error.to_string()
         })?;
         identity.renewed(certificate.to_vec()).map_err(|error| error.to_string())
     };
-    let mut offers = Offers::new(&core.consensus.view(), identity);
+    let mut offers = CaOffers::new(&core.consensus.view(), identity);
     if let Some(first) = first
         && let Some(accepted) = offers.add(ask(first).await)
     {

@@ -21,7 +21,7 @@ use swarm_net::transport::Peer;
 
 use crate::core::Core;
 use crate::leader::leadership::Leadership;
-use crate::membership::departures::Ended;
+use crate::membership::departure_tracker::Ended;
 
 /// Time limit for moving tasks; after it, the node leaves anyway.
 const MOVE_TASKS: Duration = Duration::from_secs(30);

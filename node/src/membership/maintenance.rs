@@ -15,7 +15,7 @@ use crate::core::Core;
 use crate::membership::certificate::{self, Reaction};
 use crate::membership::key_distribution::other_managers;
 use crate::membership::keys::ManagerKeys;
-use crate::membership::{authority, dismissal, known_peers, sealing};
+use crate::membership::{authority, known_peers, removal_notice, sealing};
 
 /// Interval for checking logs.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -41,7 +41,7 @@ pub(crate) async fn run(core: Arc<Core>, peers: Peers) {
         () = keep_credentials(&core) => {}
         () = authority::follow(&core) => {}
         () = renew_refused_certificate(&core) => {}
-        () = dismissal::watch(&core) => {}
+        () = removal_notice::watch(&core) => {}
         () = purge_logs(&core) => {}
     }
 }

@@ -2,10 +2,10 @@
 
 pub mod address;
 pub(crate) mod authority;
+pub(crate) mod ca_adoption;
 pub mod certificate;
 pub(crate) mod departure;
-pub(crate) mod departures;
-pub(crate) mod dismissal;
+pub(crate) mod departure_tracker;
 pub mod interfaces;
 pub mod join;
 pub(crate) mod key_distribution;
@@ -16,6 +16,6 @@ pub(crate) mod maintenance;
 pub mod members;
 pub(crate) mod nearest_peers;
 pub(crate) mod node_key;
-pub(crate) mod offers;
+pub(crate) mod removal_notice;
 pub(crate) mod sealing;
 pub(crate) mod tokens;

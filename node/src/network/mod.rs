@@ -3,7 +3,7 @@
 //! The data plane is a process of its own ([`swarm_network`]), so packets and names do not depend on this daemon.
 
 mod balancers;
-mod closed;
+mod blocked_ports;
 mod frames_port;
 mod hostname;
 mod ipv6;
@@ -131,7 +131,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 break;
             }
             let topology = Topology {
-                closed: closed::of(&view, listen),
+                closed: blocked_ports::of(&view, listen),
                 ..topology::of(&view, core.id, &core.heard())
             };
             if last.as_ref() != Some(&topology) {

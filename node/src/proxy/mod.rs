@@ -3,7 +3,6 @@
 //! Such a node cannot create interfaces or rules. Its daemon listens on loopback addresses and on the published
 //! ports, and carries each TCP connection over a mesh stream to the node of a task. See docs/design/proxy.md.
 
-mod declared;
 mod dial;
 mod endpoints;
 mod files;
@@ -15,6 +14,7 @@ mod plan;
 mod relay;
 mod rootless;
 mod route;
+mod scope;
 mod serve;
 mod stand_ins;
 #[cfg(test)]
@@ -33,9 +33,9 @@ use self::rootless::Rootless;
 use self::stand_ins::StandIns;
 use crate::core::Core;
 
-pub(crate) use declared::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle, warnings};
 pub use handle::Proxy;
 pub(crate) use loopback::task_address;
+pub(crate) use scope::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle, warnings};
 pub(crate) use serve::serve;
 pub(crate) use wire::{ASK, MESSAGE};
 

@@ -14,7 +14,7 @@ use swarm_model::view::View;
 
 use super::endpoints::Endpoints;
 use super::route::{Route, Target};
-use super::{declared, loopback};
+use super::{loopback, scope};
 use crate::network::{addresses, published_ports, takes_connections};
 
 /// What the proxy of a node without root has to provide.
@@ -57,7 +57,7 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
     services.sort_by_key(|service| (service.meta.created_at, service.id));
     let (mut all, mut taken) = (BTreeMap::<ObjectId, Names<'_>>::new(), BTreeSet::new());
     for service in services {
-        let ports = declared::ports(service, &service.template);
+        let ports = scope::ports(service, &service.template);
         let networks = service.template.runtime.program().networks.iter();
         // Tasks in the ingress network do not reach each other.
         for reference in networks.filter(|it| it.name != INGRESS) {
@@ -92,7 +92,7 @@ fn route(
     let serves = |task: &&Task| {
         task.status.runs()
             && view.addresses.contains_key(&(network, Holder::Task(task.id)))
-            && declared::task_ports(view, task).contains(&port)
+            && scope::task_ports(view, task).contains(&port)
     };
     let tasks = services.iter().flat_map(|service| view.tasks_of(service.id));
     let mut tasks: Vec<&Task> = tasks.map(|task| &**task).filter(serves).collect();

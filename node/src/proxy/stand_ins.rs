@@ -13,9 +13,9 @@ use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_network::StandIn;
 
-use super::declared;
 use super::listeners::Listeners;
 use super::route::{Route, Target};
+use super::scope;
 use crate::core::Core;
 use crate::network;
 
@@ -29,13 +29,13 @@ pub(super) struct Wanted {
 
 /// The stand-ins of node `own`. Pure.
 pub(super) fn wanted(view: &View, own: NodeId) -> BTreeMap<TaskId, Wanted> {
-    let nodes = view.nodes.values().filter(|node| node.id != own && declared::is_rootless(node));
+    let nodes = view.nodes.values().filter(|node| node.id != own && scope::is_rootless(node));
     let tasks = nodes.flat_map(|node| view.tasks_on(node.id));
     let entry = |task: &Arc<Task>| {
         let addresses: BTreeMap<_, _> = network::addresses(view, task).collect();
-        let is_needed = task.holds_node() && declared::is_proxied(view, task);
+        let is_needed = task.holds_node() && scope::is_proxied(view, task);
         let node = task.node.filter(|_| is_needed && !addresses.is_empty())?;
-        Some((task.id, Wanted { node, addresses, ports: declared::task_ports(view, task) }))
+        Some((task.id, Wanted { node, addresses, ports: scope::task_ports(view, task) }))
     };
     tasks.filter_map(entry).collect()
 }

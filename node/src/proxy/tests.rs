@@ -18,11 +18,11 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
-use super::declared::{self, PORTS_LABEL, ROOTLESS_LABEL};
 use super::endpoints::Endpoints;
 use super::permission::{self, Denial};
 use super::plan::{self, Plan};
 use super::route::{Route, Target};
+use super::scope::{self, PORTS_LABEL, ROOTLESS_LABEL};
 use super::wire::{Ask, Message};
 use super::{loopback, stand_ins};
 use crate::dispatch::assignments::testing;
@@ -263,13 +263,13 @@ fn what_needs_root_is_named() {
     let udp = Port { protocol: Protocol::Udp, ..port(5353, 53, PublishMode::Ingress) };
     let ports = [udp, port(80, 80, PublishMode::Ingress), port(8080, 80, PublishMode::Ingress)];
     let bad = spec("dns", SHOP, Some("53/udp"), &ports);
-    let warnings = declared::warnings(&cluster(), &bad);
+    let warnings = scope::warnings(&cluster(), &bad);
     let ends = ["like 9000,9001", "does not answer at port 5353/udp", "to open port 80/tcp"];
     assert_eq!(warnings.len(), ends.len(), "{warnings:?}");
     assert!(warnings.iter().zip(ends).all(|(it, end)| it.ends_with(end)), "{warnings:?}");
-    assert_eq!(declared::warnings(&View::default(), &spec("dns", SHOP, None, &ports)), [""; 0]);
-    assert!(declared::obstacle(&bad.task_template).unwrap().contains("port 53/udp"));
-    assert_eq!(declared::obstacle(&spec("web", SHOP, None, &ports[1..]).task_template), None);
+    assert_eq!(scope::warnings(&View::default(), &spec("dns", SHOP, None, &ports)), [""; 0]);
+    assert!(scope::obstacle(&bad.task_template).unwrap().contains("port 53/udp"));
+    assert_eq!(scope::obstacle(&spec("web", SHOP, None, &ports[1..]).task_template), None);
 }
 
 #[test]

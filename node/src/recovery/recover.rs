@@ -22,7 +22,7 @@ use swarm_state::store::{self, Store};
 use crate::api::types::{RecoveryMember, RecoveryReport};
 use crate::config::{ConfigError, NodeConfig};
 use crate::membership::keys::{KeyError, KeyRing};
-use crate::recovery::order::Order;
+use crate::recovery::request::RecoveryRequest;
 use crate::recovery::{epoch, quarantine};
 
 /// Why a node cannot continue alone. Nothing was changed.
@@ -208,7 +208,7 @@ pub(crate) fn tables(store: Store) -> Tables {
 ///
 /// # Errors
 /// See [`RecoverError`]. After an error of the disk it may be repeated.
-pub fn perform(dir: &Path, order: &Order) -> Result<Epoch, RecoverError> {
+pub fn perform(dir: &Path, order: &RecoveryRequest) -> Result<Epoch, RecoverError> {
     let (config, tables, replica) = open(dir)?;
     let failed = |source| RecoverError::Replica { dir: dir.to_owned(), source };
     recover(tables, &replica, config.node_id, order, &failed)
@@ -218,7 +218,11 @@ pub fn perform(dir: &Path, order: &Order) -> Result<Epoch, RecoverError> {
 ///
 /// # Errors
 /// See [`perform`].
-pub fn perform_on(tables: Tables, me: NodeId, order: &Order) -> Result<Epoch, RecoverError> {
+pub fn perform_on(
+    tables: Tables,
+    me: NodeId,
+    order: &RecoveryRequest,
+) -> Result<Epoch, RecoverError> {
     let failed = |source| RecoverError::Replica { dir: PathBuf::from("the simulation"), source };
     let replica = Replica::read(&tables).map_err(failed)?;
     recover(tables, &replica, me, order, &failed)
@@ -228,7 +232,7 @@ fn recover(
     mut tables: Tables,
     replica: &Replica,
     me: NodeId,
-    order: &Order,
+    order: &RecoveryRequest,
     failed: &dyn Fn(io::Error) -> RecoverError,
 ) -> Result<Epoch, RecoverError> {
     let before = replica.view().cluster.as_ref().map(|cluster| cluster.epoch);
@@ -257,7 +261,8 @@ pub fn force(
     let report = report(&config, &replica);
     let lost = report.lost.iter().map(|member| member.node_id).collect();
     let failed = |source| RecoverError::Replica { dir: dir.to_owned(), source };
-    let epoch = recover(tables, &replica, config.node_id, &Order { lost, at, draw }, &failed)?;
+    let epoch =
+        recover(tables, &replica, config.node_id, &RecoveryRequest { lost, at, draw }, &failed)?;
     Ok((report, epoch))
 }
 

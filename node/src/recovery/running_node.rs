@@ -16,9 +16,9 @@ use crate::backup::{self, Facts};
 use crate::core::Core;
 use crate::membership::authority;
 use crate::membership::keys::NO_KEY;
-use crate::recovery::order::Order;
 use crate::recovery::quarantine;
 use crate::recovery::recover::Survivor;
+use crate::recovery::request::RecoveryRequest;
 
 /// Time for sending the answer to the user before the node restarts.
 const ANSWER_TIME: Duration = Duration::from_millis(200);
@@ -103,7 +103,7 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
         return Err(ProposeError::Unavailable { reason: reason.to_owned() });
     }
     let draw = u64::try_from(core.draw() >> 64).unwrap_or_default();
-    let order = Order { lost, at: core.clock.now(), draw };
+    let order = RecoveryRequest { lost, at: core.clock.now(), draw };
     *core.order.lock().unwrap_or_else(PoisonError::into_inner) = Some(order);
     let restart = core.restart.clone();
     core.tasks.spawn("recovery", async move {

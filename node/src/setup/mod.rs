@@ -22,7 +22,7 @@ use swarm_net::quic::join_call;
 use swarm_net::rpc::{Refusal, RefusalCode};
 use tokio::time::Instant;
 
-use crate::agent::offers::Offers;
+use crate::agent::node_settings::Offers;
 use crate::agent::resources;
 use crate::config::{self, Bootstrap, NodeConfig};
 use crate::membership::join::{JoinGrant, JoinRequest};

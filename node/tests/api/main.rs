@@ -4,7 +4,6 @@
 
 mod apply;
 mod client;
-mod closing;
 mod events;
 mod fake;
 mod images;
@@ -18,6 +17,7 @@ mod rebalance;
 mod replace;
 mod runs;
 mod services;
+mod shutdown;
 mod updates;
 mod writes;
 
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_net::task::TaskGroup;
-use swarm_node::api::{Closing, SOCKET_NAME, Server};
+use swarm_node::api::{SOCKET_NAME, Server, Shutdown};
 
 use client::Client;
 use fake::Fake;
@@ -39,7 +39,7 @@ struct Fixture {
     backend: Arc<Fake>,
     client: Client,
     socket: PathBuf,
-    closing: Closing,
+    closing: Shutdown,
     tasks: TaskGroup,
     _home: tempfile::TempDir,
 }

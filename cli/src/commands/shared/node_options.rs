@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use swarm_model::name::Name;
 use swarm_model::node::Availability;
-use swarm_node::agent::offers::Offers;
+use swarm_node::agent::node_settings::Offers;
 use swarm_options::address::{self, LocalAddress};
 use swarm_options::{generic, key_value};
 

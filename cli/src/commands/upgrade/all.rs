@@ -14,7 +14,7 @@ use swarm_model::node::{Reachability, Role};
 use swarm_model::release::Release;
 use swarm_node::api::types::{ClusterStatus, ManagerStatus, NodeEntry};
 use swarm_node::clock::RandomIds;
-use swarm_node::reach::request::{UpgradeAsk, UpgradeState};
+use swarm_node::remote::request::{UpgradeAsk, UpgradeState};
 use swarm_runtime::chunk::Ended;
 use tokio::time::{Instant, sleep};
 

@@ -5,8 +5,8 @@ use std::io::Read as _;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 
-use swarm_node::reach::request::ProgramFile;
-use swarm_node::reach::upgrade::digest;
+use swarm_node::remote::request::ProgramFile;
+use swarm_node::remote::upgrade::digest;
 
 use crate::exit::Failure;
 

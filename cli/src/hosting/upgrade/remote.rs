@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use swarm_model::id::RequestId;
-use swarm_node::reach::request::UpgradeState;
-use swarm_node::reach::upgrader::Upgrader;
+use swarm_node::remote::request::UpgradeState;
+use swarm_node::remote::upgrader::Upgrader;
 
 use super::probe::program;
 use super::programs::Programs;

@@ -8,7 +8,7 @@ use swarm_model::lifecycle::Sidecar;
 use swarm_runtime::{Beside, Companion, Container, Launch};
 
 use super::Image;
-use super::complete::{command, environment};
+use super::image_defaults::{command, environment};
 use super::isolation::isolation;
 
 /// The hooks and sidecars of a task that have their own images, with the names of these images.

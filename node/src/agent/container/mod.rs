@@ -1,11 +1,11 @@
 //! Containers in the agent: the settings of the service, combined with those of the image.
 //!
-//! [`ImageSupply`] hides where images come from; the runtime gets only local directories.
+//! [`ImageProvider`] hides where images come from; the runtime gets only local directories.
 
 mod companion;
-mod complete;
+mod image_defaults;
+mod image_provider;
 mod isolation;
-mod supply;
 mod volumes;
 
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use super::probe::Probes;
 use swarm_runtime::Launch;
 
 use self::companion::{add_companion, add_own, companions};
-pub(super) use self::complete::{Ready, complete};
+pub(super) use self::image_defaults::{Ready, complete};
+pub use self::image_provider::{Image, ImageProvider, NoImages, Progress};
 pub(super) use self::isolation::isolation;
-pub use self::supply::{Image, ImageSupply, NoImages, Progress};
 pub(super) use self::volumes::FreshVolumes;
 pub use self::volumes::VolumeDisk;
 
@@ -27,7 +27,7 @@ pub use self::volumes::VolumeDisk;
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) spec: ContainerSpec,
-    pub(super) supply: Arc<dyn ImageSupply>,
+    pub(super) supply: Arc<dyn ImageProvider>,
     pub(super) volumes: VolumeDisk,
 }
 

@@ -12,12 +12,12 @@ use swarm_runtime::logs::LogQuery;
 
 use super::target::Target;
 use crate::api::errors::ApiError;
-use crate::api::log_lane::LogLane;
+use crate::api::node_log_stream::NodeLogStream;
 use crate::api::request::Params;
 use crate::api::session::{self, Client};
 use crate::api::types::{ErrorBody, LogEntry};
 use crate::api::{answer, logs};
-use crate::reach::request::{ExecAsk, Reach};
+use crate::remote::request::{ExecAsk, Reach};
 
 /// Streams the output of a container, including that of earlier starts.
 #[utoipa::path(get, path = "/v1/containers/{ref}/logs", tag = "containers",
@@ -35,7 +35,8 @@ pub(in crate::api) async fn output(params: Params, target: Target) -> Result<Res
     let now = api.backend.now();
     let query = logs::query(&params, now)?;
     let backend = api.backend.clone();
-    let lines = move |task, query| LogLane::new(backend.clone(), node, vec![task], query).entries();
+    let lines =
+        move |task, query| NodeLogStream::new(backend.clone(), node, vec![task], query).entries();
     let live = found.running().map(|task| task.id).filter(|_task| query.follow);
     let past = LogQuery { follow: false, ..query };
     // `tail` limits the total number of lines across all tasks. The newest task's lines are counted first.

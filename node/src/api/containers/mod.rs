@@ -32,7 +32,7 @@ use super::errors::ApiError;
 use super::request::{Json, Params, Write};
 use super::state::Api;
 use super::types::{ContainerEntry, ContainerRequest, ContainerState, ErrorBody, Written};
-use super::{answer, image_pins, services, written};
+use super::{answer, image_pins, services, write_response};
 
 /// Lists the containers of this node.
 #[utoipa::path(get, path = "/v1/containers", tag = "containers",
@@ -122,5 +122,5 @@ pub(super) async fn create(
         services::declared_new(job(id, &api.backend.view(), api.backend.node_id(), request)?)?;
     let spec = Box::new(image_pins::pin(&api, &write.caller, spec).await?);
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
-    Ok(answer::json(StatusCode::CREATED, &written::of(&applied, id)))
+    Ok(answer::json(StatusCode::CREATED, &write_response::of(&applied, id)))
 }

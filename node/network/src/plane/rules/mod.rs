@@ -4,7 +4,7 @@
 //! address or a port leads to, and a rule for each length of subnet.
 
 mod balance;
-mod closed;
+mod blocked_ports;
 mod inside;
 mod ipv6;
 mod outside;
@@ -18,7 +18,7 @@ use swarm_model::port::Protocol;
 use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Hook, Map, Value};
 
-pub(super) use closed::close;
+pub(super) use blocked_ports::close;
 pub(super) use inside::inside;
 pub(super) use ipv6::ipv6;
 pub(super) use outside::outside;

@@ -8,7 +8,7 @@ use swarm_model::container::ContainerSpec;
 use swarm_model::probe::{Check, PROBE_INTERVAL_MIN_MS, Probe};
 use swarm_model::runtime::Signal;
 
-use super::supply::Image;
+use super::image_provider::Image;
 use super::volumes::FreshVolumes;
 use crate::agent::probe::Probes;
 use swarm_runtime::{Container, Launch, MAC_VARIABLE, Mount, Source};

@@ -13,11 +13,11 @@ pub(super) type Ended = Result<(), Refusal>;
 /// The active departures in one term of a leader. A node that asks again joins the departure that is already in
 /// progress for it.
 #[derive(Debug, Default)]
-pub(crate) struct Departures {
+pub(crate) struct DepartureTracker {
     under_way: Mutex<BTreeMap<NodeId, watch::Receiver<Option<Ended>>>>,
 }
 
-impl Departures {
+impl DepartureTracker {
     /// Joins the departure of `node`. The first caller gets the sender and has to carry out the departure.
     pub(super) fn enter(
         &self,
@@ -48,7 +48,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_repeated_request_waits_for_the_same_departure() {
-        let (departures, node) = (Departures::default(), NodeId::from_raw(1));
+        let (departures, node) = (DepartureTracker::default(), NodeId::from_raw(1));
         let (_, first) = departures.enter(node);
         let (mut second, nothing) = departures.enter(node);
         assert!(nothing.is_none());

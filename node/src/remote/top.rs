@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::cpu_use::{TaskTop, busy, shorten};
 use super::reason;
 use crate::core::Core;
-use crate::reach::request::ReachError;
+use crate::remote::request::ReachError;
 use swarm_runtime::{Failure, Samples};
 
 /// Time limit for the other node, which measures twice.
@@ -87,7 +87,7 @@ pub(crate) mod fuzz {
     use swarm_net::fuzz::message;
 
     use super::*;
-    use crate::reach::cpu_use::Busy;
+    use crate::remote::cpu_use::Busy;
     use swarm_runtime::ProcessSample;
 
     /// The request.

@@ -29,7 +29,7 @@ use super::ports;
 use super::record::Record;
 use super::task::Beginning;
 use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, REWRITE};
-use crate::agent::offers::Devices;
+use crate::agent::node_settings::Devices;
 
 /// How long to wait for an assignment's configs to reach the replica. They usually arrive within a heartbeat or
 /// two.

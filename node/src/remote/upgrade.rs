@@ -20,8 +20,8 @@ use swarm_runtime::chunk::{Chunk, Ended};
 use tokio::sync::{Mutex, mpsc};
 
 use crate::core::Core;
-use crate::reach::request::{ProgramFile, UpgradeAsk, UpgradeState};
-use crate::reach::upgrader::Upgrader;
+use crate::remote::request::{ProgramFile, UpgradeAsk, UpgradeState};
+use crate::remote::upgrader::Upgrader;
 
 /// Maximum size of a program. A debug build has more than 256 MiB.
 const PROGRAM_MAX: u64 = 512 << 20;

@@ -1,4 +1,4 @@
-//! The images for the agent's containers. [`ImageSupply`] hides where they come from.
+//! The images for the agent's containers. [`ImageProvider`] hides where they come from.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -13,7 +13,7 @@ use swarm_runtime::Access;
 pub type Progress = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The source of this node's images.
-pub trait ImageSupply: Debug + Send + Sync + 'static {
+pub trait ImageProvider: Debug + Send + Sync + 'static {
     /// Provides the image with that name, unpacked on this node. Pulls missing parts from any
     /// source.
     ///
@@ -64,7 +64,7 @@ impl NoImages {
     }
 }
 
-impl ImageSupply for NoImages {
+impl ImageProvider for NoImages {
     fn provide(&self, _: String, _: Progress) -> BoxFuture<'static, Result<Image, String>> {
         Self::refuse()
     }

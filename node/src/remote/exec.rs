@@ -11,7 +11,7 @@ use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 
 use crate::core::Core;
-use crate::reach::request::ExecAsk;
+use crate::remote::request::ExecAsk;
 use swarm_runtime::chunk::{Chunk, Ended};
 use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
 

@@ -26,12 +26,12 @@ const UNKNOWN: &str = "this node's daemon is stopping, and the change may still 
 
 /// Closes a running server. Clones close the same one.
 #[derive(Debug, Clone, Default)]
-pub struct Closing {
+pub struct Shutdown {
     begun: CancellationToken,
     done: CancellationToken,
 }
 
-impl Closing {
+impl Shutdown {
     /// Refuses new requests and waits until all others are answered, which takes at most half a second.
     pub async fn close(&self) {
         self.begun.cancel();

@@ -7,7 +7,7 @@ use swarm_model::units::Timestamp;
 
 /// The order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Order {
+pub struct RecoveryRequest {
     /// Members that are removed permanently.
     pub lost: BTreeSet<NodeId>,
     /// When it was given.

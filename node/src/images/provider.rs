@@ -12,13 +12,13 @@ use swarm_model::lifecycle::PULLS;
 use tokio::time::Instant;
 
 use super::{NodeImages, not_provided};
-use crate::agent::container::{Image, ImageSupply, Progress};
+use crate::agent::container::{Image, ImageProvider, Progress};
 use swarm_runtime::Access;
 
 /// Minimum time between two progress messages of a download.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(500);
 
-impl ImageSupply for NodeImages {
+impl ImageProvider for NodeImages {
     fn provide(
         &self,
         image: String,

@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_secs(1);
 type Position = (Timestamp, usize);
 
 /// Reads the lines of `tasks` on `node`.
-pub(super) struct LogLane {
+pub(super) struct NodeLogStream {
     backend: Arc<dyn Backend>,
     node: NodeId,
     /// The names of the tasks. The cluster may remove a task before its log.
@@ -44,7 +44,7 @@ pub(super) struct LogLane {
     over: bool,
 }
 
-impl LogLane {
+impl NodeLogStream {
     pub(super) fn new(
         backend: Arc<dyn Backend>,
         node: NodeId,

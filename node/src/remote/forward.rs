@@ -13,7 +13,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
-use crate::reach::request::ForwardAsk;
+use crate::remote::request::ForwardAsk;
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 
 /// Connects and forwards data. The first message is a ping if the task has accepted the connection, otherwise the

@@ -26,7 +26,7 @@ use swarm_net::rpc::{Method, RefusalCode};
 use swarm_net::transport::{CallError, MessageStream};
 
 use crate::core::Core;
-use crate::reach::request::{Reach, ReachError};
+use crate::remote::request::{Reach, ReachError};
 use runtime::of_its_runtime;
 
 /// Time limit for the other node to start answering.

@@ -6,9 +6,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// Layers of containers that have started or failed since the last [`Suspects::take`].
+/// Layers of containers that have started or failed since the last [`SuspectLayers::take`].
 #[derive(Debug, Default)]
-pub(super) struct Suspects {
+pub(super) struct SuspectLayers {
     layers: Mutex<Layers>,
     pub(super) changed: Notify,
 }
@@ -22,7 +22,7 @@ pub(super) struct Layers {
     pub(super) started: BTreeSet<PathBuf>,
 }
 
-impl Suspects {
+impl SuspectLayers {
     fn layers(&self) -> MutexGuard<'_, Layers> {
         self.layers.lock().unwrap_or_else(PoisonError::into_inner)
     }

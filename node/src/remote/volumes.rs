@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::propose;
-use crate::reach::request::{VolumeAsk, VolumeOperation};
+use crate::remote::request::{VolumeAsk, VolumeOperation};
 use crate::volumes::{self, Existence};
 
 /// Number of buffered parts between the network and the disk.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_model::id::RequestId;
 
-use crate::reach::request::UpgradeState;
+use crate::remote::request::UpgradeState;
 
 /// Replaces the program of this machine's node, and restarts its daemon.
 pub trait Upgrader: Debug + Send + Sync {

@@ -12,7 +12,7 @@ use swarm_net::transport::MessageStream;
 
 use super::exec;
 use crate::core::Core;
-use crate::reach::request::FilesAsk;
+use crate::remote::request::FilesAsk;
 use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
 

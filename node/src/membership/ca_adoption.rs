@@ -11,7 +11,7 @@ use swarm_net::ca::Identity;
 
 /// The certificates that managers have offered to a node.
 #[derive(Debug)]
-pub(crate) struct Offers {
+pub(crate) struct CaOffers {
     /// The CA of the node's present certificate.
     known: Vec<u8>,
     /// Number of managers that the node lists; 0 if its replica is empty.
@@ -33,7 +33,7 @@ pub(crate) struct Accepted {
     pub(crate) is_confirmed: bool,
 }
 
-impl Offers {
+impl CaOffers {
     /// Starts without offers. `identity` is the node's identity, and `view` has the managers that the node lists.
     pub(crate) fn new(view: &View, identity: &Identity) -> Self {
         let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
@@ -126,7 +126,7 @@ mod tests {
             let found = cas.iter().position(|ca| ca.cert_der() == taken.identity.ca_der());
             found.expect("one of them")
         };
-        let mut all = Offers::new(&view(managers), &of(&cas[0]).expect("fits"));
+        let mut all = CaOffers::new(&view(managers), &of(&cas[0]).expect("fits"));
         for offer in offers {
             if let Some(taken) = all.add(of(&cas[*offer]).map_err(|error| error.to_string())) {
                 return Ok(number(taken));

@@ -12,7 +12,7 @@ use swarm_net::transport::MessageStream;
 
 use super::exec;
 use crate::core::Core;
-use crate::reach::request::EnterAsk;
+use crate::remote::request::EnterAsk;
 
 /// Answers another node; `silence` is the maximum time without a packet from it.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
