@@ -14,7 +14,7 @@ use swarm_model::task::Task;
 use swarm_model::update::UpdateState;
 
 use crate::enforcer::meets_constraints;
-use crate::facts::{Facts, Host};
+use crate::round_context::{Host, RoundContext};
 
 /// How many tasks a service can spare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) struct Budget {
 /// The budget of `service`, assuming that the tasks for which `ends` is true are stopped. `None` if the service
 /// has no `MinAvailable`.
 pub(crate) fn of(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     ends: &dyn Fn(&Task) -> bool,
 ) -> Option<Budget> {
@@ -44,7 +44,7 @@ pub(crate) fn of(
 
 /// The slots of `service` with a running task that is not being stopped.
 pub(crate) fn served(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     ends: &dyn Fn(&Task) -> bool,
 ) -> BTreeSet<Slot> {
@@ -57,7 +57,7 @@ pub(crate) fn served(
 /// that accept tasks. A node that is excluded by an ongoing update counts while it still has a task of the
 /// service. Drained nodes count until the last of them has stopped its task, so that the minimum does not shrink
 /// with each stopped task. After that, they no longer count, so that updates can continue.
-fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
+fn nodes_of(facts: RoundContext<'_>, service: &Service) -> usize {
     let (mut open, mut drained, mut drains) = (0, 0, false);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
     let serves_on = |node: &Node| {
@@ -85,7 +85,7 @@ fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
 
 /// Whether the working `task` may be stopped, in addition to the tasks that are already ending.
 pub(crate) fn allows(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     task: &Task,
     ends: &dyn Fn(&Task) -> bool,
@@ -96,7 +96,7 @@ pub(crate) fn allows(
 
 /// Whether enough slots have a running task without `task`, or there is no minimum.
 pub(crate) fn costs_nothing(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     task: &Task,
     ends: &dyn Fn(&Task) -> bool,
@@ -121,7 +121,7 @@ impl Budgets {
     /// may, `spent` is updated. `ends` must not change between calls.
     pub(crate) fn allow(
         &mut self,
-        facts: Facts<'_>,
+        facts: RoundContext<'_>,
         task: &Task,
         chosen: &[&Task],
         spent: &mut Spent,
@@ -142,7 +142,7 @@ impl Budgets {
 }
 
 /// Whether `task` counts as available: it is desired and runs on a reachable node.
-pub(crate) fn serves(facts: Facts<'_>, task: &Task) -> bool {
+pub(crate) fn serves(facts: RoundContext<'_>, task: &Task) -> bool {
     let runs = task.is_active() && task.status.runs();
     runs && matches!(facts.host(task.node), Host::Alive(_))
 }

@@ -12,7 +12,7 @@ use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
-use crate::facts::{Gate, Gates, Host};
+use crate::round_context::{Gate, Gates, Host};
 
 /// The time since which a service has been up, or why it is not up.
 type State = Result<Timestamp, String>;

@@ -15,7 +15,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateStep;
 
 use crate::budget;
-use crate::facts::Facts;
+use crate::round_context::RoundContext;
 use crate::scheduler::Fate;
 
 /// Maximum number of changes in one plan; the rest follows in the next round.
@@ -202,7 +202,7 @@ impl Draft {
     /// whether the task is stopped.
     pub(crate) fn give_way_within(
         &mut self,
-        facts: Facts<'_>,
+        facts: RoundContext<'_>,
         service: &Service,
         task: &Task,
         others: &[&Task],
@@ -219,7 +219,7 @@ impl Draft {
     /// Like `give_way_within`, for `tasks` that are each the only one in their slot. The budget is computed once.
     pub(crate) fn give_way_within_budget(
         &mut self,
-        facts: Facts<'_>,
+        facts: RoundContext<'_>,
         service: &Service,
         tasks: &[&Task],
     ) {

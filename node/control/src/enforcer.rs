@@ -12,7 +12,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateState;
 
-use crate::facts::{Facts, Host, is_current};
+use crate::round_context::{Host, RoundContext, is_current};
 use crate::taints::{self, Effect};
 use crate::volume_affinity::is_at_home;
 
@@ -46,7 +46,7 @@ pub(crate) enum Stance {
 }
 
 /// Classifies `task`, which must be active.
-pub(crate) fn stance(facts: Facts<'_>, service: &Service, task: &Task) -> Stance {
+pub(crate) fn stance(facts: RoundContext<'_>, service: &Service, task: &Task) -> Stance {
     let node = match facts.host(task.node) {
         Host::Unplaced if is_current(task, service) => return Stance::Good,
         Host::Unplaced => return Stance::Outdated,
@@ -75,7 +75,7 @@ pub(crate) fn stance(facts: Facts<'_>, service: &Service, task: &Task) -> Stance
 /// The node to which a user asked to move `task`, if the task is running and the request is still valid. Requests
 /// are ignored during an update, because the update places the tasks. A request that cannot be met expires after a
 /// while.
-fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
+fn evicted(facts: RoundContext<'_>, service: &Service, task: &Task) -> Option<NodeId> {
     let (at, to) = match task.eviction? {
         Eviction::Rebalanced { at, to } => (at, to),
         Eviction::Preempted { .. } => return None,
@@ -106,7 +106,7 @@ pub(crate) fn is_left_behind(service: &Service, task: &Task, node: &Node) -> boo
 
 /// Whether `node` is suitable for the service's new template. The template is read from the view, because
 /// `service` still carries the one from before the update.
-fn awaits_its_turn(facts: Facts<'_>, service: &Service, node: &Node) -> bool {
+fn awaits_its_turn(facts: RoundContext<'_>, service: &Service, node: &Node) -> bool {
     let newest = facts.view.services.get(&service.id);
     newest.is_some_and(|newest| meets_constraints(newest, node))
 }
@@ -118,7 +118,7 @@ fn allows(service: &Service, template: &TaskTemplate, node: &Node) -> bool {
 
 /// Whether `task` waits for its unreachable node. It waits in three cases: its data is on that node, its slot
 /// belongs to that node, or `reschedule: never` is set in both the task's template and its replacement's.
-fn waits_for_its_node(facts: Facts<'_>, service: &Service, task: &Task) -> bool {
+fn waits_for_its_node(facts: RoundContext<'_>, service: &Service, task: &Task) -> bool {
     if is_at_home(facts.view, service, task) {
         return true;
     }

@@ -11,10 +11,10 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::dependencies;
-use crate::facts::{Facts, recency};
 use crate::node_names::NodeNames;
 use crate::outlook::{Outlook, outlook};
 use crate::platforms::Platforms;
+use crate::round_context::{RoundContext, recency};
 use crate::scheduler::explain::{OneMore, one_more};
 use crate::volume_affinity;
 
@@ -32,7 +32,7 @@ pub fn explain_with(
 ) -> Option<Explanation> {
     let service = view.services.get(&service)?;
     let nothing = Default::default();
-    let facts = Facts { platforms, ..Facts::for_reading(view, now, &nothing) };
+    let facts = RoundContext { platforms, ..RoundContext::for_reading(view, now, &nothing) };
     let waits_for = dependencies::why_shut(view, service).as_deref().unwrap_or_default().to_owned();
     let OneMore { refusal, preemption, nodes } = one_more(facts, service, waits_for.is_empty());
     let node_names = NodeNames::of(view);
@@ -50,7 +50,7 @@ pub fn explain_with(
 }
 
 /// The higher-priority task that preempted the predecessor of `task` in its slot.
-fn usurper(facts: Facts<'_>, task: &Task) -> Option<String> {
+fn usurper(facts: RoundContext<'_>, task: &Task) -> Option<String> {
     if !task.restart.displaced {
         return None;
     }
@@ -90,7 +90,7 @@ fn unready(node_names: &NodeNames<'_>, task: &Task) -> Option<Waiting> {
     Some(Waiting { slot: task.slot, since: status.since, reason, until: None })
 }
 
-fn waiting(facts: Facts<'_>, task: &Task) -> Option<Waiting> {
+fn waiting(facts: RoundContext<'_>, task: &Task) -> Option<Waiting> {
     let (slot, since) = (task.slot, task.meta.created_at);
     match outlook(facts.view, task, facts.now) {
         Outlook::Waits { until, reason } => {

@@ -14,15 +14,13 @@ mod dependencies;
 mod draft;
 mod enforcer;
 mod explain;
-mod facts;
 pub mod forecast;
-mod held_back;
 pub mod holds;
 mod lifecycle;
 pub mod node_names;
 mod orchestrator;
 mod outlook;
-mod placing;
+mod placement;
 mod platforms;
 pub mod progress;
 mod reaper;
@@ -31,6 +29,7 @@ mod rebalance;
 mod reconcile;
 mod rejected;
 mod restart;
+mod round_context;
 mod round_input;
 pub mod schedule;
 mod scheduler;
@@ -42,12 +41,11 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod volume_affinity;
+mod wait_reasons;
 
 pub use counts::{Counts, counts};
 pub use draft::CHANGES_MAX;
 pub use explain::{explain, explain_with};
-#[cfg(test)]
-use held_back::held_back;
 pub use lifecycle::ORPHAN_AFTER;
 pub use orchestrator::job::waits_for;
 pub use outlook::{Outlook, outlook};
@@ -57,3 +55,5 @@ pub use reconcile::reconcile;
 pub use scope::Scope;
 pub use summary::{Summaries, TaskSummary, task_name};
 pub use volume_affinity::bound_to;
+#[cfg(test)]
+use wait_reasons::held_back;

@@ -10,8 +10,8 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 
 use crate::draft::Draft;
-use crate::facts::{Facts, Host};
 use crate::reaper;
+use crate::round_context::{Host, RoundContext};
 
 /// How long a stopped task of an unreachable node is kept, so that the node can still be told to stop the task.
 /// After this time, the task counts as ended. (Swarmkit waits the same time.)
@@ -19,7 +19,7 @@ pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// Takes the removal of a service one step further.
 pub(crate) fn remove_service(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     tasks: &[&Task],
     draft: &mut Draft,
@@ -33,7 +33,7 @@ pub(crate) fn remove_service(
 }
 
 /// Takes the removal of an unwanted task one step further: it is stopped, then removed from the state.
-pub(crate) fn remove_task(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
+pub(crate) fn remove_task(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
     reaper::forget(facts, task, draft);
     draft.desire(task, DesiredState::Remove);
     give_up_lost(facts, task, draft);
@@ -41,7 +41,7 @@ pub(crate) fn remove_task(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
 
 /// Marks a task as orphaned if its node was removed, or if the task was stopped and its node has been unreachable
 /// for too long.
-pub(crate) fn give_up_lost(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
+pub(crate) fn give_up_lost(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
     if task.status.state.is_terminal() {
         return;
     }

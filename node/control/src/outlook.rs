@@ -10,8 +10,8 @@ use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateState;
 use swarm_model::view::View;
 
-use crate::facts::{Facts, ended_by_itself, is_current};
 use crate::restart::{self, Verdict};
+use crate::round_context::{RoundContext, ended_by_itself, is_current};
 use crate::scheduler::{is_rejection, is_untried};
 use crate::volume_affinity::is_bound;
 
@@ -77,7 +77,7 @@ pub fn outlook(view: &View, task: &Task, now: Timestamp) -> Outlook {
 fn moves_on(view: &View, service: &Service, task: &Task, now: Timestamp) -> bool {
     let nothing = Default::default();
     !is_bound(view, service, task.slot)
-        && is_untried(Facts::for_reading(view, now, &nothing), service)
+        && is_untried(RoundContext::for_reading(view, now, &nothing), service)
 }
 
 /// Why a task that ended is not replaced.

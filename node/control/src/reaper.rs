@@ -8,10 +8,10 @@ use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
 use crate::draft::Draft;
-use crate::facts::{Facts, ended_by_itself, recency};
+use crate::round_context::{RoundContext, ended_by_itself, recency};
 
 /// Removes the unwanted `task` from the state once it has no process left.
-pub(crate) fn forget(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
+pub(crate) fn forget(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
     if facts.has_vanished(task) {
         draft.remove(task);
     }

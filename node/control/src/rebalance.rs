@@ -16,8 +16,8 @@ use swarm_model::view::View;
 
 use crate::dependencies;
 use crate::enforcer::{Stance, stance};
-use crate::facts::Facts;
 use crate::node_names::NodeNames;
+use crate::round_context::RoundContext;
 use crate::scheduler::{Balance, Gain, Pair};
 
 /// Returns up to `most` moves, the best first. Global services, jobs, and services that are in an update or use
@@ -27,7 +27,7 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     let nothing = Default::default();
     let services = || view.services.values().map(AsRef::as_ref);
     let gates = dependencies::gates(view, services());
-    let facts = Facts { gates: &gates, ..Facts::for_reading(view, now, &nothing) };
+    let facts = RoundContext { gates: &gates, ..RoundContext::for_reading(view, now, &nothing) };
     let services: BTreeMap<ServiceId, &Service> = services()
         .filter(|it| is_at_rest(facts, it))
         .map(|service| (service.id, service))
@@ -40,7 +40,7 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
 }
 
 /// Whether all tasks of `service` run on permitted nodes, none is being replaced, and one more task could start.
-fn is_at_rest(facts: Facts<'_>, service: &Service) -> bool {
+fn is_at_rest(facts: RoundContext<'_>, service: &Service) -> bool {
     let moves = match service.spec.mode {
         ServiceMode::Replicated { .. } => true,
         ServiceMode::Global {} | ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob {} => {
@@ -63,7 +63,7 @@ fn is_at_rest(facts: Facts<'_>, service: &Service) -> bool {
 }
 
 struct Round<'a> {
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     balance: Balance<'a>,
     node_names: NodeNames<'a>,
     /// The moves so far, the best first.

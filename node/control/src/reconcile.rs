@@ -13,10 +13,10 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::draft::{CHANGES_MAX, Draft};
-use crate::facts::{self, Facts, Untried, ended_by_itself};
 use crate::lifecycle;
-use crate::orchestrator::{self, Needs};
-use crate::placing;
+use crate::orchestrator::{self, PlacementRequests};
+use crate::placement;
+use crate::round_context::{self, RoundContext, Untried, ended_by_itself};
 use crate::round_input::{self, RoundInput};
 use crate::scheduler::{self, Scheduler};
 use crate::scope::Scope;
@@ -29,18 +29,26 @@ use crate::scope::Scope;
 pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSource) -> Plan {
     let mut draft = Draft::default();
     let survey = RoundInput::new(view, scope);
-    let former = facts::former(view, survey.services.iter().copied());
+    let former = round_context::former(view, survey.services.iter().copied());
     let Scope { led_since, still, ref platforms, .. } = *scope;
     let (gates, none) = (&survey.gates, Untried::default());
-    let facts =
-        Facts { view, now, led_since, still, former: &former, untried: &none, gates, platforms };
+    let facts = RoundContext {
+        view,
+        now,
+        led_since,
+        still,
+        former: &former,
+        untried: &none,
+        gates,
+        platforms,
+    };
     let untried = untried(facts, &survey.services);
-    let facts = Facts { untried: &untried, ..facts };
+    let facts = RoundContext { untried: &untried, ..facts };
     for task in &survey.strays {
         round_input::note_wake(facts, task, &mut draft);
         lifecycle::remove_task(facts, task, &mut draft);
     }
-    let mut needs = Needs::default();
+    let mut needs = PlacementRequests::default();
     for service in survey.services {
         if draft.is_full() || needs.new.len() >= CHANGES_MAX {
             draft.leave(service.id);
@@ -66,11 +74,11 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     let made_for = view.making_room.iter().map(|(by, _)| *by);
     let gone = made_for.filter(|by| draft.removes(*by) || waits(*by)).collect();
     let scheduler = Scheduler::new(facts, demand, gone);
-    placing::place(scheduler, needs, draft, ids).into_plan()
+    placement::place(scheduler, needs, draft, ids).into_plan()
 }
 
 /// The versions of `services` whose tasks were rejected by a node and can be tried on another one.
-fn untried(facts: Facts<'_>, services: &[&Service]) -> Untried {
+fn untried(facts: RoundContext<'_>, services: &[&Service]) -> Untried {
     let former = services.iter().filter_map(|service| facts.former.get(&service.id));
     let rejected = |service: &&Service| {
         let mut tasks = facts.view.tasks_of(service.id);

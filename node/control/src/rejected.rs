@@ -8,7 +8,7 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
-use crate::facts::{Facts, recency};
+use crate::round_context::{RoundContext, recency};
 use crate::scheduler::{is_rejection, is_untried};
 use crate::volume_affinity::is_bound;
 
@@ -16,7 +16,7 @@ use crate::volume_affinity::is_bound;
 /// because nodes whose platform has no image are tried last. `known` caches the part of the result that is the
 /// same for all tasks of `service`.
 pub(crate) fn everywhere(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     task: &Task,
     known: &OnceCell<bool>,

@@ -14,9 +14,9 @@ use swarm_model::view::View;
 
 use crate::dependencies;
 use crate::draft::Draft;
-use crate::facts::{Facts, Gate, Gates, Host};
 use crate::lifecycle;
 use crate::restart;
+use crate::round_context::{Gate, Gates, Host, RoundContext};
 use crate::scope::Scope;
 
 /// The result.
@@ -82,7 +82,7 @@ fn is_global(service: &Service) -> bool {
 }
 
 /// Requests a wake-up if `task` needs a change at a later time.
-pub(crate) fn note_wake(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
+pub(crate) fn note_wake(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
     if task.status.state.is_terminal() {
         return;
     }

@@ -8,9 +8,9 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
-use crate::held_back::HeldBack;
 use crate::node_names::NodeNames;
 use crate::outlook::{Outlook, outlook};
+use crate::wait_reasons::WaitReasons;
 
 /// The name of a task: `web.1`, or `agent.NODE` for a global service.
 pub fn task_name(view: &View, task: &Task) -> String {
@@ -48,13 +48,13 @@ pub struct Summaries<'v> {
     view: &'v View,
     now: Timestamp,
     node_names: NodeNames<'v>,
-    held_back: HeldBack<'v>,
+    held_back: WaitReasons<'v>,
 }
 
 impl<'v> Summaries<'v> {
     /// For the tasks of `view`.
     pub fn new(view: &'v View, now: Timestamp) -> Self {
-        Self { view, now, node_names: NodeNames::of(view), held_back: HeldBack::new(view, now) }
+        Self { view, now, node_names: NodeNames::of(view), held_back: WaitReasons::new(view, now) }
     }
 
     /// The summary of `task`.

@@ -13,8 +13,8 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::Order;
 use swarm_model::view::View;
 
-use crate::facts;
 use crate::node_names::NodeNames;
+use crate::round_context;
 
 /// The location of a slot's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -78,7 +78,7 @@ impl Home {
 
 /// Whether tasks of `slot` can run on one node only, because of the kind of slot or because of its data.
 pub(crate) fn is_bound(view: &View, service: &Service, slot: Slot) -> bool {
-    facts::is_bound(slot) || home(view, &service.template, slot) != Home::Anywhere
+    round_context::is_bound(slot) || home(view, &service.template, slot) != Home::Anywhere
 }
 
 /// Whether the node of `task` holds the data for both the task and its replacement.

@@ -4,7 +4,7 @@
 //! window in which the surplus tasks were never needed. This module measures nothing and stops no task: a step
 //! changes the number of replicas in the spec, and `reconcile` starts and stops the tasks.
 
-mod need;
+mod recommendation;
 mod window;
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use swarm_model::service::{Service, ServiceMode};
 use swarm_model::units::{MilliCpu, Timestamp};
 use swarm_model::view::View;
 
-use self::need::Need;
+use self::recommendation::Recommendation;
 pub use self::window::{Lull, pause};
 
 /// The scaling step for `service`, given the recent CPU use of its tasks. Tasks that are missing from `used` were
@@ -30,16 +30,18 @@ pub fn step(
 ) -> Option<ScaleStep> {
     let scale = service.spec.autoscale.as_ref().filter(|_| !service.removing)?;
     let ServiceMode::Replicated { replicas } = service.spec.mode else { return None };
-    let need = need::of(view, service, scale, replicas, used, now);
-    if !matches!(need, Need::Fewer { .. } | Need::Unknown) {
+    let need = recommendation::of(view, service, scale, replicas, used, now);
+    if !matches!(need, Recommendation::Fewer { .. } | Recommendation::Unknown) {
         *lull = Lull::default();
     }
     let state = service.scaling.as_ref();
     let recorded = state.and_then(|state| Some((state.low_since?, state.low_most)));
     match need {
-        Need::More { replicas, reason } => Some(ScaleStep::Scale { replicas, reason }),
-        Need::All => recorded.map(|_| ScaleStep::Needed),
-        Need::Fewer { enough } => window::fewer(service, scale, recorded, enough, lull, now),
-        Need::Unknown => None,
+        Recommendation::More { replicas, reason } => Some(ScaleStep::Scale { replicas, reason }),
+        Recommendation::All => recorded.map(|_| ScaleStep::Needed),
+        Recommendation::Fewer { enough } => {
+            window::fewer(service, scale, recorded, enough, lull, now)
+        }
+        Recommendation::Unknown => None,
     }
 }

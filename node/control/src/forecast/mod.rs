@@ -24,8 +24,8 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
-use crate::facts::Host;
 use crate::reconcile::reconcile;
+use crate::round_context::Host;
 use crate::scope::Scope;
 use trace::Trace;
 

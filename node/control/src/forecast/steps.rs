@@ -19,9 +19,9 @@ use swarm_model::view::View;
 use super::STEPS_MAX;
 use super::trace::{Moment, TaskTrace, Trace};
 use crate::dependencies;
-use crate::held_back::HeldBack;
 use crate::node_names::NodeNames;
 use crate::schedule::Schedule;
+use crate::wait_reasons::WaitReasons;
 
 /// Describes `trace`, which ended in the view `after` at `now`.
 pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) -> Forecast {
@@ -75,7 +75,7 @@ fn number_batches(told: &mut [(Moment, Step)]) {
 /// Tasks that should leave a node affected by the change but cannot, each with the reason. If such a task has a
 /// waiting replacement, the reason is reported for the replacement instead.
 fn held_back<'a>(trace: &Trace, after: &'a View, now: Timestamp) -> Vec<(&'a Task, String)> {
-    let mut held = HeldBack::new(after, now);
+    let mut held = WaitReasons::new(after, now);
     let drained = trace.nodes.iter().filter(|id| is_closed(after, **id));
     let tasks = drained.flat_map(|id| after.tasks_on(*id)).map(AsRef::as_ref);
     let is_followed = |task: &Task| {

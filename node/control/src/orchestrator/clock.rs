@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swarm_model::units::Timestamp;
 
-use crate::facts::Facts;
+use crate::round_context::RoundContext;
 
 /// After leading for this long, a leader has either received each node's earlier reports or declared the node
 /// down.
@@ -12,13 +12,17 @@ const HEARD_AFTER: Duration = Duration::from_secs(3);
 
 /// The time at which `span` runs out for a task that has not changed since `since`; `None` if it has already run
 /// out. A new leader also waits until it knows whether the task has changed in the meantime.
-pub(super) fn over_at(facts: Facts<'_>, since: Timestamp, span: Duration) -> Option<Timestamp> {
+pub(super) fn over_at(
+    facts: RoundContext<'_>,
+    since: Timestamp,
+    span: Duration,
+) -> Option<Timestamp> {
     ahead(since, span, facts.now).max(heard_at(facts, since))
 }
 
 /// The time by which a new leader will know the result of something that began at `since`, before its election.
 /// `None` if the leader already knows the result, or was already leading at `since`.
-pub(super) fn heard_at(facts: Facts<'_>, since: Timestamp) -> Option<Timestamp> {
+pub(super) fn heard_at(facts: RoundContext<'_>, since: Timestamp) -> Option<Timestamp> {
     ahead(facts.led_since, HEARD_AFTER, facts.now).filter(|_| since < facts.led_since)
 }
 

@@ -6,7 +6,7 @@ use swarm_model::update::{UpdateKind, UpdateState};
 
 use super::permits::PlannedSlot;
 use super::slot::SlotPlan;
-use crate::facts::recency;
+use crate::round_context::recency;
 
 /// Describes the failures during `update`, and quotes the message of one failed task.
 pub(super) fn reason(

@@ -6,9 +6,9 @@ mod clock;
 mod failure_text;
 mod global;
 pub(crate) mod job;
-mod need;
 mod overlap;
 mod permits;
+mod placement_request;
 mod replicated;
 mod retry;
 mod round;
@@ -31,19 +31,19 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 
 use crate::draft::Draft;
-use crate::facts::Facts;
 use crate::lifecycle;
+use crate::round_context::RoundContext;
 use crate::scheduler::REJECTIONS_MAX;
 
-pub(crate) use need::{Need, Needs, Old, Seed, Trial};
+pub(crate) use placement_request::{Old, PlacementRequest, PlacementRequests, Seed, Trial};
 use round::{Round, by_slot, history_limit};
 
 /// Decides for one service.
 pub(crate) fn plan_service<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     service: &'a Service,
     tasks: &[&'a Task],
-    needs: &mut Needs<'a>,
+    needs: &mut PlacementRequests<'a>,
     draft: &mut Draft,
 ) {
     if service.removing {

@@ -8,7 +8,7 @@ use swarm_model::probe::Check;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 
-use crate::facts::{Facts, Host};
+use crate::round_context::{Host, RoundContext};
 
 /// Whether a task shares its node with the task that it replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(super) enum Overlap {
 }
 
 /// Whether `task` shares or shared its node with its predecessor. `tasks` are all tasks in its slot.
-pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap {
+pub(super) fn overlap(facts: RoundContext<'_>, tasks: &[&Task], task: &Task) -> Overlap {
     let began = task.ran_at.unwrap_or(task.meta.created_at);
     let older = tasks
         .iter()

@@ -10,8 +10,8 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
-use super::need::{Need, Seed, Trial};
 use super::permits::{Missing, PlannedSlot};
+use super::placement_request::{PlacementRequest, Seed, Trial};
 use super::slot::{self, SlotPlan};
 use super::surplus::surplus;
 use super::update::{self, Steering};
@@ -85,7 +85,7 @@ fn create_missing<'a>(
         let permitted = former.is_some() && at < turns;
         let service = former.filter(|_| !permitted).unwrap_or(round.service);
         let slot = Slot::Replica(number);
-        let need = Need {
+        let need = PlacementRequest {
             service,
             slot,
             wish: Wish::at_home(round.facts.view, service, slot),

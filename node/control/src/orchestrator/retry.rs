@@ -13,8 +13,8 @@ use swarm_model::update::UpdateState;
 
 use super::Round;
 use super::clock::over_at;
-use super::need::Trial;
 use super::permits::{PlannedSlot, Turns, most_permits};
+use super::placement_request::Trial;
 use super::rule::{Standing, Step, step};
 use super::slot::{self, Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};

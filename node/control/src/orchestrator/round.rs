@@ -10,23 +10,23 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
-use super::need::{Need, Needs};
+use super::placement_request::{PlacementRequest, PlacementRequests};
 use super::slot::{self, Next, SlotPlan};
 use super::update_monitor::unproven_until;
 use crate::draft::Draft;
-use crate::facts::{Facts, ended_by_itself};
 use crate::lifecycle;
 use crate::reaper;
 use crate::restart;
+use crate::round_context::{RoundContext, ended_by_itself};
 use crate::scheduler::Wish;
 
 /// The state of the round for one service: the input for its decisions, and the place where they are recorded.
 pub(super) struct Round<'a, 'b> {
-    pub(super) facts: Facts<'a>,
+    pub(super) facts: RoundContext<'a>,
     pub(super) service: &'a Service,
     /// Tasks that record which nodes rejected which version.
     pub(super) rejections: BTreeSet<TaskId>,
-    pub(super) needs: &'b mut Needs<'a>,
+    pub(super) needs: &'b mut PlacementRequests<'a>,
     pub(super) draft: &'b mut Draft,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Round<'a, '_> {
         let runs = plan.keep.is_some_and(slot::runs);
         let needed = |task: &Task| !runs && self.rejections.contains(&task.id);
         reaper::trim_history(tasks, plan.keep.is_some(), limit, &needed, self.draft);
-        let mut need = Need {
+        let mut need = PlacementRequest {
             service: plan.service,
             slot: plan.slot,
             wish,

@@ -10,12 +10,12 @@ use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::update::Order;
 
-use super::need::{Old, Seed, Trial};
 use super::overlap::{Overlap, overlap};
+use super::placement_request::{Old, Seed, Trial};
 use super::update_monitor::{End, failed_under, given_up_under, unproven_until};
 use crate::enforcer::{Stance, stance};
-use crate::facts::{Facts, Host, ended_by_itself, is_current, recency};
 use crate::restart::{self, Verdict};
+use crate::round_context::{Host, RoundContext, ended_by_itself, is_current, recency};
 use crate::scheduler::is_rejection;
 use crate::volume_affinity::is_bound;
 
@@ -93,7 +93,7 @@ pub(super) fn had_its_turn(service: &Service, tasks: &[&Task]) -> bool {
 
 /// Decides for one slot whose tasks are made from the template of `service`.
 pub(super) fn assess_as<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     service: &'a Service,
     slot: Slot,
     tasks: &[&'a Task],
@@ -177,7 +177,7 @@ impl<'a> SlotPlan<'a> {
 
     /// Keeps `old` if it is running, its deadline has not passed, and no better task is running. A task of a new
     /// version counts as better only after it has proven itself.
-    fn offer_old(&mut self, old: Old<'a>, facts: Facts<'_>, service: &Service) {
+    fn offer_old(&mut self, old: Old<'a>, facts: RoundContext<'_>, service: &Service) {
         let expired = match old.stance {
             Stance::Drained { deadline } => deadline.is_some_and(|at| at <= facts.now),
             Stance::Outdated | Stance::Forbidden | Stance::Evicted { .. } => false,
@@ -221,7 +221,7 @@ impl<'a> SlotPlan<'a> {
 }
 
 /// The next step for a slot without a good task.
-fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_>>) -> Next {
+fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_>>) -> Next {
     let mut newest: Option<&Task> = None;
     let waits_for_old = service.update_order() == Some(Order::StopFirst);
     for task in tasks.iter().copied() {
@@ -317,7 +317,7 @@ pub(super) fn successor_seed(last: &Task) -> Seed {
 
 /// The successor of `last`, if `last` was rejected by its node and another node is left to try. This counts
 /// neither as a restart nor as a failure of the version.
-pub(super) fn elsewhere(facts: Facts<'_>, service: &Service, last: &Task) -> Option<Seed> {
+pub(super) fn elsewhere(facts: RoundContext<'_>, service: &Service, last: &Task) -> Option<Seed> {
     let moves = is_rejection(last, service) && !is_bound(facts.view, service, last.slot);
     let untried = (service.id, service.template_version);
     (moves && facts.untried.contains(&untried))
@@ -325,7 +325,7 @@ pub(super) fn elsewhere(facts: Facts<'_>, service: &Service, last: &Task) -> Opt
 }
 
 /// Whether `task` is being stopped and may still be running on a reachable node.
-pub(super) fn is_stopping(facts: Facts<'_>, task: &Task) -> bool {
+pub(super) fn is_stopping(facts: RoundContext<'_>, task: &Task) -> bool {
     if task.desired < DesiredState::Shutdown || task.status.state.is_terminal() {
         return false;
     }

@@ -13,8 +13,8 @@ use super::clock::{ahead, heard_at, over_at};
 use super::overlap::{Overlap, time_alone};
 use super::slot::{self, Next, SlotPlan};
 use crate::enforcer::{Stance, meets_constraints};
-use crate::facts::{Facts, Gate, is_current};
 use crate::holds;
+use crate::round_context::{Gate, RoundContext, is_current};
 
 /// How long a rollback waits for a task to get a node, if the task's slot has no running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
@@ -84,7 +84,7 @@ pub(super) fn wants_permit(plan: &SlotPlan<'_>) -> bool {
 
 /// Determines the progress of a slot.
 pub(super) fn stage(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     update: &UpdateState,
     plan: &SlotPlan<'_>,
@@ -131,7 +131,7 @@ pub(super) fn stage(
 
 /// The progress of a slot in which `task` of the new version is running.
 fn proof(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     update: &UpdateState,
     plan: &SlotPlan<'_>,
@@ -162,7 +162,7 @@ fn proof(
 
 /// The progress of a slot in which `task` of the new version is not running yet.
 fn start(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     update: &UpdateState,
     plan: &SlotPlan<'_>,
@@ -204,7 +204,7 @@ fn start(
 
 /// Whether users have drained, paused or tainted every node that meets the constraints of `service`. Waiting does
 /// not help in that case. It may help if a node is merely down or full.
-fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
+fn are_all_closed(facts: RoundContext<'_>, service: &Service) -> bool {
     let nodes = facts.view.nodes.values();
     let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();
     suitable.peek().is_some()
@@ -215,7 +215,7 @@ fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
 
 /// The progress of a slot that falls back to the previous version. If that version fails as well, or its task
 /// finds no node in time, the update does not wait for the slot.
-fn falling_back(facts: Facts<'_>, service: &Service, plan: &SlotPlan<'_>) -> Stage {
+fn falling_back(facts: RoundContext<'_>, service: &Service, plan: &SlotPlan<'_>) -> Stage {
     let fails = |record: RestartRecord| record.streak > 1;
     match (plan.keep, plan.next) {
         (Some(keep), _) if slot::runs(keep) || fails(keep.restart) => Stage::Failed,

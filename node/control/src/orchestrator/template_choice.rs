@@ -14,11 +14,11 @@ use super::rule::{Standing, Step, step};
 use super::slot::{self, Next, SlotPlan, assess_as, had_its_turn};
 use super::stage::{Stage, is_served_as_before, stage};
 use crate::enforcer::meets_constraints;
-use crate::facts::{Facts, Host, is_current};
+use crate::round_context::{Host, RoundContext, is_current};
 
 /// Decides for one slot.
 pub(super) fn assess<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     service: &'a Service,
     slot: Slot,
     tasks: &[&'a Task],
@@ -69,7 +69,7 @@ pub(super) fn assess<'a>(
 
 /// Decides for one slot with the previous template of its service.
 pub(super) fn assess_as_before<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     former: &'a Service,
     slot: Slot,
     tasks: &[&'a Task],
@@ -92,7 +92,7 @@ fn mark(record: &mut RestartRecord, service: &Service) {
 
 /// The state of a slot in the update; `plan` is the slot's plan with the new version.
 fn standing_of(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     former: &Service,
     tasks: &[&Task],

@@ -15,8 +15,8 @@ use swarm_model::update::{
 
 use super::clock::over_at;
 use super::failure_text::{reason, with_cause};
-use super::need::Trial;
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
+use super::placement_request::Trial;
 use super::rule::{Standing, Step, step};
 use super::slot::{Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits, wants_permit};

@@ -12,7 +12,7 @@ use swarm_model::update::UpdateKind;
 
 use super::clock::over_at;
 use super::overlap::{Overlap, time_alone};
-use crate::facts::Facts;
+use crate::round_context::RoundContext;
 
 /// The longest time that a leader may take to record the end of an unhealthy task.
 const END_NOTED_WITHIN: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ fn ended_once_alone(task: &Task, ended_at: Timestamp, overlap: Overlap) -> bool 
 /// The end of the monitor time for a running task that the service's update created; `None` if that time has
 /// passed, or if the task is older than the update.
 pub(super) fn unproven_until(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     service: &Service,
     task: &Task,
 ) -> Option<Timestamp> {

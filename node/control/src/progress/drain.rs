@@ -53,7 +53,7 @@ fn reason(view: &View, task: &Task, summaries: &mut Summaries<'_>) -> Option<Rea
     let mut texts = [&summary.note].into_iter().chain(others.map(|other| &other.status.error));
     let why = texts.find(|text| !text.is_empty())?;
     let text = format!("{} cannot move yet: {why}", summary.name);
-    Some(Reason { cause: Cause::HeldBack, task: Some(task.id), text, last_line: None })
+    Some(Reason { cause: Cause::WaitReasons, task: Some(task.id), text, last_line: None })
 }
 
 #[cfg(test)]

@@ -211,7 +211,7 @@ pub enum Cause {
     /// The node downloads the image.
     Pulling,
     /// The task of the previous version cannot be replaced yet.
-    HeldBack,
+    WaitReasons,
     /// An earlier update is paused.
     UpdatePaused,
     /// The canary of an update waits for a decision.
@@ -230,7 +230,7 @@ impl Cause {
             Self::Unhealthy => "unhealthy",
             Self::Hook => "hook",
             Self::Pulling => "pulling",
-            Self::HeldBack => "held_back",
+            Self::WaitReasons => "held_back",
             Self::UpdatePaused => "update_paused",
             Self::CanaryWaits => "canary_waits",
         }

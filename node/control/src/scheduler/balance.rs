@@ -14,7 +14,7 @@ use super::class::Class;
 use super::filter;
 use super::node_info::NodeSet;
 use super::preferences::Level;
-use crate::facts::Facts;
+use crate::round_context::RoundContext;
 
 /// The smallest difference that justifies a move.
 const WORTH: u64 = 2;
@@ -52,7 +52,7 @@ pub(crate) struct Pair {
 /// The nodes during a series of moves.
 #[derive(Debug)]
 pub(crate) struct Balance<'a> {
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     nodes: NodeSet<'a>,
     /// Services with moved tasks.
     classes: BTreeMap<ServiceId, Class<'a>>,
@@ -61,7 +61,7 @@ pub(crate) struct Balance<'a> {
 }
 
 impl<'a> Balance<'a> {
-    pub(crate) fn new(facts: Facts<'a>) -> Self {
+    pub(crate) fn new(facts: RoundContext<'a>) -> Self {
         let nodes = NodeSet::new(facts.view, &BTreeSet::new());
         Self { facts, nodes, classes: BTreeMap::new(), leaving: BTreeMap::new() }
     }

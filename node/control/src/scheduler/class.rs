@@ -16,14 +16,14 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 
 use super::filter::{self, Candidate, Refusal};
+use super::freed_resources::{self, Fate};
 use super::node_info::NodeSet;
 use super::pending_reason;
 use super::preferences::{self, Preferences};
-use super::releases::{self, Fate};
 use super::tree::{Entry, Rank, Tree};
 use crate::enforcer::{Stance, stance};
-use crate::facts::{Facts, is_current};
 use crate::platforms::Lacks;
+use crate::round_context::{RoundContext, is_current};
 use crate::taints::{self, Effect};
 
 /// A node is the last choice if this many tasks of the service failed there within [`FAILURES_WITHIN`]. (The
@@ -79,7 +79,11 @@ pub(crate) fn is_rejection(task: &Task, service: &Service) -> bool {
 }
 
 /// Counts the tasks of `service` on each of `nodes`.
-pub(super) fn shares(facts: Facts<'_>, nodes: &NodeSet<'_>, service: &Service) -> Vec<Share> {
+pub(super) fn shares(
+    facts: RoundContext<'_>,
+    nodes: &NodeSet<'_>,
+    service: &Service,
+) -> Vec<Share> {
     let mut shares = vec![Share::default(); nodes.len()];
     for &at in nodes.tainted() {
         shares[at].taint = taints::effect(service, &service.template, nodes.at(at).node);
@@ -118,7 +122,7 @@ pub(super) fn shares(facts: Facts<'_>, nodes: &NodeSet<'_>, service: &Service) -
 /// All tasks of one service.
 #[derive(Debug)]
 pub(super) struct Class<'a> {
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     pub(super) service: &'a Service,
     /// The resources that a task needs on its node.
     pub(super) needs: Cow<'a, Resources>,
@@ -149,7 +153,7 @@ pub(super) struct Class<'a> {
 impl<'a> Class<'a> {
     /// The class of `service`. Up to `demand` of its tasks are to be placed.
     pub(super) fn new(
-        facts: Facts<'a>,
+        facts: RoundContext<'a>,
         nodes: &mut NodeSet<'a>,
         service: &'a Service,
         demand: usize,
@@ -285,7 +289,7 @@ impl<'a> Class<'a> {
         let mut node_names = node_names.filter(would_do).peekable();
         let lacks = node_names.peek().is_some()
             && node_names.all(|mut place| {
-                place.free.add(&releases::total(self.facts.view, place.node.id, fate));
+                place.free.add(&freed_resources::total(self.facts.view, place.node.id, fate));
                 place.lacks_a_port()
             });
         drop(node_names);

@@ -19,8 +19,8 @@ use super::node_info::NodeSet;
 use super::pending_reason::{GROUPS_MAX, no_suitable_node};
 use super::preempt;
 use super::preferences::{self, Level};
-use crate::facts::Facts;
 use crate::node_names::NodeNames;
+use crate::round_context::RoundContext;
 
 /// The rank of a node in one level of preferences; lower is better.
 type Standing = (i64, u64, String);
@@ -38,7 +38,7 @@ pub(crate) struct OneMore {
 
 /// The result for one more task of `service`; `may` says whether the service's dependencies allow the task to
 /// start.
-pub(crate) fn one_more(facts: Facts<'_>, service: &Service, may: bool) -> OneMore {
+pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) -> OneMore {
     let view = facts.view;
     let mut nodes = NodeSet::new(view, &BTreeSet::new());
     let class = Class::new(facts, &mut nodes, service, usize::MAX);
@@ -139,7 +139,7 @@ fn standings(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Ve
 
 /// A node's ranks as text, one entry per preference.
 fn preference_scores(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     nodes: &NodeSet<'_>,
     class: &Class<'_>,
     standings: &[Vec<Standing>],

@@ -8,13 +8,13 @@ mod balance;
 mod class;
 pub(crate) mod explain;
 mod filter;
-mod first_use;
+mod freed_resources;
 mod node_info;
 mod pending_reason;
 mod preempt;
 mod preferences;
-mod releases;
 mod tree;
+mod volume_colocation;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,18 +29,18 @@ use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
-use crate::facts::Facts;
 use crate::node_names::NodeNames;
+use crate::round_context::RoundContext;
 use crate::volume_affinity::{self, Home};
 pub(crate) use balance::{Balance, Gain, Pair};
 use class::Class;
 pub(crate) use class::{REJECTIONS_MAX, is_rejection};
 use filter::Refusal;
-use first_use::FirstUses;
+pub(crate) use freed_resources::Fate;
 use node_info::NodeSet;
 use preempt::Preemption;
 pub(crate) use preempt::PreemptionResult;
-pub(crate) use releases::Fate;
+use volume_colocation::VolumeColocation;
 
 /// A task's own requirement for its node, in addition to the requirements of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -93,7 +93,7 @@ fn templates_of(service: &Service) -> (ClassKey, ClassKey) {
 }
 
 /// Whether some node is suitable for one more task of `service` and has not rejected the service's version.
-pub(crate) fn is_untried(facts: Facts<'_>, service: &Service) -> bool {
+pub(crate) fn is_untried(facts: RoundContext<'_>, service: &Service) -> bool {
     let mut nodes = NodeSet::new(facts.view, &BTreeSet::new());
     Class::new(facts, &mut nodes, service, 1).has_untried(&nodes)
 }
@@ -101,7 +101,7 @@ pub(crate) fn is_untried(facts: Facts<'_>, service: &Service) -> bool {
 /// Places tasks for one round.
 #[derive(Debug)]
 pub(crate) struct Scheduler<'a> {
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     nodes: Option<NodeSet<'a>>,
     /// Keyed by service and template version, so a service in an update has two classes.
     classes: BTreeMap<ClassKey, Class<'a>>,
@@ -113,13 +113,13 @@ pub(crate) struct Scheduler<'a> {
     /// Computed when a reason has to name the node on which room is being made.
     node_names: OnceCell<NodeNames<'a>>,
     /// Computed when a task has a volume without data.
-    first_uses: Option<FirstUses>,
+    first_uses: Option<VolumeColocation>,
 }
 
 impl<'a> Scheduler<'a> {
     /// A scheduler for the nodes of the view; the plan removes the tasks in `gone`.
     pub(crate) fn new(
-        facts: Facts<'a>,
+        facts: RoundContext<'a>,
         demand: BTreeMap<ServiceId, usize>,
         gone: BTreeSet<TaskId>,
     ) -> Self {
@@ -129,7 +129,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// The facts of the round.
-    pub(crate) fn facts(&self) -> Facts<'a> {
+    pub(crate) fn facts(&self) -> RoundContext<'a> {
         self.facts
     }
 
@@ -160,7 +160,7 @@ impl<'a> Scheduler<'a> {
     /// `wish`, limited to the node on which another service is about to create the data of the slot.
     fn with_first_use(&mut self, service: &Service, wish: &Wish) -> Wish {
         let Some(number) = wish.without_data else { return *wish };
-        let uses = self.first_uses.get_or_insert_with(|| FirstUses::of(self.facts.view));
+        let uses = self.first_uses.get_or_insert_with(|| VolumeColocation::of(self.facts.view));
         let home = uses.home(service, number);
         Wish { only: home.node().or(wish.only), home, ..*wish }
     }

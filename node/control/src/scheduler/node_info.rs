@@ -16,7 +16,7 @@ use swarm_model::task::Task;
 use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::view::{NodeUsage, View};
 
-use super::releases::{self, Fate};
+use super::freed_resources::{self, Fate};
 use crate::taints;
 
 /// One node and its used resources.
@@ -155,7 +155,7 @@ impl<'a> NodeSet<'a> {
             if let Some((at, ending)) = on.into_iter().min_by_key(|(_, ending)| *ending) {
                 let comes = match self.kept.get(&at) {
                     Some(kept) => kept.comes.clone(),
-                    None => releases::total(view, self.infos[at].node.id, &|_| Fate::Open),
+                    None => freed_resources::total(view, self.infos[at].node.id, &|_| Fate::Open),
                 };
                 self.hold(at, waiting, &waiting.template.needs(), ending, comes);
             }

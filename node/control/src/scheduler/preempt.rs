@@ -14,10 +14,10 @@ use swarm_model::task::Task;
 
 use super::class::Class;
 use super::filter;
+use super::freed_resources::{self, Fate};
 use super::node_info::NodeSet;
-use super::releases::{self, Fate};
 use crate::budget::{Budgets, Spent};
-use crate::facts::Facts;
+use crate::round_context::RoundContext;
 
 /// Maximum number of nodes that are examined in one round: many waiting tasks in a full cluster must not delay
 /// everything else. (In tests it is small, so that a few nodes are enough to reach it.)
@@ -68,7 +68,7 @@ impl Preemption {
     /// Chooses the tasks to stop for `task`, if any are needed, and reserves the room that becomes free.
     pub(super) fn make_room<'a>(
         &mut self,
-        facts: Facts<'a>,
+        facts: RoundContext<'a>,
         nodes: &mut NodeSet<'a>,
         class: &mut Class<'a>,
         task: &Task,
@@ -141,7 +141,7 @@ impl Preemption {
     }
 
     /// Whether tasks of `class` may still search for room in this round.
-    fn has_turn(&self, facts: Facts<'_>, class: &Class<'_>, nodes: usize) -> bool {
+    fn has_turn(&self, facts: RoundContext<'_>, class: &Class<'_>, nodes: usize) -> bool {
         let share = (EXAMINED_MAX - EXAMINED_IN_ORDER).checked_div(nodes).unwrap_or(1).max(1);
         let rounds = self.services.div_ceil(share).max(1);
         let second = u128::from(facts.now.as_millis() / 1000);
@@ -154,7 +154,7 @@ impl Preemption {
 
 /// Reserves room on the best node.
 fn made<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
     class: &Class<'a>,
     harm: Harm,
@@ -173,7 +173,7 @@ fn made<'a>(
 
 /// Transfers the room that was being made for `before` to one more task of `class`, if that room is sufficient.
 pub(super) fn pass_on<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
     class: &Class<'a>,
     before: &Task,
@@ -197,16 +197,17 @@ fn is_nothing(resources: &Resources) -> bool {
 /// The resources at `at` that become free without further changes. This includes the resources of an ending task
 /// in the slot of the task that needs room, however long that task takes to end.
 fn coming(
-    facts: Facts<'_>,
+    facts: RoundContext<'_>,
     nodes: &NodeSet<'_>,
     class: &Class<'_>,
     at: usize,
     asker: Asker<'_>,
 ) -> Resources {
     let node = nodes.at(at).node.id;
-    let mut comes = releases::total(facts.view, node, asker.fate);
+    let mut comes = freed_resources::total(facts.view, node, asker.fate);
     let own = |before: &&Arc<Task>| {
-        let ends = releases::ends(before, asker.fate) && !releases::ends_soon(before, asker.fate);
+        let ends = freed_resources::ends(before, asker.fate)
+            && !freed_resources::ends_soon(before, asker.fate);
         before.node == Some(node) && ends
     };
     let slot = asker.task.map(|task| task.slot);
@@ -219,7 +220,7 @@ fn coming(
 
 /// Whether room may be made at `at`, regardless of the tasks that must be stopped.
 fn may_make_room<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
     class: &Class<'a>,
     at: usize,
@@ -239,7 +240,7 @@ fn may_make_room<'a>(
     // Tasks that are ending count as ended.
     let own = |task: &&Arc<Task>| task.service == class.service.id;
     let ending = facts.view.tasks_on(node.id).filter(own);
-    let ending = ending.filter(|task| releases::ends(task, asker.fate)).count();
+    let ending = ending.filter(|task| freed_resources::ends(task, asker.fate)).count();
     place.held = place.held.saturating_sub(u32::try_from(ending).unwrap_or(u32::MAX));
     filter::check_held(&place).is_ok()
 }
@@ -257,7 +258,7 @@ pub(super) fn fits_by_itself(
     filter::check(&place).is_ok()
 }
 
-fn priority_of(facts: Facts<'_>, task: &Task) -> Priority {
+fn priority_of(facts: RoundContext<'_>, task: &Task) -> Priority {
     facts.view.services.get(&task.service).map_or(Priority::default(), |it| it.spec.priority)
 }
 
@@ -265,7 +266,7 @@ fn priority_of(facts: Facts<'_>, task: &Task) -> Priority {
 /// needed. Empty if the tasks that are ending anyway free enough room; `None` if stopping all candidates would not
 /// be enough.
 fn victims<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     nodes: &NodeSet<'a>,
     class: &Class<'a>,
     at: usize,
@@ -292,7 +293,7 @@ fn victims<'a>(
     lower.sort_by_key(|task| (priority_of(facts, task), Reverse(task.meta.created_at), task.id));
     let mut freed = Resources::default();
     let (mut chosen, mut spent) = (Vec::new(), Spent::default());
-    let ends = |task: &Task| releases::ends(task, asker.fate);
+    let ends = |task: &Task| freed_resources::ends(task, asker.fate);
     for task in lower {
         if freed.covers(&short) {
             break;
@@ -328,7 +329,7 @@ fn helps(more: &Resources, short: &Resources, freed: &Resources) -> bool {
             .any(|(kind, count)| more.generic(kind) > 0 && freed.generic(kind) < *count)
 }
 
-fn harm(facts: Facts<'_>, tasks: &[&Task], at: usize) -> Harm {
+fn harm(facts: RoundContext<'_>, tasks: &[&Task], at: usize) -> Harm {
     let priorities = || tasks.iter().map(|task| priority_of(facts, task));
     let highest = priorities().max().unwrap_or(Priority(0));
     let sum = priorities().map(|priority| u32::from(priority.0)).sum();
@@ -338,7 +339,7 @@ fn harm(facts: Facts<'_>, tasks: &[&Task], at: usize) -> Harm {
 /// The nodes on which room could be made for one more task of a class, and the tasks that would have to be
 /// stopped.
 pub(super) fn outlook<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
     class: &Class<'a>,
 ) -> Option<(usize, Vec<&'a Task>)> {

@@ -8,7 +8,7 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 
 use super::node_info::NodeSet;
-use crate::facts::Facts;
+use crate::round_context::RoundContext;
 
 /// One level.
 #[derive(Debug)]
@@ -69,7 +69,11 @@ impl Preferences {
 }
 
 /// The nodes that match the target of an affinity; tasks that are being stopped do not count.
-pub(super) fn meets(facts: Facts<'_>, nodes: &NodeSet<'_>, target: &AffinityTarget) -> Vec<bool> {
+pub(super) fn meets(
+    facts: RoundContext<'_>,
+    nodes: &NodeSet<'_>,
+    target: &AffinityTarget,
+) -> Vec<bool> {
     match target {
         AffinityTarget::Node(rule) => {
             (0..nodes.len()).map(|at| rule.allows(nodes.at(at).node)).collect()

@@ -10,8 +10,8 @@ use swarm_model::update::{UpdateKind, UpdatePhase};
 
 use super::update_policies::{service, set_program, state};
 use crate::explain;
-use crate::held_back::HeldBack;
 use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
+use crate::wait_reasons::WaitReasons;
 
 /// Agents follow their assignments, but only those on the `able` nodes can start `name`.
 fn agents(cluster: &mut Cluster, name: &str, able: &[NodeId]) -> bool {
@@ -39,7 +39,7 @@ fn settle_now(cluster: &mut Cluster, name: &str, able: &[NodeId]) {
 }
 
 fn said(cluster: &Cluster, web: ServiceId) -> Vec<String> {
-    let mut all = HeldBack::new(cluster.view(), cluster.now);
+    let mut all = WaitReasons::new(cluster.view(), cluster.now);
     cluster.active(web).into_iter().filter_map(|task| all.rejected(task)).collect()
 }
 

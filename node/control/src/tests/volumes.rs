@@ -14,8 +14,8 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::Order;
 
-use crate::held_back::HeldBack;
 use crate::testing::{Cluster, spec, template};
+use crate::wait_reasons::WaitReasons;
 use crate::{bound_to, explain};
 
 /// A container that mounts these volumes.
@@ -141,7 +141,7 @@ fn task_waits_while_the_node_with_its_data_is_down() {
         "no task starts on another node without the data"
     );
     assert_eq!(cluster.running(web).len(), 1);
-    let why = HeldBack::new(cluster.view(), cluster.now).why(only(cluster.active(db)));
+    let why = WaitReasons::new(cluster.view(), cluster.now).why(only(cluster.active(db)));
     let why = why.expect("the task waits");
     assert!(why.starts_with("volume pgdata is on n") && why.ends_with(", which is down"), "{why}");
     cluster.reach(home, Reachability::Ready);

@@ -8,11 +8,11 @@ use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
 
-use super::super::need::Seed;
+use super::super::placement_request::Seed;
 use super::super::slot::{self, Next, SlotPlan, runs, successor_seed};
 use crate::enforcer::{Stance, stance};
-use crate::facts::{Facts, Host, ended_by_itself, recency};
 use crate::restart::{self, Verdict};
+use crate::round_context::{Host, RoundContext, ended_by_itself, recency};
 
 /// Whether `task` may still be running on a reachable node.
 pub(super) fn still_there(view: &View, task: &Task) -> bool {
@@ -28,7 +28,7 @@ pub(super) fn still_there(view: &View, task: &Task) -> bool {
 
 /// Decides for one slot that has not succeeded yet.
 pub(super) fn assess<'a>(
-    facts: Facts<'a>,
+    facts: RoundContext<'a>,
     service: &'a Service,
     slot: Slot,
     tasks: &[&'a Task],
@@ -56,7 +56,7 @@ pub(super) fn assess<'a>(
 
 /// The next step for a slot without a task. A second task is never created while another one may be running on a
 /// reachable node.
-fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], stop: &[&Task]) -> Next {
+fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], stop: &[&Task]) -> Next {
     let asked = tasks.iter().any(|task| slot::is_stopping(facts, task));
     if asked || stop.iter().any(|task| still_there(facts.view, task)) {
         return Next::Wait;

@@ -15,12 +15,12 @@ use super::super::clock::heard_at;
 use super::super::failure_text::end;
 use super::super::slot::{Next, SlotPlan};
 use super::held_up_by;
-use crate::facts::{Facts, recency};
 use crate::node_names::NodeNames;
 use crate::outlook::why_not;
+use crate::round_context::{RoundContext, recency};
 
 /// Whether the slot's node was removed from the cluster.
-pub(super) fn is_gone(facts: Facts<'_>, slot: Slot) -> bool {
+pub(super) fn is_gone(facts: RoundContext<'_>, slot: Slot) -> bool {
     match slot {
         Slot::JobNode { node, .. } => !facts.view.nodes.contains_key(&node),
         Slot::Job { .. } | Slot::Replica(_) | Slot::Node(_) => false,

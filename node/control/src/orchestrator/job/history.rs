@@ -10,7 +10,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
 use super::super::{Round, by_slot, history_limit};
-use crate::facts::recency;
+use crate::round_context::recency;
 
 /// Number of ended tasks kept per job, as a multiple of the cluster's limit per slot.
 const KEPT_FACTOR: usize = 40;

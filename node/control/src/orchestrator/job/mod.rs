@@ -22,7 +22,7 @@ use self::attempt::{assess, still_there};
 pub use self::end::waits_for;
 use self::end::{end_of, is_gone};
 use super::clock::heard_at;
-use super::need::{Need, Seed, Trial};
+use super::placement_request::{PlacementRequest, Seed, Trial};
 use super::slot::{Next, SlotPlan};
 use super::{Round, by_slot};
 use crate::draft::CHANGES_MAX;
@@ -221,7 +221,7 @@ fn create_missing(round: &mut Round<'_, '_>, run: &Run, known: &BTreeSet<Slot>, 
             round.draft.leave(round.service.id);
             break;
         }
-        let need = Need {
+        let need = PlacementRequest {
             service: round.service,
             slot,
             wish: wish(round, slot),

@@ -20,18 +20,18 @@ use crate::scheduler::{Scheduler, Wish};
 
 /// All tasks to place in one round.
 #[derive(Debug, Default)]
-pub(crate) struct Needs<'a> {
+pub(crate) struct PlacementRequests<'a> {
     /// Existing tasks without a node.
-    pub(crate) waiting: Vec<(&'a Task, Need<'a>)>,
+    pub(crate) waiting: Vec<(&'a Task, PlacementRequest<'a>)>,
     /// Tasks that do not exist yet.
-    pub(crate) new: Vec<(Seed, Need<'a>)>,
+    pub(crate) new: Vec<(Seed, PlacementRequest<'a>)>,
     /// For services in an update: how many tasks may be retried.
     pub(crate) permits: BTreeMap<ServiceId, usize>,
 }
 
 /// The need for one task.
 #[derive(Debug)]
-pub(crate) struct Need<'a> {
+pub(crate) struct PlacementRequest<'a> {
     /// Its service.
     pub(crate) service: &'a Service,
     /// Its slot.
@@ -130,12 +130,12 @@ impl Seed {
     /// Creates the task, which either has a node or waits for one.
     pub(crate) fn into_task(
         self,
-        need: &Need<'_>,
+        need: &PlacementRequest<'_>,
         placed: Result<&NodeId, &Rc<str>>,
         now: Timestamp,
         ids: &mut dyn IdSource,
     ) -> NewTask {
-        let Need { service, slot, .. } = *need;
+        let PlacementRequest { service, slot, .. } = *need;
         let not_before = self.not_before.filter(|until| *until > now);
         NewTask {
             id: TaskId::draw(ids),

@@ -15,7 +15,7 @@ use swarm_model::units::Timestamp;
 
 use crate::draft::Draft;
 use crate::enforcer::Stance;
-use crate::orchestrator::{Need, Needs, Old, Seed, Trial};
+use crate::orchestrator::{Old, PlacementRequest, PlacementRequests, Seed, Trial};
 use crate::reasons;
 use crate::restart::delayed_until;
 use crate::scheduler::{Fate, PreemptionResult, Scheduler};
@@ -27,19 +27,19 @@ const LATER: Duration = Duration::from_secs(1);
 /// Places each of `needs`, and records in `draft` its node or the reason why there is none.
 pub(crate) fn place<'a>(
     scheduler: Scheduler<'a>,
-    mut needs: Needs<'a>,
+    mut needs: PlacementRequests<'a>,
     draft: Draft,
     ids: &mut dyn IdSource,
 ) -> Draft {
     let permits = std::mem::take(&mut needs.permits);
     let (started, leaving) = Default::default();
-    let mut round = Placing { scheduler, draft, started, permits, leaving };
+    let mut round = Placer { scheduler, draft, started, permits, leaving };
     round.place(needs, ids);
     round.draft
 }
 
 /// The placement phase of a round.
-struct Placing<'a> {
+struct Placer<'a> {
     scheduler: Scheduler<'a>,
     draft: Draft,
     /// Services with a task that was placed in this round.
@@ -64,13 +64,13 @@ fn importance(service: &Service) -> impl Ord + use<> {
     Reverse(service.spec.priority)
 }
 
-impl<'a> Placing<'a> {
+impl<'a> Placer<'a> {
     /// Places tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose slot has just
     /// lost its place, so that no waiting task takes that place; (2) waiting tasks, oldest first; (3) successors
     /// of tasks for which room is being made; (4) preempted tasks, which come late so that they cannot take the
     /// room made for others; (5) all other new tasks. The reasons for waiting are recorded last.
-    fn place(&mut self, needs: Needs<'a>, ids: &mut dyn IdSource) {
-        let Needs { mut waiting, new, .. } = needs;
+    fn place(&mut self, needs: PlacementRequests<'a>, ids: &mut dyn IdSource) {
+        let PlacementRequests { mut waiting, new, .. } = needs;
         waiting.sort_by_cached_key(|(task, need)| {
             let displaced = task.restart.displaced;
             let order = (importance(need.service), displaced, !self.had_place(need, displaced));
@@ -119,7 +119,7 @@ impl<'a> Placing<'a> {
     }
 
     /// Whether the slot of `need` has no running task, but had one that was not preempted.
-    fn had_place(&self, need: &Need<'_>, displaced: bool) -> bool {
+    fn had_place(&self, need: &PlacementRequest<'_>, displaced: bool) -> bool {
         let view = self.scheduler.facts().view;
         let mut tasks = view.tasks_in(need.service.id, need.slot);
         !displaced && need.old.is_none() && tasks.any(|task| task.node.is_some())
@@ -128,8 +128,8 @@ impl<'a> Placing<'a> {
     /// Why a task is not placed, regardless of free resources. It may wait for other services or for an update
     /// permit. A task with dependencies also waits until its `delay` is over, because the dependencies may be down
     /// again by then.
-    fn held_up(&self, need: &Need<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
-        let Need { service, trial, .. } = need;
+    fn held_up(&self, need: &PlacementRequest<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
+        let PlacementRequest { service, trial, .. } = need;
         if let Some(why) = self.scheduler.facts().shut(service) {
             return Some(Rc::clone(why));
         }
@@ -145,13 +145,13 @@ impl<'a> Placing<'a> {
     }
 
     /// Records that the task of `need` was placed.
-    fn start(&mut self, need: &Need<'_>) {
+    fn start(&mut self, need: &PlacementRequest<'_>) {
         self.started.insert(need.service.id);
         self.take_permit(need);
     }
 
     /// Takes a permit for `need` if it is a retry.
-    fn take_permit(&mut self, need: &Need<'_>) {
+    fn take_permit(&mut self, need: &PlacementRequest<'_>) {
         if need.trial.is_late()
             && let Some(left) = self.permits.get_mut(&need.service.id)
         {
@@ -160,7 +160,7 @@ impl<'a> Placing<'a> {
     }
 
     /// Places the waiting `task`. Returns whether it got a node.
-    fn place_waiting(&mut self, task: &'a Task, need: &Need<'a>) -> bool {
+    fn place_waiting(&mut self, task: &'a Task, need: &PlacementRequest<'a>) -> bool {
         if self.held_up(need, delayed_until(task, self.scheduler.now())).is_some() {
             self.yield_place(need, Wait::HeldUp);
             return false;
@@ -181,7 +181,7 @@ impl<'a> Placing<'a> {
     }
 
     /// The previous task in the slot of `need`, if room is being made for that task and the plan removes it.
-    fn replaced_task(&self, need: &Need<'a>) -> Option<&'a Task> {
+    fn replaced_task(&self, need: &PlacementRequest<'a>) -> Option<&'a Task> {
         let view = self.scheduler.facts().view;
         if view.making_room.is_empty() {
             return None;
@@ -198,7 +198,7 @@ impl<'a> Placing<'a> {
         &mut self,
         before: Option<&Task>,
         mut seed: Seed,
-        need: &Need<'a>,
+        need: &PlacementRequest<'a>,
         ids: &mut dyn IdSource,
     ) {
         if need.voluntary && need.trial == Trial::None && self.started.contains(&need.service.id) {
@@ -250,7 +250,7 @@ impl<'a> Placing<'a> {
     /// Stops the old task before its replacement has a node, if this makes room for the replacement or if the old
     /// task must not stay on its node. Returns true if the old task is stopped, or if room will be freed by
     /// another task that is already being stopped.
-    fn yield_place(&mut self, need: &Need<'a>, wait: Wait) -> bool {
+    fn yield_place(&mut self, need: &PlacementRequest<'a>, wait: Wait) -> bool {
         let helps = |old: &Old<'_>| match wait {
             Wait::NoRoom if need.trial == Trial::Retry => false,
             Wait::NoRoom => old.yields(need.service, &self.scheduler),
@@ -280,7 +280,7 @@ impl<'a> Placing<'a> {
 
     /// Whether another task of the service that is being stopped will free a port for `need`. If so, no further
     /// task has to be stopped.
-    fn has_port_coming(&mut self, need: &Need<'a>) -> bool {
+    fn has_port_coming(&mut self, need: &PlacementRequest<'a>) -> bool {
         let service = need.service;
         if !service.template.ports.iter().any(Port::is_counted) || need.wish.only.is_some() {
             return false;
@@ -302,7 +302,7 @@ impl<'a> Placing<'a> {
     /// Handles a `task` that waits to replace a running task on a drained node. If the ports of `task` are in use
     /// on all other nodes, this stops the running task, provided that the budget allows it. Without this, the
     /// running task would never leave its node.
-    fn vacate(&mut self, task: &Task, need: &Need<'a>) {
+    fn vacate(&mut self, task: &Task, need: &PlacementRequest<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);
         let may_come = facts.shut(service).is_some() || self.scheduler.keeps_room(task);
@@ -314,7 +314,7 @@ impl<'a> Placing<'a> {
     }
 
     /// Stops tasks of lower priority if that makes room for `task`.
-    fn preempt(&mut self, task: &'a Task, need: &Need<'a>) {
+    fn preempt(&mut self, task: &'a Task, need: &PlacementRequest<'a>) {
         let draft = &self.draft;
         let fate = |task: &Task| draft.fate(task);
         let left = draft.changes_left();

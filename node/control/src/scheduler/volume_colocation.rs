@@ -14,13 +14,13 @@ use crate::volume_affinity::{Home, slot_number};
 
 /// For each volume and slot number: the first service that has a task with them, and the node of that task.
 #[derive(Debug, Default)]
-pub(super) struct FirstUses(BTreeMap<(ObjectId, u32), (ServiceId, NodeId)>);
+pub(super) struct VolumeColocation(BTreeMap<(ObjectId, u32), (ServiceId, NodeId)>);
 
 fn volumes(template: &TaskTemplate) -> impl Iterator<Item = ObjectId> {
     template.runtime.program().volumes().filter_map(|volume| volume.volume)
 }
 
-impl FirstUses {
+impl VolumeColocation {
     /// The uses by the active tasks on nodes that take tasks.
     pub(super) fn of(view: &View) -> Self {
         let mut uses = Self::default();

@@ -18,16 +18,16 @@ use swarm_model::view::View;
 use crate::budget::{self, Budget, costs_nothing, serves};
 use crate::dependencies;
 use crate::enforcer::{Stance, meets_constraints, stance};
-use crate::facts::{Facts, Host, ended_by_itself, is_current};
 use crate::rejected;
 use crate::restart::{Verdict, after_end};
+use crate::round_context::{Host, RoundContext, ended_by_itself, is_current};
 use crate::scheduler::{Fate, Scheduler};
 use crate::volume_affinity;
 
 /// Explains why tasks of one view that should be replaced still run. Results that are the same for all tasks of a
 /// service are computed once, because each result requires a pass over all of the service's tasks.
 #[derive(Debug)]
-pub(crate) struct HeldBack<'v> {
+pub(crate) struct WaitReasons<'v> {
     view: &'v View,
     now: Timestamp,
     services: BTreeMap<ServiceId, Known>,
@@ -46,7 +46,7 @@ struct Known {
     untried: OnceCell<bool>,
 }
 
-impl<'v> HeldBack<'v> {
+impl<'v> WaitReasons<'v> {
     /// For the tasks of `view`.
     pub(crate) fn new(view: &'v View, now: Timestamp) -> Self {
         Self { view, now, services: BTreeMap::new() }
@@ -65,22 +65,22 @@ impl<'v> HeldBack<'v> {
     pub(crate) fn rejected(&mut self, task: &Task) -> Option<String> {
         let service = self.view.services.get(&task.service)?;
         let nothing = Default::default();
-        let facts = Facts::for_reading(self.view, self.now, &nothing);
+        let facts = RoundContext::for_reading(self.view, self.now, &nothing);
         let known = self.services.entry(task.service).or_default();
         rejected::everywhere(facts, service, task, &known.untried)
     }
 }
 
-/// [`HeldBack::why`] of a single task.
+/// [`WaitReasons::why`] of a single task.
 #[cfg(test)]
 pub(crate) fn held_back(view: &View, task: &Task, now: Timestamp) -> Option<String> {
-    HeldBack::new(view, now).why(task)
+    WaitReasons::new(view, now).why(task)
 }
 
 fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Option<String> {
     let service = view.services.get(&task.service).filter(|service| !service.removing)?;
     let nothing = Default::default();
-    let facts = Facts::for_reading(view, now, &nothing);
+    let facts = RoundContext::for_reading(view, now, &nothing);
     if matches!(facts.host(task.node), Host::Down(_))
         && task.is_active()
         && volume_affinity::is_at_home(view, service, task)
@@ -156,7 +156,7 @@ fn is_followed(view: &View, task: &Task) -> bool {
 }
 
 /// Whether the ports that `service` publishes are taken on all nodes.
-fn lacks_ports(facts: Facts<'_>, service: &Service) -> bool {
+fn lacks_ports(facts: RoundContext<'_>, service: &Service) -> bool {
     let mut scheduler = Scheduler::new(facts, BTreeMap::new(), BTreeSet::new());
     scheduler.lacks_ports(service, &|_| Fate::Open)
 }
@@ -179,7 +179,7 @@ mod tests {
         for service in services {
             cluster.update(service, |spec| spec.task_template = template("new"));
         }
-        let mut all = HeldBack::new(cluster.view(), cluster.now);
+        let mut all = WaitReasons::new(cluster.view(), cluster.now);
         let said = services.map(|service| {
             let tasks = cluster.running(service).into_iter();
             tasks.filter_map(|task| all.why(task)).collect::<Vec<_>>()

@@ -41,7 +41,7 @@ pub(crate) type Untried = BTreeSet<(ServiceId, Version)>;
 
 /// The arguments of a round; cheap to copy.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct RoundContext<'a> {
     pub(crate) view: &'a View,
     pub(crate) now: Timestamp,
     /// When the leader was elected, on the same clock as `now`.
@@ -67,7 +67,7 @@ pub(crate) struct Nothing {
     platforms: Platforms,
 }
 
-/// Builds [`Facts::former`] for `services`.
+/// Builds [`RoundContext::former`] for `services`.
 pub(crate) fn former<'s>(
     view: &View,
     services: impl Iterator<Item = &'s Service>,
@@ -98,7 +98,7 @@ impl<'a> Host<'a> {
     }
 }
 
-impl<'a> Facts<'a> {
+impl<'a> RoundContext<'a> {
     /// Facts for reading `view` outside of a round.
     pub(crate) fn for_reading(view: &'a View, now: Timestamp, nothing: &'a Nothing) -> Self {
         let Nothing { former, untried, gates, platforms } = nothing;

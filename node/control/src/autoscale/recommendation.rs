@@ -16,8 +16,8 @@ use swarm_model::update::UpdateState;
 use swarm_model::view::View;
 
 use crate::budget;
-use crate::facts::{Facts, ended_by_itself};
 use crate::restart::{Verdict, after_end};
+use crate::round_context::{RoundContext, ended_by_itself};
 
 /// CPU use that is within this many percent of the target causes no scaling.
 const TOLERANCE: u64 = 10;
@@ -32,7 +32,7 @@ const WHOLE: u64 = 1000;
 
 /// The number of tasks that the CPU use requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum Recommendation {
     /// More tasks are needed.
     More {
         /// The required number of tasks, clamped to the service's limits.
@@ -59,7 +59,7 @@ pub(super) fn of(
     replicas: u32,
     used: &BTreeMap<TaskId, MilliCpu>,
     now: Timestamp,
-) -> Need {
+) -> Recommendation {
     let load = Load::of(view, service, used);
     let aim = u64::from(scale.cpu_percent) * WHOLE / 100;
     let wanted = u64::from(replicas) * aim;
@@ -69,13 +69,13 @@ pub(super) fn of(
         let bound = (replicas.saturating_mul(FACTOR_MAX)).max(replicas.saturating_add(MORE_MAX));
         let more = tasks(least).min(bound).min(scale.max);
         if more <= replicas {
-            return Need::All;
+            return Recommendation::All;
         }
         let reason = load.reason(scale, tasks(least));
-        return Need::More { replicas: more, reason };
+        return Recommendation::More { replicas: more, reason };
     }
     if !may_shrink(view, service, replicas, now) {
-        return Need::All;
+        return Recommendation::All;
     }
     let floor = scale.min.max(budget(service, replicas));
     let fewer = |load: u64| {
@@ -83,9 +83,9 @@ pub(super) fn of(
         (load * 100 < wanted * (100 - TOLERANCE) && enough < replicas).then_some(enough)
     };
     match (fewer(most), fewer(least)) {
-        (Some(enough), _) => Need::Fewer { enough },
-        (None, Some(_perhaps)) => Need::Unknown,
-        (None, None) => Need::All,
+        (Some(enough), _) => Recommendation::Fewer { enough },
+        (None, Some(_perhaps)) => Recommendation::Unknown,
+        (None, None) => Recommendation::All,
     }
 }
 
@@ -93,7 +93,7 @@ pub(super) fn of(
 /// replaced, because the current CPU use is then a poor predictor of later use.
 fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> bool {
     let nothing = Default::default();
-    let facts = Facts::for_reading(view, now, &nothing);
+    let facts = RoundContext::for_reading(view, now, &nothing);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
     let mut settled = budget::served(facts, service, &|_| false);
     let tasks = view.tasks_of(service.id).map(AsRef::as_ref);
