@@ -286,7 +286,7 @@ pub(super) const ALL: [Scenario; 30] = [
             ),
             Place::Test(VOLUMES, "a_killed_daemon_leaves_no_part_of_an_import"),
             Place::Test(
-                "node/runtime/src/container/fill.rs",
+                "node/runtime/src/container/copy_up.rs",
                 "a_volume_without_enough_space_is_filled_by_the_next_start",
             ),
         ],

@@ -10,5 +10,5 @@ mod store;
 mod tests;
 
 pub use error::Error;
-pub use pack::LeftOut;
+pub use pack::SkippedFiles;
 pub use store::{Directory, Unused, Volumes};

@@ -28,7 +28,7 @@ const NAME_MAX: usize = 100;
 
 /// The sockets that were skipped, because nobody could connect to a copy. Skipping them is not an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LeftOut {
+pub struct SkippedFiles {
     /// How many.
     pub count: u64,
     /// The first one.
@@ -36,10 +36,10 @@ pub struct LeftOut {
 }
 
 /// Writes the directory `from`, with its own attributes and everything in it, to `out`.
-pub(crate) fn pack(from: &Path, out: impl Write) -> Result<LeftOut, Error> {
+pub(crate) fn pack(from: &Path, out: impl Write) -> Result<SkippedFiles, Error> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let root = openat(CWD, from, flags, Mode::empty()).map_err(Error::errno("open", from))?;
-    let (links, left_out, buffer) = (BTreeMap::new(), LeftOut::default(), vec![0; BUFFER]);
+    let (links, left_out, buffer) = (BTreeMap::new(), SkippedFiles::default(), vec![0; BUFFER]);
     let mut packer = Packer { out, links, left_out, buffer };
     packer.all(root)?;
     let end = packer.out.write_all(&[0; 2 * BLOCK]).and_then(|()| packer.out.flush());
@@ -54,7 +54,7 @@ struct Packer<W> {
     out: W,
     /// Files with several hard links, by device and inode number, each with the name under which it was packed.
     links: BTreeMap<(u64, u64), PathBuf>,
-    left_out: LeftOut,
+    left_out: SkippedFiles,
     buffer: Vec<u8>,
 }
 

@@ -19,7 +19,7 @@ use swarm_images::files;
 use swarm_model::id::ObjectId;
 
 use crate::error::Error;
-use crate::pack::{LeftOut, pack};
+use crate::pack::{SkippedFiles, pack};
 
 /// The directory of all volumes, in the node's data directory.
 const DIR: &str = "volumes";
@@ -259,7 +259,7 @@ impl Volumes {
     /// # Errors
     /// When the volume has no data here or only a part of the image's files, when a file cannot be read, or when
     /// `out` fails.
-    pub fn export(&self, id: ObjectId, name: &str, out: impl Write) -> Result<LeftOut, Error> {
+    pub fn export(&self, id: ObjectId, name: &str, out: impl Write) -> Result<SkippedFiles, Error> {
         let none = || Error::NoData { name: name.to_owned() };
         let path = self.find(id).ok_or_else(none)?.path;
         if swarm_runtime::is_half_filled(&path) {

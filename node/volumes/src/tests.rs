@@ -95,7 +95,7 @@ fn an_imported_copy_equals_the_exported_volume() {
     fs::set_permissions(&from, Permissions::from_mode(0o1777)).unwrap();
 
     let mut packed = Vec::new();
-    assert_eq!(volumes.export(A, "a", &mut packed).unwrap(), LeftOut::default());
+    assert_eq!(volumes.export(A, "a", &mut packed).unwrap(), SkippedFiles::default());
     assert!(packed.len() < 1 << 20, "holes are left out: {}", packed.len());
     volumes.import(volumes.unused(B), "b", &packed[..]).unwrap();
     let to = volumes.find(B).unwrap();

@@ -7,7 +7,7 @@ mod pipes;
 use std::io::{self, BufWriter};
 
 use clap::Args;
-use swarm_runtime::archive::{LeftOut, Naming, Transfer, pack_as, unpack};
+use swarm_runtime::archive::{Naming, SkippedFiles, Transfer, pack_as, unpack};
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 use tokio::sync::mpsc;
 
@@ -137,7 +137,7 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
     drop(parts);
     let unpacked = match unpacking {
         Some(unpacking) => unpacking.await.map_err(|error| Failure::failed(error.to_string()))?,
-        None => Ok(LeftOut::default()),
+        None => Ok(SkippedFiles::default()),
     };
     // An error in the task takes precedence, since it explains an incomplete archive.
     messages.verdict(&ended)?;
@@ -170,7 +170,7 @@ async fn copy_to_task(session: Session, source: Option<Source>) -> Result<(), Fa
         // incomplete.
         let packed = match packing {
             Some(packing) => packing.await.map_err(io::Error::other)?,
-            None => Ok(LeftOut::default()),
+            None => Ok(SkippedFiles::default()),
         };
         packed.map_err(io::Error::other)?.sentences().for_each(|it| output::warning(&it));
         writer.send(&Chunk::InputEnd).await?;

@@ -7,12 +7,12 @@
 mod confined_path;
 mod error;
 mod input;
-mod left_out;
 mod link;
 mod metadata;
 mod pack;
 mod partial_file;
 mod restore;
+mod skipped_files;
 #[cfg(test)]
 mod tests;
 mod unpack;
@@ -23,13 +23,13 @@ use utoipa::ToSchema;
 
 pub use confined_path::enter;
 pub use error::ArchiveError;
-pub use left_out::LeftOut;
 pub use metadata::FileFacts;
 pub(crate) use metadata::look;
 pub(crate) use pack::pack_entry;
 pub use pack::{pack, pack_as};
 pub use restore::Owners;
 pub(crate) use restore::{Ownership, restore};
+pub use skipped_files::SkippedFiles;
 pub use unpack::{Naming, unpack};
 
 /// A transfer. Paths are relative to a directory; `/` is the directory itself.

@@ -14,7 +14,7 @@ use rustix::fs::{
 use tar::{Builder, EntryType, Header};
 
 use super::error::plain;
-use super::{ArchiveError, LeftOut, confined_path};
+use super::{ArchiveError, SkippedFiles, confined_path};
 
 /// Maximum depth of nested directories: each level needs an open file.
 const DEPTH_MAX: usize = 200;
@@ -26,7 +26,7 @@ const SYSFS_MAGIC: rustix::fs::FsWord = 0x6265_6572;
 ///
 /// # Errors
 /// At the first file that cannot be read or packed.
-pub fn pack(root: impl AsFd, path: &str, out: impl Write) -> Result<LeftOut, ArchiveError> {
+pub fn pack(root: impl AsFd, path: &str, out: impl Write) -> Result<SkippedFiles, ArchiveError> {
     let inside = confined_path::of_person(path)?;
     let contents = path.ends_with("/.") || path == ".";
     let name = match inside.file_name() {
@@ -45,7 +45,7 @@ pub fn pack_as(
     path: &Path,
     name: &Path,
     out: impl Write,
-) -> Result<LeftOut, ArchiveError> {
+) -> Result<SkippedFiles, ArchiveError> {
     let shown = if path.as_os_str().is_empty() { name } else { path };
     let failed = |error| ArchiveError::at("open", shown, error);
     let looked = confined_path::open(&root, path, OFlags::PATH).map_err(failed)?;
@@ -70,7 +70,7 @@ pub(crate) fn pack_entry(
     root: impl AsFd,
     path: &str,
     out: impl Write,
-) -> Result<LeftOut, ArchiveError> {
+) -> Result<SkippedFiles, ArchiveError> {
     let found = super::metadata::place(path)?;
     let name = Path::new(path).file_name().filter(|_name| !path.ends_with("/."));
     let name = Path::new(name.unwrap_or(if path == "/" { "/" } else { "." }.as_ref()));
@@ -95,7 +95,7 @@ enum Style {
 struct Packer<'a> {
     builder: Builder<Box<dyn Write + 'a>>,
     style: Style,
-    left_out: LeftOut,
+    left_out: SkippedFiles,
 }
 
 /// A directory that is being packed.
@@ -108,11 +108,11 @@ struct Level {
 
 impl<'a> Packer<'a> {
     fn new(out: impl Write + 'a, style: Style) -> Self {
-        Self { builder: Builder::new(Box::new(out)), style, left_out: LeftOut::default() }
+        Self { builder: Builder::new(Box::new(out)), style, left_out: SkippedFiles::default() }
     }
 
     /// Ends the archive. After an error, the end marker is left out, so that the archive does not look complete.
-    fn finish(mut self, packed: Result<(), ArchiveError>) -> Result<LeftOut, ArchiveError> {
+    fn finish(mut self, packed: Result<(), ArchiveError>) -> Result<SkippedFiles, ArchiveError> {
         if packed.is_err() {
             *self.builder.get_mut() = Box::new(io::sink());
         }

@@ -16,7 +16,7 @@ use tar::{Entry, EntryType};
 use utoipa::ToSchema;
 
 use super::partial_file::Part;
-use super::{ArchiveError, LeftOut, confined_path, input, link};
+use super::{ArchiveError, SkippedFiles, confined_path, input, link};
 
 /// How the names in an archive are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -42,7 +42,7 @@ pub fn unpack(
     path: &str,
     naming: Naming,
     input: impl Read,
-) -> Result<LeftOut, ArchiveError> {
+) -> Result<SkippedFiles, ArchiveError> {
     let inside = confined_path::of_person(path)?;
     let failed = |error| ArchiveError::at("open", Path::new(path), error);
     let (base, top) = match (confined_path::open_dir(&root, &inside), naming) {
@@ -54,7 +54,8 @@ pub fn unpack(
         }
         (Err(error), _) => return Err(failed(error)),
     };
-    let mut unpacker = Unpacker { base, top, first: None, naming, left_out: LeftOut::default() };
+    let mut unpacker =
+        Unpacker { base, top, first: None, naming, left_out: SkippedFiles::default() };
     input::entries(input, |entry| unpacker.entry(entry))?;
     Ok(unpacker.left_out)
 }
@@ -66,7 +67,7 @@ struct Unpacker {
     /// Its name in the archive.
     first: Option<OsString>,
     naming: Naming,
-    left_out: LeftOut,
+    left_out: SkippedFiles,
 }
 
 impl Unpacker {

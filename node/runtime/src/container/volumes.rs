@@ -14,7 +14,7 @@ use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::units::Bytes;
 
 use super::companions::{is_for_companion, is_shared};
-use super::fill::fill;
+use super::copy_up::fill;
 use super::kernel::{self, MountChange};
 use super::mounted;
 use super::mounts::{Stage, attach, fresh, is_directory};

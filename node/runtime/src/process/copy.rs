@@ -13,8 +13,8 @@ use rustix::stdio;
 use super::descriptors;
 use super::fork::SpawnOptions;
 use crate::archive::{
-    ArchiveError, LeftOut, Owners, Ownership, Transfer, enter, look, pack, pack_entry, restore,
-    unpack,
+    ArchiveError, Owners, Ownership, SkippedFiles, Transfer, enter, look, pack, pack_entry,
+    restore, unpack,
 };
 
 /// Bytes per read and write.
@@ -53,7 +53,7 @@ pub(super) fn run(transfer: &Transfer, place: Place) -> i32 {
     panic::catch_unwind(|| tell(carry(transfer, place))).unwrap_or(PANICKED)
 }
 
-fn tell(carried: Result<LeftOut, ArchiveError>) -> i32 {
+fn tell(carried: Result<SkippedFiles, ArchiveError>) -> i32 {
     let mut errors = io::stderr();
     // If the reader is gone, the result does not matter.
     match carried {
@@ -69,7 +69,7 @@ fn tell(carried: Result<LeftOut, ArchiveError>) -> i32 {
 }
 
 /// Only the working directory is accessible, or the root of a container.
-fn carry(transfer: &Transfer, place: Place) -> Result<LeftOut, ArchiveError> {
+fn carry(transfer: &Transfer, place: Place) -> Result<SkippedFiles, ArchiveError> {
     let here = enter(Path::new("."))?;
     match transfer {
         Transfer::Pack { path } => {
@@ -83,7 +83,7 @@ fn carry(transfer: &Transfer, place: Place) -> Result<LeftOut, ArchiveError> {
         Transfer::Look { path } => {
             let facts = serde_json::to_vec(&look(path)?).unwrap_or_default();
             let written = file(stdio::stdout()).and_then(|mut output| output.write_all(&facts));
-            written.map(|()| LeftOut::default()).map_err(ArchiveError::Unread)
+            written.map(|()| SkippedFiles::default()).map_err(ArchiveError::Unread)
         }
         Transfer::Unpack { path, naming } => {
             let input = file(stdio::stdin()).map_err(ArchiveError::Damaged)?;
@@ -105,7 +105,7 @@ fn carry(transfer: &Transfer, place: Place) -> Result<LeftOut, ArchiveError> {
             let owners = Ownership { ids, is_required: *owners != Owners::Preferred };
             let input = file(stdio::stdin()).map_err(ArchiveError::Damaged)?;
             let input = BufReader::with_capacity(PART, input);
-            restore(enter(Path::new("/"))?, path, owners, input).map(|()| LeftOut::default())
+            restore(enter(Path::new("/"))?, path, owners, input).map(|()| SkippedFiles::default())
         }
     }
 }

@@ -16,7 +16,7 @@ use super::launch_record::LaunchRecord;
 use super::processes::ProcessRef;
 use super::record::{Stage, StartRecord};
 use super::watch::State;
-use super::{Inner, blocking, control, keeper, prepare, resolve};
+use super::{Inner, blocking, control, exec_supervisor, prepare, resolve};
 use crate::archive::Transfer;
 use crate::chunk::{Chunk, ChunkReader, ChunkWriter, Size};
 use crate::{Errand, ExecRequest, ExecSession, Failure};
@@ -48,7 +48,7 @@ pub(super) async fn exec(
     let failed = |source: io::Error| Failure::io("start a keeper".to_owned(), source);
     let mut keeper = Command::new(inner.supervisor().path())
         .arg0("swarm")
-        .arg(keeper::ARGUMENT)
+        .arg(exec_supervisor::ARGUMENT)
         .env_clear()
         .current_dir("/")
         .stdin(Stdio::piped())

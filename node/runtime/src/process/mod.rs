@@ -4,8 +4,8 @@
 //! if it had started the tasks itself. See docs/design/runtime.md.
 
 mod account;
-mod adjust;
 mod attach;
+mod cgroup_update;
 mod children;
 mod config;
 mod connect;
@@ -17,12 +17,12 @@ mod control;
 mod copy;
 mod descriptors;
 mod exec;
+mod exec_supervisor;
 mod files;
 mod fork;
 pub(crate) mod fuzz;
 mod inner;
 mod isolate;
-mod keeper;
 mod launch_record;
 mod launcher;
 mod listening;
@@ -44,6 +44,7 @@ mod role;
 mod search_permission;
 mod secrets;
 mod shutdown;
+mod socket_queue;
 mod sockets;
 mod source;
 mod spawn;
@@ -51,7 +52,6 @@ mod staged;
 mod supervised_task;
 mod supervisor;
 mod terminal;
-mod unread;
 mod usage;
 mod watch;
 mod zygote;
@@ -82,7 +82,7 @@ pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
 pub use control::containers;
 pub use descriptors::close_inherited;
 pub use role::run_if_asked;
-pub use unread::has_unread_output;
+pub use socket_queue::has_unread_output;
 
 /// Maximum number of concurrent starts: more would only queue in the kernel, and each needs a thread.
 const CONCURRENT_STARTS: usize = 8;
@@ -195,12 +195,12 @@ impl TaskRuntime for ProcessRuntime {
         task: TaskId,
         is_paused: bool,
     ) -> BoxFuture<'static, Result<bool, Failure>> {
-        self.run(move |inner| adjust::set_paused(inner, task, is_paused))
+        self.run(move |inner| cgroup_update::set_paused(inner, task, is_paused))
     }
 
     fn paused(&self, mut tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
         let found = self.run(move |inner| {
-            tasks.retain(|task| adjust::is_paused(inner, *task));
+            tasks.retain(|task| cgroup_update::is_paused(inner, *task));
             Ok(tasks.into_iter().collect())
         });
         // The result is empty if the daemon is ending.
@@ -213,7 +213,7 @@ impl TaskRuntime for ProcessRuntime {
         limits: Limits,
         cpu: Cpu,
     ) -> BoxFuture<'static, Result<(), Failure>> {
-        self.run(move |inner| adjust::limit(inner, task, &limits, &cpu))
+        self.run(move |inner| cgroup_update::limit(inner, task, &limits, &cpu))
     }
 
     fn sidecar_runs(

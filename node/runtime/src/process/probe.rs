@@ -17,7 +17,7 @@ use tokio::process::Command;
 use super::connect::Way;
 use super::listening::Hidden;
 use super::watch::State;
-use super::{Inner, adjust, blocking, connect, control, prober};
+use super::{Inner, blocking, cgroup_update, connect, control, prober};
 use crate::probe;
 use crate::{Answer, Failure};
 
@@ -46,7 +46,8 @@ pub(super) async fn probe(
         },
         Check::Command(words) => {
             let looking = Arc::clone(&inner);
-            if blocking(move || Ok(adjust::is_paused(&looking, task))).await.unwrap_or(false) {
+            if blocking(move || Ok(cgroup_update::is_paused(&looking, task))).await.unwrap_or(false)
+            {
                 return Answer::Unknown("it is paused".to_owned());
             }
             let asked = ask(&inner, task, words, within);

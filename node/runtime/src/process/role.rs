@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use super::{children, descriptors, keeper, prober, renew, sockets, supervisor, zygote};
+use super::{children, descriptors, exec_supervisor, prober, renew, sockets, supervisor, zygote};
 
 /// Runs as a supervisor, a zygote, a keeper, a prober or a renewer if `arguments` ask for that role. The first
 /// argument is the program's name. Call it first in `main`, before any thread is started.
@@ -15,7 +15,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
     match arguments.nth(1)? {
         asked if asked == supervisor::ARGUMENT => Some(supervisor::run(arguments)),
         asked if asked == zygote::ARGUMENT => Some(zygote::run()),
-        asked if asked == keeper::ARGUMENT => Some(keeper::run()),
+        asked if asked == exec_supervisor::ARGUMENT => Some(exec_supervisor::run()),
         asked if asked == prober::ARGUMENT => Some(prober::run(arguments)),
         asked if asked == renew::ARGUMENT => Some(renew::run(arguments)),
         asked if asked == sockets::ARGUMENT => Some(sockets::run(arguments)),

@@ -9,12 +9,12 @@ const NAMED_MAX: usize = 100;
 
 /// The skipped files: sockets, whose copies would be useless, and links that could lead out of the directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LeftOut {
+pub struct SkippedFiles {
     named: Vec<String>,
     more: u64,
 }
 
-impl LeftOut {
+impl SkippedFiles {
     pub(super) fn add_socket(&mut self, socket: &Path) {
         self.add(format!("{} is a socket and was left out", plain(socket)));
     }
