@@ -5,7 +5,6 @@
 //! file.
 
 mod addresses;
-mod answers;
 mod attachments;
 mod body;
 mod build;
@@ -27,14 +26,15 @@ mod logs;
 mod networks;
 mod node;
 mod nodes;
+mod object_meta;
 mod objects;
 mod query;
 mod reply;
+mod response_cache;
 mod routes;
 mod services;
 mod session;
 mod spec;
-mod stamp;
 mod system;
 mod tasks;
 mod transfers;

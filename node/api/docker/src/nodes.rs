@@ -9,13 +9,13 @@ use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Reachability, Role};
 use swarm_node::api::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate, Written};
 
-use super::answers::{self, Volatile};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
 use super::node::path;
+use super::object_meta::ObjectMeta;
 use super::reply::{self, Reply};
-use super::stamp::Stamp;
+use super::response_cache::{self, Volatile};
 
 /// The settings of a node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ struct Shown<'a> {
     #[serde(rename = "ID")]
     id: NodeId,
     #[serde(flatten)]
-    stamp: Stamp,
+    stamp: ObjectMeta,
     spec: NodeSpec,
     description: Description<'a>,
     status: Status<'a>,
@@ -161,7 +161,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let reading = call.node.reading().await;
     let (nodes, ca) = (reading.nodes_matching(&filters)?, reading.ca()?);
     let volatile = Volatile::Managers(nodes.iter().map(|entry| entry.manager_status).collect());
-    answers::reuse(call, reading.view(), volatile, || {
+    response_cache::reuse(call, reading.view(), volatile, || {
         Ok(nodes.iter().map(|entry| to_docker(entry, &ca)).collect::<Vec<_>>())
     })
 }

@@ -8,7 +8,6 @@ use swarm_model::service;
 use swarm_model::view::View;
 use swarm_node::api::types::{ServiceEntry, Written};
 
-use super::answers::{self, Volatile};
 use super::attachments::{VirtualIp, virtual_ips};
 use super::body::{self, Parsed};
 use super::call::Call;
@@ -17,10 +16,11 @@ use super::filters::Filters;
 use super::logins;
 use super::logs::{self, Source};
 use super::node::{Node, path};
+use super::object_meta::ObjectMeta;
 use super::reply::{self, Reply};
+use super::response_cache::{self, Volatile};
 use super::spec::types::{Attachment, Port};
 use super::spec::{self, Client, Networks, ServiceSpec, round_trip};
-use super::stamp::Stamp;
 
 /// A service in Docker's form.
 #[derive(Debug, Serialize)]
@@ -29,7 +29,7 @@ struct Shown {
     #[serde(rename = "ID")]
     id: ServiceId,
     #[serde(flatten)]
-    stamp: Stamp,
+    stamp: ObjectMeta,
     spec: Value,
     #[serde(skip_serializing_if = "Option::is_none")]
     previous_spec: Option<Value>,
@@ -108,7 +108,7 @@ fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let (filters, with_status) = (Filters::of(&call.query)?.to_text(), call.query.flag("status"));
     let reading = call.node.reading().await;
-    answers::reuse(call, reading.view(), Volatile::Nothing, || {
+    response_cache::reuse(call, reading.view(), Volatile::Nothing, || {
         let all = reading.services_matching(&filters)?;
         let services = all.iter().filter(|entry| entry.service.template.standalone().is_none());
         let shown = services.map(|entry| {
@@ -123,7 +123,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 /// Shows one service.
 pub(crate) async fn inspect(call: &Call, service: &str) -> Result<Reply, Error> {
     let reading = call.node.reading().await;
-    answers::reuse(call, reading.view(), Volatile::Nothing, || {
+    response_cache::reuse(call, reading.view(), Volatile::Nothing, || {
         Ok(to_docker(reading.view(), &reading.service(service)?, call.query.flag("insertDefaults")))
     })
 }

@@ -14,17 +14,17 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_node::api::types::TaskEntry;
 
-use super::answers::{self, Volatile};
 use super::attachments::{Attachment, Attachments};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
 use super::logs::{self, Source};
 use super::node::path;
+use super::object_meta::{Index, ObjectMeta};
 use super::reply::{self, Reply};
+use super::response_cache::{self, Volatile};
 use super::spec;
 use super::spec::types::{Empty, Port};
-use super::stamp::{Index, Stamp};
 
 /// A task in Docker's form.
 #[derive(Debug, Serialize)]
@@ -33,7 +33,7 @@ struct Shown<'a> {
     #[serde(rename = "ID")]
     id: TaskId,
     #[serde(flatten)]
-    stamp: Stamp,
+    stamp: ObjectMeta,
     labels: Empty,
     spec: Rc<RawValue>,
     #[serde(rename = "ServiceID")]
@@ -132,7 +132,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let wanted = tasks.iter().filter(|entry| entry.current || !current).map(|entry| &entry.task);
     let wanted = wanted.filter(|task| task.template.standalone().is_none());
     let volatile = Volatile::Tasks(wanted.clone().map(|task| (task.id, task.desired)).collect());
-    answers::reuse(call, reading.view(), volatile, || Ok(to_docker(reading.view(), wanted)))
+    response_cache::reuse(call, reading.view(), volatile, || Ok(to_docker(reading.view(), wanted)))
 }
 
 /// Shows one task.

@@ -8,13 +8,13 @@ use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::Fingerprint;
+use crate::object_index::{ObjectIndex, pod_labels};
 use crate::pod::ANNOTATIONS_LABEL;
 use crate::pod_metadata::tells_apart;
-use crate::world::{World, pod_labels};
 
 /// Gives `task`, the translation of the Pod at `root`, the labels of the Pod's existing service where that is
 /// possible.
-pub(crate) fn keep_labels(world: &World<'_>, root: &Cursor<'_>, task: &mut TaskTemplate) {
+pub(crate) fn keep_labels(world: &ObjectIndex<'_>, root: &Cursor<'_>, task: &mut TaskTemplate) {
     let Some(live) = world.live(root.key()).map(|it| &it.task_template) else { return };
     let hash = |task| Fingerprint::of(task).map(|it| it.hash);
     if hash(live) != hash(task) {

@@ -10,14 +10,14 @@ use crate::cursor::Cursor;
 use crate::finding::MISSING;
 use crate::names::RELEASED_LABEL;
 use crate::native::{Native, labels};
+use crate::object_index::ObjectIndex;
 use crate::quantity;
 use crate::selector::selects;
-use crate::world::World;
 
 const CLAIM: &str = "PersistentVolumeClaim";
 
 /// The volume of a claim, unless it has a PersistentVolume.
-pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
+pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> {
     let modes = root.get("spec.accessModes");
     if modes.texts().iter().any(|mode| mode.ends_with("Many")) {
         modes.warn("only pods on one node share the data");
@@ -44,7 +44,7 @@ pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
 
 /// Handles a claim or a StatefulSet whose volume is being deleted. A new one must not get the old data. A claim
 /// that is applied again keeps them, because its volume is then declared without the mark.
-pub(crate) fn check_released(world: &World<'_>, root: &Cursor<'_>, volume: &Name) {
+pub(crate) fn check_released(world: &ObjectIndex<'_>, root: &Cursor<'_>, volume: &Name) {
     let find = |kind, name: &Name| {
         world.state.objects.iter().find(|it| it.kind() == kind && it.name() == name)
     };
@@ -64,7 +64,12 @@ pub(crate) fn check_released(world: &World<'_>, root: &Cursor<'_>, volume: &Name
 }
 
 /// Refuses a workload that begins to use a claim which is being deleted. Its data would be deleted later.
-pub(crate) fn check_new_user(world: &World<'_>, root: &Cursor<'_>, at: &Cursor<'_>, volume: &Name) {
+pub(crate) fn check_new_user(
+    world: &ObjectIndex<'_>,
+    root: &Cursor<'_>,
+    at: &Cursor<'_>,
+    volume: &Name,
+) {
     let mut volumes = world.state.objects.iter().filter(|it| it.kind() == Kind::Volume);
     let is_released =
         volumes.any(|it| it.name() == volume && it.labels().contains_key(RELEASED_LABEL));
@@ -78,13 +83,13 @@ pub(crate) fn check_new_user(world: &World<'_>, root: &Cursor<'_>, at: &Cursor<'
 
 /// Whether a claim has lost its volume to `swarm volume rm`. The volume is then declared again. Otherwise a
 /// service would create one that does not belong to the claim.
-pub(crate) fn has_lost_volume(world: &World<'_>, natives: &[Native]) -> bool {
+pub(crate) fn has_lost_volume(world: &ObjectIndex<'_>, natives: &[Native]) -> bool {
     let [Native::Object(volume @ ObjectSpec::Volume(_))] = natives else { return false };
     !world.state.objects.iter().any(|it| it.kind() == Kind::Volume && it.name() == volume.name())
 }
 
 /// The PersistentVolume of a claim: the one that is named, or else the only one of its class that fits.
-pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
+pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
     let (spec, key) = (claim.get("spec"), claim.key());
     let mut volumes = world.all(&["PersistentVolume"], "");
     if let Some(name) = spec.get("volumeName").non_empty() {

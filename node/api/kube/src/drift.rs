@@ -10,11 +10,11 @@ use crate::cursor::Cursor;
 use crate::fingerprint::{Settings, set_template};
 use crate::names::{DEFAULT, RECORD_LABEL};
 use crate::object::{self, Object};
+use crate::object_index::ObjectIndex;
 use crate::pod::Pod;
 use crate::quantity::thousandths;
 use crate::record;
 use crate::state::State;
-use crate::world::World;
 
 /// Changes a pod template of `workload` so that it describes `task`. `objects` has the records of the ConfigMaps
 /// and Secrets that the template may use.
@@ -40,7 +40,7 @@ fn translated(workload: &Json, objects: &[ObjectSpec]) -> Option<Settings> {
     let configs = objects.iter().filter_map(ConfigSpec::of).filter(has_data);
     let (data, state): (Vec<Object>, _) =
         (configs.filter_map(record::read).collect(), State::default());
-    let world = World::new(&data.iter().collect::<Vec<_>>(), &state);
+    let world = ObjectIndex::new(&data.iter().collect::<Vec<_>>(), &state);
     let root = Cursor::root(&own, &world.findings);
     let (task, _configs) = Pod::translate(&world, &root, ServiceMode::Global {})?;
     Some(Settings::of(&task))

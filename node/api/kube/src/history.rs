@@ -13,7 +13,7 @@ use crate::cursor::Cursor;
 use crate::fingerprint::{Fingerprint, template, template_hash};
 use crate::names::{Key, OWNER_LABEL, REVISION_ANNOTATION};
 use crate::native::Native;
-use crate::world::{WORKLOADS, World};
+use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::{drift, record};
 
 /// Size limit of the earlier templates of a workload. The newest one is always kept.
@@ -112,7 +112,7 @@ impl<'a> History<'a> {
 /// The config with the earlier templates of a workload that is applied again; `None` if there are none. `natives`
 /// is the translation of the new object.
 pub(crate) fn config(
-    before: &World<'_>,
+    before: &ObjectIndex<'_>,
     root: &Cursor<'_>,
     natives: &mut [Native],
 ) -> Option<Native> {

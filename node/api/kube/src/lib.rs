@@ -21,6 +21,7 @@ mod missing;
 mod names;
 mod native;
 mod object;
+mod object_index;
 mod ownership;
 mod pod;
 mod pod_metadata;
@@ -37,7 +38,6 @@ mod tests;
 mod translate;
 mod unmanaged;
 mod workload;
-mod world;
 
 pub use finding::Finding;
 pub use fingerprint::{is_equivalent, set_template};

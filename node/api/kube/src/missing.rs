@@ -10,8 +10,8 @@ use crate::cursor::Cursor;
 use crate::finding::MISSING;
 use crate::names::{DEFAULT, RECORD_LABEL};
 use crate::object::{self, Object};
+use crate::object_index::ObjectIndex;
 use crate::state::State;
-use crate::world::World;
 use crate::{record, workload};
 
 /// What a recorded workload lacks, like `needs ConfigMap/settings`. `objects` are those of [`State`].
@@ -23,7 +23,7 @@ pub fn missing(recorded: &Json, objects: &[ObjectSpec]) -> BTreeSet<String> {
     let configs = objects.iter().filter_map(ConfigSpec::of).filter(may_be_needed);
     let (others, state): (Vec<Object>, _) =
         (configs.filter_map(record::read).collect(), State::default());
-    let world = World::new(&others.iter().collect::<Vec<_>>(), &state);
+    let world = ObjectIndex::new(&others.iter().collect::<Vec<_>>(), &state);
     for own in &object::read("", &recorded.to_string(), DEFAULT).unwrap_or_default() {
         workload::service(&world, &Cursor::root(own, &world.findings));
     }

@@ -9,8 +9,8 @@ use swarm_model::network::NetworkSpec;
 use crate::cursor::Cursor;
 use crate::names::{Key, NETWORK, OWNER_LABEL, WAITING_LABEL, valid_name};
 use crate::native::Native;
+use crate::object_index::WORKLOADS;
 use crate::state::{Changes, Request, State};
-use crate::world::WORKLOADS;
 
 /// The label of the objects that `swarm apply --set` has created.
 const SET_LABEL: &str = "swarm.set";

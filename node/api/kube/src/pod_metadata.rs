@@ -12,8 +12,8 @@ use swarm_model::name::Name;
 
 use crate::cursor::Cursor;
 use crate::names::{Key, OWNER_LABEL, POD_METADATA_PREFIX, RECORD_LABEL};
+use crate::object_index::ObjectIndex;
 use crate::selector::{has_all, selects};
-use crate::world::World;
 use crate::{record, scaling};
 
 type Labels = BTreeMap<String, String>;
@@ -73,7 +73,7 @@ pub(crate) fn tells_apart(root: &Cursor<'_>, one: &Labels, other: &Labels) -> bo
 }
 
 /// Warns about each label in the selector of a Service that was added to a single pod.
-pub(crate) fn check_selector(world: &World<'_>, selector: &Cursor<'_>) {
+pub(crate) fn check_selector(world: &ObjectIndex<'_>, selector: &Cursor<'_>) {
     let is_here = |config: &&ConfigSpec| {
         let owner = || config.labels.get(OWNER_LABEL)?.split('/').nth(1);
         config.name.as_str().starts_with(POD_METADATA_PREFIX)

@@ -6,8 +6,8 @@ use swarm_model::share::Share;
 use swarm_model::update::Order;
 
 use crate::cursor::Cursor;
+use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels};
 use crate::selector::selects;
-use crate::world::{WORKLOADS, World, pod_labels};
 
 pub(crate) const AUTOSCALER: &str = "HorizontalPodAutoscaler";
 pub(crate) const BUDGET: &str = "PodDisruptionBudget";
@@ -22,7 +22,7 @@ fn is_for(rule: &Cursor<'_>, workload: &Cursor<'_>) -> bool {
 }
 
 /// The spec of the only autoscaler or budget of a workload.
-fn only<'a>(world: &'a World<'_>, kind: &str, workload: &Cursor<'_>) -> Option<Cursor<'a>> {
+fn only<'a>(world: &'a ObjectIndex<'_>, kind: &str, workload: &Cursor<'_>) -> Option<Cursor<'a>> {
     let mut rules = world.all(&[kind], &workload.key().namespace);
     rules.retain(|rule| is_for(rule, workload));
     if let [first, second, ..] = &rules[..] {
@@ -32,7 +32,7 @@ fn only<'a>(world: &'a World<'_>, kind: &str, workload: &Cursor<'_>) -> Option<C
 }
 
 /// Checks an autoscaler or a budget, even if its workload does not exist yet.
-pub(crate) fn check(world: &World<'_>, root: &Cursor<'_>) {
+pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
     let mut workloads = world.all(&WORKLOADS, &root.key().namespace);
     workloads.retain(|workload| is_for(root, workload));
     let spec = root.get("spec");
@@ -73,7 +73,7 @@ fn target(spec: &Cursor<'_>) -> u32 {
 }
 
 /// Adds the autoscaler of a workload to its service.
-pub(crate) fn autoscale(world: &World<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
+pub(crate) fn autoscale(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
     let Some(spec) = only(world, AUTOSCALER, root) else { return };
     // As in Kubernetes, a workload without replicas is not scaled.
     let ServiceMode::Replicated { replicas: replicas @ 1.. } = &mut service.mode else { return };
@@ -89,7 +89,7 @@ pub(crate) fn autoscale(world: &World<'_>, root: &Cursor<'_>, service: &mut Serv
 }
 
 /// Adds the disruption budget of a workload to its service.
-pub(crate) fn budget(world: &World<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
+pub(crate) fn budget(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
     let Some(spec) = only(world, BUDGET, root) else { return };
     let replicas = match (service.autoscale, service.mode) {
         (Some(autoscale), _) => autoscale.min,
@@ -118,6 +118,6 @@ pub(crate) fn budget(world: &World<'_>, root: &Cursor<'_>, service: &mut Service
 }
 
 /// Whether a workload has an autoscaler.
-pub(crate) fn is_scaled(world: &World<'_>, root: &Cursor<'_>) -> bool {
+pub(crate) fn is_scaled(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> bool {
     only(world, AUTOSCALER, root).is_some()
 }

@@ -12,10 +12,10 @@ use crate::cursor::Cursor;
 use crate::fingerprint::{self, Fingerprint};
 use crate::names::{NAMESPACE_LABEL, NETWORK, hash, port_label};
 use crate::native::{Native, labels};
+use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels, template};
 use crate::pod::{named_port, protocol};
 use crate::pod_metadata;
 use crate::selector::has_all;
-use crate::world::{WORKLOADS, World, pod_labels, template};
 
 /// The range from which node ports are allocated.
 const NODE_PORTS: Range<u16> = 30000..32768;
@@ -28,7 +28,7 @@ const HASH_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"]
 
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
 pub(crate) fn balancer(
-    world: &World<'_>,
+    world: &ObjectIndex<'_>,
     root: &Cursor<'_>,
     chosen: &mut BTreeSet<u16>,
 ) -> Vec<Native> {
@@ -87,7 +87,7 @@ pub(crate) fn balancer(
 
 /// The selector of a Service's balancer, and the specs of the pods that it routes to.
 fn members<'a>(
-    world: &'a World<'_>,
+    world: &'a ObjectIndex<'_>,
     spec: &Cursor<'_>,
 ) -> (BTreeMap<String, String>, Vec<Cursor<'a>>) {
     let selector = spec.get("selector");
@@ -137,7 +137,7 @@ fn number(pod: &Cursor<'_>, name: &str) -> Option<u16> {
 }
 
 /// The specs of the pods that a Service selects.
-fn selected<'a>(world: &'a World<'_>, selector: &Cursor<'_>) -> Vec<Cursor<'a>> {
+fn selected<'a>(world: &'a ObjectIndex<'_>, selector: &Cursor<'_>) -> Vec<Cursor<'a>> {
     let is_per_pod = |name: &str| name.ends_with("io/pod-name") || name.ends_with("io/pod-index");
     for (_, label) in selector.fields().iter().filter(|(name, _)| is_per_pod(name)) {
         label.refuse("not supported: use the pod's name below a headless Service");
@@ -197,7 +197,7 @@ fn balance(spec: &Cursor<'_>) -> Balance {
 
 /// Keeps the node port of an existing Service, or allocates a free one from a hash of the Service's name.
 fn node_port(
-    world: &World<'_>,
+    world: &ObjectIndex<'_>,
     root: &Cursor<'_>,
     port: (Protocol, u16),
     chosen: &mut BTreeSet<u16>,

@@ -15,9 +15,9 @@ use crate::finding::{Finding, MISSING};
 use crate::names::{Key, WAITING_LABEL};
 use crate::native::Native;
 use crate::object::Object;
+use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::ownership::Ownership;
 use crate::state::{Changes, Request, State};
-use crate::world::{WORKLOADS, World};
 use crate::{
     check, claim, data, dependents, history, holds, immutable, record, scaling, service, workload,
 };
@@ -42,9 +42,9 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     let mut ownership = Ownership::new(request, state);
     let records = state.objects.iter().filter_map(ConfigSpec::of);
     let stored: Vec<Object> = records.filter_map(record::read).collect();
-    let before = World::new(&stored.iter().collect::<Vec<_>>(), state);
+    let before = ObjectIndex::new(&stored.iter().collect::<Vec<_>>(), state);
     let (old, given) = (natives(&before), checked(request, &before));
-    let after = World::new(&staying(&before, &given, &ownership), state);
+    let after = ObjectIndex::new(&staying(&before, &given, &ownership), state);
     let new = natives(&after);
     let waiting = |it: &Finding| it.is_about_missing().then(|| it.object.clone());
     let waiting: BTreeSet<String> = after.findings.borrow().iter().filter_map(waiting).collect();
@@ -109,7 +109,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
 /// The objects that exist after the request. Each change of an immutable field is added to the findings of
 /// `before`.
 fn staying<'a>(
-    before: &World<'a>,
+    before: &ObjectIndex<'a>,
     given: &BTreeMap<&Key, &'a Object>,
     ownership: &Ownership<'_>,
 ) -> Vec<&'a Object> {
@@ -145,7 +145,7 @@ fn is_created_paused(root: &Cursor<'_>, live: Option<&ServiceSpec>) -> bool {
 }
 
 /// The objects to apply whose kinds are supported. Reports the errors of all objects to `world`.
-fn checked<'a>(request: &'a Request, world: &World<'_>) -> BTreeMap<&'a Key, &'a Object> {
+fn checked<'a>(request: &'a Request, world: &ObjectIndex<'_>) -> BTreeMap<&'a Key, &'a Object> {
     let mut given: BTreeMap<&Key, &Object> = BTreeMap::new();
     for object in &request.objects {
         let root = Cursor::root(object, &world.findings);
@@ -168,7 +168,7 @@ fn checked<'a>(request: &'a Request, world: &World<'_>) -> BTreeMap<&'a Key, &'a
 }
 
 /// The native objects for each Kubernetes object.
-fn natives<'a>(world: &World<'a>) -> Made<'a> {
+fn natives<'a>(world: &ObjectIndex<'a>) -> Made<'a> {
     let mut node_ports = BTreeSet::new();
     let mut made = Made::new();
     for (key, object) in &world.objects {

@@ -7,13 +7,13 @@ use swarm_model::service::{Priority, ServiceMode, ServiceSpec};
 use crate::cursor::Cursor;
 use crate::fingerprint::Fingerprint;
 use crate::native::{Native, labels};
+use crate::object_index::{ObjectIndex, pod_labels, template};
 use crate::pod::Pod;
 use crate::selector::{has_all, selects};
-use crate::world::{World, pod_labels, template};
 use crate::{bare_pod, holds, record, scaling, strategy};
 
 /// The configs that a workload needs, followed by its service.
-pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
+pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> {
     let (spec, pods) = (root.get("spec"), template(root).get("spec"));
     let kind = root.key().kind.as_str();
     let restart = pods.get("restartPolicy");
@@ -71,7 +71,7 @@ pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
 }
 
 /// The number of replicas. If the object has none, an existing service keeps its current number.
-fn replicas(world: &World<'_>, root: &Cursor<'_>) -> u32 {
+fn replicas(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> u32 {
     let live = match world.live(root.key()).map(|service| service.mode) {
         Some(ServiceMode::Replicated { replicas }) => replicas,
         _ => 1,

@@ -7,7 +7,7 @@ use swarm_kube::{Object, has_namespace, schema};
 use crate::field_managers::{self, Manager};
 use crate::reply::Error;
 use crate::resource::Target;
-use crate::{echo, fields, patch, protobuf, secret, show, versions};
+use crate::{fields, noop_update, patch, protobuf, secret, show, versions};
 
 /// Maximum length of the name of a field manager, as in Kubernetes.
 const MANAGER_MAX: usize = 128;
@@ -157,7 +157,7 @@ impl Edit {
             }
         }
         if let Some(old) = old.filter(|_| applies) {
-            echo::remove_defaults(&mut new, old);
+            noop_update::remove_defaults(&mut new, old);
         }
         let old = old.map(|it| versions::stored(it.declared.clone())).unwrap_or_default();
         let Verb::Apply { force } = self.verb else {

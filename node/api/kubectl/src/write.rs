@@ -15,7 +15,9 @@ use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::show::Pod;
 use crate::snapshot::{Record, Snapshot};
-use crate::{claim_deletion, echo, generated_name, pod_change, protobuf, secret, show, versions};
+use crate::{
+    claim_deletion, generated_name, noop_update, pod_change, protobuf, secret, show, versions,
+};
 
 /// How many times a change is computed if other users change the cluster at the same time.
 const TRIES: usize = 8;
@@ -164,7 +166,7 @@ async fn change(
     let new = edit.result(target, old.as_ref())?;
     let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
     let mut changes = translate(target, vec![object.clone()], false, &snapshot)?;
-    if is_settled && old.as_ref().is_some_and(|old| echo::is_echo(&new, old)) {
+    if is_settled && old.as_ref().is_some_and(|old| noop_update::is_echo(&new, old)) {
         // The translation would revert the native changes that the object does not show.
         changes.keep_record_of(&object);
     }

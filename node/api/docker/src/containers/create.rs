@@ -12,7 +12,7 @@ use swarm_runtime::Borrowed;
 
 use super::request::{Endpoint, Request};
 use super::sharing::{self, is_mounted};
-use super::{chosen, ignored, links, reworded, template};
+use super::{ignored, links, reworded, static_addresses, template};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
@@ -151,7 +151,7 @@ pub(super) fn network_reference(
             aliases.push(alias);
         }
     }
-    let address = chosen::address(object, &endpoint.chosen, warnings)?;
+    let address = static_addresses::address(object, &endpoint.chosen, warnings)?;
     Ok(NetworkReference { network, name, aliases, address })
 }
 
@@ -177,7 +177,7 @@ async fn connect(
     let standalone = container.standalone.get_or_insert_default();
     let macs = endpoints.values().map(|it| &it.mac_address).chain([&request.mac_address]);
     for mac in macs {
-        chosen::set_mac(standalone, mac)?;
+        static_addresses::set_mac(standalone, mac)?;
     }
     if container.network.is_some() {
         let chooses = |it: &Endpoint| !it.chosen.ipv4.is_empty() || !it.chosen.ipv6.is_empty();
@@ -196,7 +196,10 @@ async fn connect(
         let network = networks::find_object(node, network).await?;
         let member = network_reference(&network, endpoint, warnings)?;
         if network.ipv6_subnet.is_some() && standalone.annotations.remove(MAC_ADDRESS).is_some() {
-            warnings.push(format!("the MAC address has no effect: {}", chosen::MAC_WITH_IPV6));
+            warnings.push(format!(
+                "the MAC address has no effect: {}",
+                static_addresses::MAC_WITH_IPV6
+            ));
         }
         match joined.iter_mut().find(|known| known.network == member.network) {
             Some(known) => *known = member,

@@ -4,7 +4,6 @@
 //! `details` translate back, for lists and for `inspect`.
 
 pub(crate) mod archive;
-mod chosen;
 pub(crate) mod create;
 mod details;
 mod host;
@@ -16,6 +15,7 @@ pub(crate) mod list;
 mod options;
 mod request;
 mod sharing;
+mod static_addresses;
 pub(crate) mod streams;
 pub(crate) mod summary;
 mod template;

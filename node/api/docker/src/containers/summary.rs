@@ -131,7 +131,7 @@ pub(super) fn with_addresses(entry: &ContainerEntry, ports: &[Port]) -> Vec<(Por
 
 /// The MAC address of a container; empty unless a user has chosen it.
 pub(super) fn mac_address(entry: &ContainerEntry) -> &str {
-    entry.task_template.standalone().and_then(super::chosen::mac).unwrap_or_default()
+    entry.task_template.standalone().and_then(super::static_addresses::mac).unwrap_or_default()
 }
 
 /// The container's networks by name.

@@ -11,7 +11,7 @@ use swarm_node::api::types::{ServiceEntry, Written};
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
-use super::{chosen, create, find, host, ignored, links, options, reworded, route};
+use super::{create, find, host, ignored, links, options, reworded, route, static_addresses};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
@@ -166,15 +166,15 @@ async fn choose_mac(node: &Node, draft: &mut Draft, wanted: &Endpoint) -> Result
         return Ok(());
     };
     let standalone = container.standalone.get_or_insert_default();
-    if chosen::set_mac(standalone, &wanted.mac_address)? && draft.is_active {
+    if static_addresses::set_mac(standalone, &wanted.mac_address)? && draft.is_active {
         return Err(Error::conflict("a running container keeps its MAC address: stop it first"));
     }
-    if chosen::mac(standalone).is_some() {
+    if static_addresses::mac(standalone).is_some() {
         let all: Vec<Object> = node.get("/v1/networks", &[]).await?;
         let joined = &container.program.networks;
         let is_joined = |it: &Object| joined.iter().any(|own| own.network.to_string() == it.id);
         if all.iter().any(|it| it.ipv6_subnet.is_some() && is_joined(it)) {
-            let reason = chosen::MAC_WITH_IPV6;
+            let reason = static_addresses::MAC_WITH_IPV6;
             return Err(Error::conflict(format!(
                 "the container chooses its MAC address, but {reason}"
             )));

@@ -6,8 +6,8 @@ use swarm_model::template::literal;
 use super::draft::Pod;
 use super::resources::amount;
 use crate::cursor::Cursor;
+use crate::object_index::{pod_labels, template};
 use crate::quantity;
-use crate::world::{pod_labels, template};
 
 impl<'a> Pod<'a> {
     /// The value of the `fieldRef` or `resourceFieldRef` in `from`: a template, or the text of a file.

@@ -9,11 +9,11 @@ use crate::cursor::Cursor;
 use crate::data::Content;
 use crate::names::{OWNER_LABEL, pod_name};
 use crate::native::Native;
-use crate::world::{World, template};
+use crate::object_index::{ObjectIndex, template};
 
 /// A pod template that is being translated into a task template.
 pub(crate) struct Pod<'a> {
-    pub(super) world: &'a World<'a>,
+    pub(super) world: &'a ObjectIndex<'a>,
     /// Its workload.
     pub(super) root: Cursor<'a>,
     pub(super) spec: Cursor<'a>,
@@ -27,7 +27,7 @@ pub(crate) struct Pod<'a> {
 }
 
 impl<'a> Pod<'a> {
-    pub(super) fn new(world: &'a World<'a>, root: &Cursor<'a>, mode: ServiceMode) -> Self {
+    pub(super) fn new(world: &'a ObjectIndex<'a>, root: &Cursor<'a>, mode: ServiceMode) -> Self {
         let (root, spec) = (root.clone(), template(root).get("spec"));
         let (program, configs, volume_affinities) = Default::default();
         Self { world, root, spec, mode, program, configs, volume_affinities }

@@ -25,7 +25,7 @@ use swarm_model::task_template::TaskTemplate;
 use crate::cursor::Cursor;
 use crate::names::{NAMESPACE_LABEL, hash};
 use crate::native::Native;
-use crate::world::{World, pod_labels, template};
+use crate::object_index::{ObjectIndex, pod_labels, template};
 
 /// A container label whose value changes whenever the pod's annotations change.
 pub(crate) const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
@@ -33,7 +33,7 @@ pub(crate) const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
 impl<'a> Pod<'a> {
     /// The task of the workload at `root`, and the configs that it needs; `None` if it has no containers.
     pub(crate) fn translate(
-        world: &'a World<'a>,
+        world: &'a ObjectIndex<'a>,
         root: &Cursor<'a>,
         mode: ServiceMode,
     ) -> Option<(TaskTemplate, Vec<Native>)> {

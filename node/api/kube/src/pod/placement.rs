@@ -4,8 +4,8 @@ use swarm_model::placement::Placement;
 
 use super::draft::Pod;
 use crate::cursor::Cursor;
+use crate::object_index::pod_labels;
 use crate::selector::selects;
-use crate::world::pod_labels;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const ROLE: &str = "node.role";

@@ -14,13 +14,13 @@ pub(crate) struct Index {
 /// The fields that services, tasks and nodes have in common.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Stamp {
+pub(crate) struct ObjectMeta {
     version: Index,
     created_at: Timestamp,
     updated_at: Timestamp,
 }
 
-impl From<Meta> for Stamp {
+impl From<Meta> for ObjectMeta {
     fn from(Meta { version, created_at, updated_at }: Meta) -> Self {
         Self { version: Index { index: version.0 }, created_at, updated_at }
     }

@@ -24,13 +24,13 @@ pub(crate) const WORKLOADS: [&str; 8] = [
 ];
 
 /// The objects by key, the state of the cluster, and the findings so far.
-pub(crate) struct World<'a> {
+pub(crate) struct ObjectIndex<'a> {
     pub(crate) objects: BTreeMap<&'a Key, &'a Object>,
     pub(crate) state: &'a State,
     pub(crate) findings: RefCell<Vec<Finding>>,
 }
 
-impl<'a> World<'a> {
+impl<'a> ObjectIndex<'a> {
     /// If several objects have the same key, the last one wins.
     pub(crate) fn new(objects: &[&'a Object], state: &'a State) -> Self {
         let objects = objects.iter().map(|object| (&object.key, *object)).collect();

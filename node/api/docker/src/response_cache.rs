@@ -45,7 +45,7 @@ struct Key {
 
 /// The answers for one view.
 #[derive(Debug, Default)]
-struct Answers {
+struct ResponseCache {
     /// The revision would not do: without a quorum, a view also has what gossip says about nodes.
     view: Weak<View>,
     bodies: Vec<(Key, Bytes)>,
@@ -53,7 +53,7 @@ struct Answers {
     expires: bool,
 }
 
-impl Answers {
+impl ResponseCache {
     fn is_of(&self, view: &Arc<View>) -> bool {
         self.view.as_ptr() == Arc::as_ptr(view)
     }
@@ -75,7 +75,7 @@ impl Answers {
     }
 }
 
-fn lock(answers: &Mutex<Answers>) -> MutexGuard<'_, Answers> {
+fn lock(answers: &Mutex<ResponseCache>) -> MutexGuard<'_, ResponseCache> {
     answers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn reuse<T: Serialize>(
     volatile: Volatile,
     translate: impl FnOnce() -> Result<T, Error>,
 ) -> Result<Reply, Error> {
-    let shared: Arc<Mutex<Answers>> = call.node.0.replica().cache();
+    let shared: Arc<Mutex<ResponseCache>> = call.node.0.replica().cache();
     let key = Key { path: call.path.clone(), query: call.query.clone(), volatile };
     let ok = |body| Ok(reply::with_body(StatusCode::OK, "application/json", body));
     if let Some(body) = lock(&shared).find(view, &key) {
@@ -106,7 +106,7 @@ pub(crate) fn reuse<T: Serialize>(
     if !expires {
         call.node.0.spawn("answers of docker", async move {
             tokio::time::sleep(LINGER).await;
-            *lock(&shared) = Answers::default();
+            *lock(&shared) = ResponseCache::default();
         });
     }
     ok(body)
@@ -124,7 +124,8 @@ mod tests {
     #[test]
     fn an_answer_is_reused_only_if_nothing_differs() {
         use ManagerStatus::{Leader, Unreachable};
-        let (mut answers, view, body) = (Answers::default(), Arc::default(), Bytes::from("[]"));
+        let (mut answers, view, body) =
+            (ResponseCache::default(), Arc::default(), Bytes::from("[]"));
         let asked = || key("nodes", "", Leader);
         answers.keep(&view, asked(), &body);
         assert_eq!(answers.find(&view, &asked()), Some(body.clone()));
@@ -142,7 +143,7 @@ mod tests {
     #[test]
     fn the_number_and_the_size_of_answers_are_limited() {
         for (size, kept) in [(1, ANSWERS_MAX), (BYTES_MAX / 2, 2), (BYTES_MAX + 1, 0)] {
-            let (mut answers, view) = (Answers::default(), Arc::default());
+            let (mut answers, view) = (ResponseCache::default(), Arc::default());
             let body = Bytes::from(vec![0; size]);
             for number in 0..=ANSWERS_MAX {
                 answers.keep(&view, key(&number.to_string(), "", ManagerStatus::Leader), &body);
