@@ -9,7 +9,7 @@ use swarm_file::RESERVE_BYTES;
 use crate::contents::stacked;
 use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
-use crate::registry::{Confirmed, Credentials, Registries, RegistrySettings};
+use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
 use crate::store::{Blobs, Layer, Layers, Lease, Leases, Names};
 use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
 
@@ -43,7 +43,7 @@ struct Inner {
     dir: PathBuf,
     settings: Settings,
     registries: Registries,
-    confirmed: Confirmed,
+    confirmed: KnownManifests,
     arrivals: Arrivals,
     blobs: Blobs,
     layers: Layers,
@@ -113,7 +113,7 @@ impl Images {
             dir,
             settings,
             registries,
-            confirmed: Confirmed::default(),
+            confirmed: KnownManifests::default(),
             arrivals,
             blobs,
             layers,
@@ -139,7 +139,7 @@ impl Images {
         &self.0.registries
     }
 
-    pub(crate) fn confirmed(&self) -> &Confirmed {
+    pub(crate) fn confirmed(&self) -> &KnownManifests {
         &self.0.confirmed
     }
 

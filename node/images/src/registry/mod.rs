@@ -2,12 +2,12 @@
 
 mod address;
 mod challenge;
-mod confirmed;
 mod credentials;
 mod download;
 mod exchange;
 mod fetch;
 mod helper;
+mod known_manifests;
 #[cfg(test)]
 mod login_tests;
 mod mirrors;
@@ -28,9 +28,9 @@ use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 
 use address::Address;
-pub(crate) use confirmed::Confirmed;
 pub use credentials::{Credentials, Login};
 pub(crate) use exchange::Body;
+pub(crate) use known_manifests::KnownManifests;
 pub use mirrors::Mirrors;
 pub use proxy::Proxies;
 pub(crate) use session::Session;

@@ -11,9 +11,9 @@ use crate::Digest;
 
 /// The digests of the manifests and indexes that a registry or a mirror has sent.
 #[derive(Debug, Default)]
-pub(crate) struct Confirmed(Mutex<BTreeSet<Digest>>);
+pub(crate) struct KnownManifests(Mutex<BTreeSet<Digest>>);
 
-impl Confirmed {
+impl KnownManifests {
     fn all(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
