@@ -13,8 +13,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWrite};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::client::{Client, Session, lost};
+use crate::commands::exit_signals::ExitSignals;
 use crate::commands::only_task;
-use crate::commands::quit::Quit;
 use crate::exit::{Exit, Failure};
 use crate::output;
 use crate::output::terminal::{self, RawTerminal};
@@ -70,7 +70,7 @@ impl Exec {
         }
         let session = only_task::open_session(client, &self.task, "exec", &self.spec()?).await?;
         let failed = |error: io::Error| Failure::failed(format!("the terminal: {error}"));
-        let mut quit = Quit::new().map_err(failed)?;
+        let mut quit = ExitSignals::new().map_err(failed)?;
         // The terminal is restored before any message is printed.
         let raw = match self.tty && self.interactive {
             true => RawTerminal::take().map_err(failed)?,

@@ -344,7 +344,7 @@ fn secure(spec: &mut ContainerSpec, option: &str) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::service::adding::Adding;
+    use crate::commands::service::add_suffix::AddSuffix;
     use crate::output;
     use clap::Parser as _;
 
@@ -353,7 +353,7 @@ mod tests {
         #[command(flatten)]
         options: ContainerOptions,
         #[command(flatten)]
-        added: Adding<ContainerLists>,
+        added: AddSuffix<ContainerLists>,
         #[command(flatten)]
         removed: RemovedFromContainer,
     }

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::outline::brief;
 use super::path;
+use super::pretty::brief;
 use crate::client::Client;
 use crate::commands::inspect_all;
 use crate::exit::Failure;

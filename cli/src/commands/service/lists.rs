@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use crate::commands::absent::absent;
+use crate::commands::removal_warnings::absent;
 use crate::output;
 
 /// Removes the items in `removed`. Prints a warning for each item that is not there; `kind` is the word for an

@@ -1,6 +1,6 @@
 //! `swarm service`: manages services.
 
-mod adding;
+mod add_suffix;
 mod autoscale_options;
 mod container_options;
 pub(crate) mod create;
@@ -20,8 +20,8 @@ mod log_tail;
 mod logs;
 mod ls;
 mod options;
-mod outline;
 mod pause;
+mod pretty;
 mod probe_options;
 mod promote;
 mod ps;

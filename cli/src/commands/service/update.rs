@@ -6,7 +6,7 @@ use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::update::{UpdatePhase, UpdateState};
 use swarm_node::api::types::{ServiceEntry, Written};
 
-use super::adding::Adding;
+use super::add_suffix::AddSuffix;
 use super::autoscale_options::fits;
 use super::container_options::container;
 use super::list_options::{Lists, Removed};
@@ -66,7 +66,7 @@ pub(crate) struct ChangeOptions {
     #[command(flatten)]
     options: SpecOptions,
     #[command(flatten)]
-    added: Adding<Lists>,
+    added: AddSuffix<Lists>,
     #[command(flatten)]
     removed: Removed,
     /// New program and arguments, after --

@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 use tokio::fs::File;
 use tokio::io::AsyncWrite;
 
-use crate::commands::quit::Quit;
+use crate::commands::exit_signals::ExitSignals;
 use crate::exit::{Exit, Failure};
 
 /// Maximum number of links in a path, as in the kernel.
@@ -60,7 +60,7 @@ pub(crate) async fn write(
         }
         Some(Place::Beside(path)) => path,
     };
-    let mut quit = Quit::new().map_err(failed)?;
+    let mut quit = ExitSignals::new().map_err(failed)?;
     let beside = NamedTempFile::new_in(above(&path)).map_err(failed)?;
     let mut archive = File::from_std(beside.reopen().map_err(failed)?);
     tokio::select! {

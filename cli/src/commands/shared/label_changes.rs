@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use swarm_options::key_value;
 
-use super::absent::absent;
+use super::removal_warnings::absent;
 
 /// Options that change labels. Labels are removed first, then set.
 #[derive(Debug, Clone, Default, Args)]

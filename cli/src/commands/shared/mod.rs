@@ -1,7 +1,7 @@
 //! Options, waits and answers that several commands share.
 
-pub(crate) mod absent;
 pub(crate) mod archive_file;
+pub(crate) mod exit_signals;
 pub(crate) mod guard;
 pub(crate) mod label_changes;
 pub(crate) mod last_line;
@@ -9,6 +9,6 @@ pub(crate) mod node_options;
 pub(crate) mod only_task;
 pub(crate) mod progress_watch;
 pub(crate) mod query;
-pub(crate) mod quit;
+pub(crate) mod removal_warnings;
 pub(crate) mod tasks;
 pub(crate) mod text_file;

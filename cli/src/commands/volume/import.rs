@@ -12,8 +12,8 @@ use swarm_runtime::chunk::Ended;
 use super::copy;
 use super::ls::Entry;
 use crate::client::{Client, Session, Source};
+use crate::commands::exit_signals::ExitSignals;
 use crate::commands::object;
-use crate::commands::quit::Quit;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, line};
 
@@ -43,7 +43,7 @@ impl Import {
     /// these cases, nothing from the archive is left on the node.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let input = Source::open(&self.file).await?;
-        let mut quit = Quit::new()?;
+        let mut quit = ExitSignals::new()?;
         let (volume, is_new) = match self.find(client).await? {
             Some(id) => (id, false),
             None => (self.declare(client).await?, true),

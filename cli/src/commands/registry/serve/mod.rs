@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use self::routes::Registry;
 use crate::client::Client;
-use crate::commands::quit::Quit;
+use crate::commands::exit_signals::ExitSignals;
 use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::output::{line, note};
@@ -87,7 +87,7 @@ impl Serve {
         client.get::<Vec<ImageEntry>>("/v1/images", &[]).await?;
         let unbound = |error| Failure::failed(format!("cannot listen on {listen}: {error}"));
         let (listener, mut quit) =
-            (TcpListener::bind(listen).await.map_err(unbound)?, Quit::new()?);
+            (TcpListener::bind(listen).await.map_err(unbound)?, ExitSignals::new()?);
         if self.password_file.is_none() {
             note(&format!("the password is {password}"));
         }

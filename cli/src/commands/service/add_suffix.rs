@@ -6,9 +6,9 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 /// The options `T` of `service create` under their names in `service update`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Adding<T>(pub(super) T);
+pub(super) struct AddSuffix<T>(pub(super) T);
 
-impl<T: Args> Args for Adding<T> {
+impl<T: Args> Args for AddSuffix<T> {
     fn augment_args(command: Command) -> Command {
         let all = T::augment_args(Command::new("create"));
         let names = all.get_arguments().map(Arg::get_id);
@@ -20,7 +20,7 @@ impl<T: Args> Args for Adding<T> {
     }
 }
 
-impl<T: FromArgMatches> FromArgMatches for Adding<T> {
+impl<T: FromArgMatches> FromArgMatches for AddSuffix<T> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         T::from_arg_matches(matches).map(Self)
     }

@@ -7,9 +7,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Waits for these signals. Once this value has been created, the signals no longer terminate the process.
 #[derive(Debug)]
-pub(crate) struct Quit(Vec<(u8, Signal)>);
+pub(crate) struct ExitSignals(Vec<(u8, Signal)>);
 
-impl Quit {
+impl ExitSignals {
     /// Begins to watch for signals from the terminal (Ctrl-C) and from other processes.
     ///
     /// # Errors
