@@ -11,7 +11,7 @@ use swarm_model::fuzz::Target;
 use swarm_net::frame;
 use swarm_net::fuzz::message;
 
-use crate::outline::{Ask, Outline, OutlineAnswer};
+use crate::log_summary::{Ask, Outline, OutlineAnswer};
 use crate::payload;
 use crate::types::{
     AppendRequest, AppendResult, Encoded, Entry, Id, LogId, Membership, Payload, SnapshotMeta,

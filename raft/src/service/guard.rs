@@ -12,7 +12,7 @@ use swarm_model::view::View;
 use swarm_state::mistake::{Mistake, planted};
 use tokio::sync::{Notify, watch};
 
-use crate::outline::{Records, Relation};
+use crate::log_summary::{Records, Relation};
 use crate::types::{AppendRequest, LogId};
 
 /// Compares incoming data with this replica. Clones share it.

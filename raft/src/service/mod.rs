@@ -23,8 +23,8 @@ use tokio::sync::RwLock;
 
 use crate::contact::Contact;
 use crate::gate::Gate;
+use crate::log_summary::Records;
 use crate::machine::Raft;
-use crate::outline::Records;
 use crate::tail::TailServer;
 use crate::types::AppendRequest;
 use crate::wire::{
