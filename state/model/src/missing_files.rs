@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::declared::texts;
 use crate::kind::Kind;
+use crate::normalization::texts;
 use crate::service::ServiceSpec;
 use crate::template::written;
 

@@ -26,7 +26,6 @@ use super::*;
 
 mod authority;
 mod capacity;
-mod chosen;
 mod dependencies;
 mod edits;
 mod event_details;
@@ -42,6 +41,7 @@ mod runs;
 mod scaling;
 mod sealing;
 mod standalone;
+mod static_addresses;
 mod updates;
 mod volumes;
 

@@ -6,7 +6,6 @@
 
 mod agent_secrets;
 mod agent_tasks;
-mod aside;
 mod codec;
 pub mod disk;
 mod error;
@@ -18,6 +17,7 @@ mod meta;
 mod migrate;
 mod poison;
 mod position;
+mod quarantine;
 mod record;
 mod rollback_counter;
 mod segment;

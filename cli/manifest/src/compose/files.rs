@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_model::declared::FILE_MODE;
 use swarm_model::id::ObjectId;
+use swarm_model::normalization::FILE_MODE;
 use swarm_model::runtime::{ConfigReference, SecretReference};
 
 use super::diagnostic::{Fault, Notes};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, Args};
 use swarm_manifest::{duration, quantity};
-use swarm_model::declared::check_hostname;
+use swarm_model::normalization::check_hostname;
 use swarm_model::restart::{Reschedule, RestartCondition};
 use swarm_model::runtime::{Namespace, Signal};
 use swarm_model::task_template::{OnChange, TaskTemplate};

@@ -3,7 +3,7 @@
 use std::io;
 
 use serde::{Deserialize, Serialize};
-use swarm_model::declared::TASK_HOSTNAME_MAX;
+use swarm_model::normalization::TASK_HOSTNAME_MAX;
 use swarm_model::runtime::Namespace;
 use swarm_model::units::Timestamp;
 
