@@ -41,7 +41,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "greedy-tasks",
         injects: "limited tasks that use as much CPU, memory, pids and log space as they can; 60 s",
         figure: "no leader change, no node reported as down, no limit exceeded",
-        needs: &[super::Need::CpuGroups],
+        needs: &[super::Requirement::CpuGroups],
         run: Run::Real(|ask| Box::pin(greedy_tasks(ask))),
     },
 ];

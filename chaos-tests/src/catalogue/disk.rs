@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::stage::PATIENCE;
 use super::verdict::invalid;
-use super::{Ask, Need, Run, Scenario, Sheet, Stage};
+use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
 use crate::real::{Cluster, Disk, Stopwatch, wait_until};
 use crate::sim::chance::Chance;
 
@@ -22,7 +22,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "sync-fails",
         injects: "EIO on the k-th sync of a thread of one manager, k = 1..50; 3 managers, strace",
         figure: "no acknowledged write lost; the daemon reports each failed sync",
-        needs: &[Need::Strace],
+        needs: &[Requirement::Strace],
         run: Run::Real(|ask| Box::pin(sync_fails(ask))),
     },
     Scenario {
@@ -30,7 +30,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "disk-full",
         injects: "the disk of a follower, of the leader, of all full, 15 s each; 3 managers, tmpfs",
         figure: "a write ≤ 30 s after there is space again",
-        needs: &[Need::SmallDisks],
+        needs: &[Requirement::SmallDisks],
         run: Run::Real(|ask| Box::pin(disk_full(ask))),
     },
     Scenario {
@@ -38,7 +38,7 @@ pub(super) const ALL: [Scenario; 3] = [
         name: "slow-sync",
         injects: "every sync of every manager takes 50 ms more, 60 s; 3 managers, strace",
         figure: "≤ 2 leader changes",
-        needs: &[Need::Strace],
+        needs: &[Requirement::Strace],
         run: Run::Real(|ask| Box::pin(slow_sync(ask))),
     },
 ];

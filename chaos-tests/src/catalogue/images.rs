@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::stage::PATIENCE;
 use super::verdict::invalid;
-use super::{Ask, Need, Run, Scenario, Sheet, Stage};
+use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
 use crate::invariants::removed_services_are_gone;
 use crate::real::{Outage, Registry, Stopwatch, Swarm, busybox, wait_until};
 use crate::sim::chance::Chance;
@@ -26,7 +26,7 @@ pub(super) const ALL: [Scenario; 2] = [
         injects: "a registry that hangs up, is silent or cuts layers while 6 tasks pull, and a \
                   daemon killed meanwhile; 3 managers",
         figure: "all tasks run ≤ 60 s after the registry works again",
-        needs: &[Need::Containers],
+        needs: &[Requirement::Containers],
         run: Run::Real(|ask| Box::pin(registry_out(ask))),
     },
     Scenario {
@@ -34,7 +34,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "mount-missing",
         injects: "6 containers whose mounted directory is missing for 10 s; 3 managers",
         figure: "all tasks run ≤ 60 s after the directory exists",
-        needs: &[Need::Containers],
+        needs: &[Requirement::Containers],
         run: Run::Real(|ask| Box::pin(mount_missing(ask))),
     },
 ];

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::stage::{PATIENCE, STEADY};
 use super::tasks::pids;
 use super::verdict::invalid;
-use super::{Ask, Need, Run, Scenario, Sheet, Stage};
+use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
 use crate::invariants::programs;
 use crate::real::{Cluster, Partition, Stopwatch, Swarm, spec, wait_until};
 use crate::sim::chance::Chance;
@@ -58,7 +58,7 @@ pub(super) const ALL: [Scenario; 7] = [
         name: "removed-while-cut",
         injects: "a manager removed while it is cut off, then the network heals",
         figure: "the removed manager stays out and changes nothing: ≤ 1 leader change",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(removed_while_cut(ask))),
     },
     Scenario {

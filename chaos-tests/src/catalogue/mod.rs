@@ -2,19 +2,19 @@
 //! treat the binary as a black box. `docs/reliability.md` explains how to run them.
 
 mod abuse;
+mod bit_flips;
 mod disk;
-mod elsewhere;
 mod finish;
-mod flips;
 mod images;
 mod members;
-mod needs;
 mod network;
 mod options;
+mod other_coverage;
 mod overlay;
 mod power;
 mod process;
 mod report;
+mod requirements;
 mod services;
 mod soak;
 mod stage;
@@ -23,10 +23,10 @@ mod time;
 mod verdict;
 mod watch;
 
-pub use elsewhere::Place;
-pub use needs::Need;
 pub use options::Ask;
+pub use other_coverage::Place;
 pub use report::{Figure, Sheet, percentile};
+pub use requirements::Requirement;
 pub use soak::soak;
 pub use stage::Stage;
 pub use verdict::{Off, Verdict, invalid, skipped};
@@ -57,7 +57,7 @@ pub struct Scenario {
     /// The target figure that the scenario must reach, in addition to passing the checks of every run.
     pub figure: &'static str,
     /// Requirements on the machine.
-    pub needs: &'static [Need],
+    pub needs: &'static [Requirement],
     /// How the scenario is run.
     pub run: Run,
 }
@@ -73,11 +73,11 @@ pub fn all() -> Vec<Scenario> {
         &tasks::ALL,
         &power::ALL,
         &disk::ALL,
-        &flips::ALL,
+        &bit_flips::ALL,
         &members::ALL,
         &time::ALL,
         &abuse::ALL,
-        &elsewhere::ALL,
+        &other_coverage::ALL,
         &images::ALL,
         &overlay::ALL,
         &services::ALL,
@@ -90,8 +90,10 @@ pub fn all() -> Vec<Scenario> {
 /// Runs a scenario.
 pub async fn run(scenario: &Scenario, ask: Ask) -> (Verdict, Option<Sheet>) {
     let result = match scenario.run {
-        Run::Elsewhere(places) => Err(skipped(format!("tested by {}", elsewhere::told(places)))),
-        Run::Real(run) => match needs::check_all(scenario.needs, &ask) {
+        Run::Elsewhere(places) => {
+            Err(skipped(format!("tested by {}", other_coverage::told(places))))
+        }
+        Run::Real(run) => match requirements::check_all(scenario.needs, &ask) {
             Ok(()) => run(ask).await,
             Err(error) => Err(error),
         },

@@ -7,7 +7,7 @@ use anyhow::Result;
 use tokio::time::sleep;
 
 use super::verdict::invalid;
-use super::{Ask, Need, Run, Scenario, Sheet, Stage, percentile};
+use super::{Ask, Requirement, Run, Scenario, Sheet, Stage, percentile};
 use crate::history::{F, Kind};
 use crate::real::{Partition, all_links};
 use crate::sim::chance::Chance;
@@ -26,7 +26,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "leader-in-minority",
         injects: "partition 2|3 of the managers with the leader in the minority, ×20",
         figure: "another leader ≤ 5 s each time",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(leader_in_minority(ask))),
     },
     Scenario {
@@ -34,7 +34,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "leader-in-majority",
         injects: "partition 2|3 of the managers with the leader in the majority, ×20",
         figure: "no leader change in 18 of 20",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(leader_in_majority(ask))),
     },
     Scenario {
@@ -42,7 +42,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "each-alone",
         injects: "each node cut off alone, one after the other",
         figure: "a write is acknowledged ≤ 5 s after each cut",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(each_alone(ask))),
     },
     Scenario {
@@ -50,7 +50,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "one-way",
         injects: "one-way links: a follower that only sends, a follower that only receives",
         figure: "terms +≤ 2 each",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(one_way(ask))),
     },
     Scenario {
@@ -58,7 +58,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "bridge",
         injects: "two followers that cannot reach each other; all other links work",
         figure: "≥ 90 % of the throughput before and after",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(bridge(ask))),
     },
     Scenario {
@@ -66,7 +66,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "ring",
         injects: "a ring of majorities: each manager reaches only its two neighbours",
         figure: "writes acknowledged in ≥ 50 % of the seconds",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(ring(ask))),
     },
     Scenario {
@@ -74,7 +74,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "flapping",
         injects: "a follower's links down every other second, 5 min",
         figure: "≤ 1 leader change a minute",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(flapping(ask))),
     },
     Scenario {
@@ -82,7 +82,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "loss",
         injects: "5, 20 and 40 % of all packets lost, 60 s each",
         figure: "99, 95, 50 % of the writes succeed; no node reported as down up to 20 %",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(loss(ask))),
     },
     Scenario {
@@ -90,7 +90,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "corruption",
         injects: "wrong bits in 1 % of all packets, 60 s",
         figure: "99 % of the writes succeed; no node reported as down",
-        needs: &[Need::Nft],
+        needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(corruption(ask))),
     },
     Scenario {
@@ -98,7 +98,7 @@ pub(super) const ALL: [Scenario; 10] = [
         name: "mtu-hole",
         injects: "packets over 1200 bytes are lost on all links, 60 s",
         figure: "a write is acknowledged ≤ 10 s after the fault begins",
-        needs: &[Need::Nft, Need::OwnNetwork],
+        needs: &[Requirement::Nft, Requirement::OwnNetwork],
         run: Run::Real(|ask| Box::pin(mtu_hole(ask))),
     },
 ];

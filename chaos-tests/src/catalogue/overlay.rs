@@ -7,7 +7,7 @@ use swarm_network::control::{Client, Request};
 use swarm_runtime::process::DATA_PLANE;
 use tokio::time::sleep;
 
-use super::{Ask, Need, Run, Scenario, Sheet};
+use super::{Ask, Requirement, Run, Scenario, Sheet};
 use crate::real::Stopwatch;
 use crate::real::site::ip;
 use crate::traffic::{self, Clients, Connection, MACHINES, PATIENCE, Shop, Tally};
@@ -23,7 +23,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-updates",
         injects: "rolling updates of a service during 100,000 requests, by its virtual address and its port",
         figure: "no request fails",
-        needs: &[Need::Networks],
+        needs: &[Requirement::Networks],
         run: Run::Real(|ask| Box::pin(updates(ask))),
     },
     Scenario {
@@ -31,7 +31,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-machine-dies",
         injects: "the machine with half of the tasks of a service dies suddenly, ×6",
         figure: "the last failed request ends ≤ 3 s later",
-        needs: &[Need::Networks],
+        needs: &[Requirement::Networks],
         run: Run::Real(|ask| Box::pin(machine_dies(ask))),
     },
     Scenario {
@@ -39,7 +39,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-no-daemons",
         injects: "two of three managers killed, then the third, 2 min each; then all start again",
         figure: "no request fails, no connection ends, names resolve",
-        needs: &[Need::Networks],
+        needs: &[Requirement::Networks],
         run: Run::Real(|ask| Box::pin(no_daemons(ask))),
     },
     Scenario {
@@ -47,7 +47,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-upgrade",
         injects: "the daemon and the data plane of each node are replaced, as by an upgrade, ×9",
         figure: "no connection ends, and each continues ≤ 5 s later",
-        needs: &[Need::Networks],
+        needs: &[Requirement::Networks],
         run: Run::Real(|ask| Box::pin(upgrade(ask))),
     },
     Scenario {
@@ -55,7 +55,7 @@ pub(super) const ALL: [Scenario; 5] = [
         name: "overlay-paths",
         injects: "a machine is disconnected, its frames are lost one way, its MTU shrinks, its address changes",
         figure: "no connection ends, and no request fails while frames are lost",
-        needs: &[Need::Networks],
+        needs: &[Requirement::Networks],
         run: Run::Real(|ask| Box::pin(paths(ask))),
     },
 ];

@@ -8,13 +8,13 @@ use anyhow::{Context as _, Result};
 use tokio::time::sleep;
 
 use super::verdict::invalid;
-use super::{Ask, Need, Run, Scenario, Sheet, Stage, percentile};
+use super::{Ask, Requirement, Run, Scenario, Sheet, Stage, percentile};
 use crate::real::{Cluster, Disk};
 use crate::sim::chance::Chance;
 
 /// Size of each node's disk.
 const DISK_MIB: u64 = 192;
-const NEEDS: &[Need] = &[Need::PowerCuts(5 * DISK_MIB)];
+const NEEDS: &[Requirement] = &[Requirement::PowerCuts(5 * DISK_MIB)];
 /// A file that is never synced. If it survives, the power was not cut.
 const UNSYNCED: &str = "never-synced";
 

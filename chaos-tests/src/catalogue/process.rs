@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use tokio::time::sleep;
 
 use super::verdict::invalid;
-use super::{Ask, Need, Run, Scenario, Sheet, Stage, percentile};
+use super::{Ask, Requirement, Run, Scenario, Sheet, Stage, percentile};
 use crate::real::{CpuLimit, Stopwatch};
 use crate::sim::chance::Chance;
 
@@ -19,7 +19,7 @@ pub(super) const ALL: [Scenario; 7] = [
         name: "starved",
         injects: "a follower and a worker at 5 % of a CPU each, 60 s",
         figure: "no other node reported as down",
-        needs: &[Need::CpuGroups],
+        needs: &[Requirement::CpuGroups],
         run: Run::Real(|ask| Box::pin(starved(ask))),
     },
     Scenario {

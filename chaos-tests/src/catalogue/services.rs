@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Ask, Need, Run, Scenario, Sheet};
+use super::{Ask, Requirement, Run, Scenario, Sheet};
 use crate::real::site::ip;
 use crate::real::wait_until;
 use crate::traffic::{MACHINES, PATIENCE, Shop, request};
@@ -21,7 +21,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "overlay-affinity",
         injects: "24 clients of a service with --balance client connect through all nodes, and tasks are added",
         figure: "each client has one task, and clients only move to new tasks",
-        needs: &[Need::Networks],
+        needs: &[Requirement::Networks],
         run: Run::Real(|_ask| Box::pin(affinity())),
     },
     Scenario {
@@ -29,7 +29,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "overlay-leftovers",
         injects: "200 services with published ports are created, reached and removed",
         figure: "no rule, route, device, address or port is left",
-        needs: &[Need::Networks, Need::Nft],
+        needs: &[Requirement::Networks, Requirement::Nft],
         run: Run::Real(|ask| Box::pin(leftovers(ask))),
     },
 ];

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use swarm_node::api::types::Written;
 use tokio::time::sleep;
 
-use super::needs::{self, Need};
+use super::requirements::{self, Requirement};
 use super::stage::{PATIENCE, STEADY, STEADY_REPLICAS};
 use super::{Ask, Sheet, Stage, percentile};
 use crate::real::{Cluster, Disk, Partition, Stopwatch, all_links, spec};
@@ -55,12 +55,12 @@ const OF_NETWORK: [Fault; 3] = [Fault::Partition, Fault::OneWay, Fault::Loss];
 pub async fn soak(ask: Ask, time: Duration) -> Result<Sheet> {
     let mut chance = Chance::new(ask.seed, "soak");
     let mut faults = PLAIN.to_vec();
-    needs::check_soak(&ask, time)?;
-    let has_power = needs::check(Need::PowerCuts(DISK_MIB * NODES as u64)).is_ok();
+    requirements::check_soak(&ask, time)?;
+    let has_power = requirements::check(Requirement::PowerCuts(DISK_MIB * NODES as u64)).is_ok();
     if has_power {
         faults.push(Fault::PowerCut);
     }
-    if needs::check(Need::Nft).is_ok() {
+    if requirements::check(Requirement::Nft).is_ok() {
         faults.extend(OF_NETWORK);
     }
     let disk = |at: &std::path::Path| match has_power {

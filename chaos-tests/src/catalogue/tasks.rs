@@ -33,7 +33,7 @@ pub(super) const ALL: [Scenario; 7] = [
         name: "udp-blocked",
         injects: "all packets between all nodes dropped, 60 s",
         figure: "no task ends",
-        needs: &[super::Need::Nft],
+        needs: &[super::Requirement::Nft],
         run: Run::Real(|ask| Box::pin(udp_blocked(ask))),
     },
     Scenario {

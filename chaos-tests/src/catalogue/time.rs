@@ -11,7 +11,7 @@ use swarm_node::clock::SystemClock;
 use tokio::time::sleep;
 
 use super::verdict::{invalid, skipped};
-use super::{Ask, Need, Run, Scenario, Sheet, Stage};
+use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
 use crate::real::{ClockLeftovers, NodeProcess, wait_until, wrong_clock};
 
 const MANAGERS: usize = 5;
@@ -25,7 +25,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "clock-days-off",
         injects: "a manager's wall clock 10 days ahead, another's 10 days behind, 60 s",
         figure: "≥ 95 % of the seconds with an acknowledged write; recovered with correct clocks",
-        needs: &[Need::FakeTime],
+        needs: &[Requirement::FakeTime],
         run: Run::Real(|ask| Box::pin(days_off(ask))),
     },
     Scenario {
@@ -33,7 +33,7 @@ pub(super) const ALL: [Scenario; 2] = [
         name: "clock-jumps",
         injects: "three managers' wall clocks jump by ±5 min every 5 s, 60 s",
         figure: "no leader change, no node reported as down",
-        needs: &[Need::FakeTime],
+        needs: &[Requirement::FakeTime],
         run: Run::Real(|ask| Box::pin(jumps(ask))),
     },
 ];

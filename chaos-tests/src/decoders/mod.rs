@@ -9,7 +9,7 @@ pub mod corpus;
 pub mod meter;
 mod mutate;
 mod run;
-mod whole;
+mod state_machine;
 
 pub use run::{Finding, Report, STACK, feed, run};
 
@@ -27,7 +27,7 @@ pub fn targets() -> Vec<Target> {
         swarm_node::fuzz::TARGETS,
         swarm_manifest::fuzz::TARGETS,
         swarm_options::fuzz::TARGETS,
-        whole::TARGETS,
+        state_machine::TARGETS,
     ];
     lists.concat()
 }

@@ -5,13 +5,13 @@
 //! with which it can be replayed (see docs/design/simulation.md). Errors that only occur with a real kernel are
 //! found by the tests with real clusters in `real`.
 
-mod asked;
 pub mod chance;
 pub mod clock;
 pub mod cluster;
 pub mod converge;
 pub mod faults;
 mod final_log;
+mod history_check;
 mod incident;
 pub mod invariants;
 pub mod ledger;

@@ -18,7 +18,7 @@ use super::faults::Faults;
 use super::incident::Incident;
 use super::ledger::Ledger;
 use super::workload::Client;
-use super::{asked, observer, scenarios};
+use super::{history_check, observer, scenarios};
 use crate::history::Record;
 
 /// Time for clients to receive their last answers after all faults have ended.
@@ -96,7 +96,7 @@ impl Run {
         self.cluster.world.check()?;
         self.stop_clients().await?;
         converge::demand(&self.cluster, &self.ledger).await?;
-        asked::check(&self.cluster, &self.ledger)
+        history_check::check(&self.cluster, &self.ledger)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the checks with valid and invalid histories, written by hand and generated.
 
+mod examples;
 mod generated;
-mod hand;
 mod notation;
 
 use super::History;

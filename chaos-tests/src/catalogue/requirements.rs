@@ -12,7 +12,7 @@ use crate::real::{BUSYBOX, CpuLimit, Disk, can_partition, network, swarm, wrong_
 
 /// A requirement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
+pub enum Requirement {
     /// Root privileges and nft.
     Nft,
     /// A separate network namespace.
@@ -44,7 +44,7 @@ const SOAK_MIB_MINUTE: u64 = 5;
 ///
 /// # Errors
 /// The missing requirement, as a reason to skip.
-pub(super) fn check_all(needs: &[Need], ask: &Ask) -> Result<()> {
+pub(super) fn check_all(needs: &[Requirement], ask: &Ask) -> Result<()> {
     check_room(ask, HISTORY_MIB)?;
     needs.iter().try_for_each(|need| check(*need))?;
     // The binary is checked last, since cargo may have to build it.
@@ -79,24 +79,24 @@ fn check_room(ask: &Ask, history_mib: u64) -> Result<()> {
 ///
 /// # Errors
 /// The missing requirement, as a reason to skip.
-pub(super) fn check(need: Need) -> Result<()> {
+pub(super) fn check(need: Requirement) -> Result<()> {
     let missing = match need {
-        Need::Nft => (!can_partition())
+        Requirement::Nft => (!can_partition())
             .then(|| "root and nft are needed (apt-get install nftables)".to_owned()),
-        Need::OwnNetwork => (!network::is_own())
+        Requirement::OwnNetwork => (!network::is_own())
             .then(|| "root, unshare (util-linux) and ip (iproute2) are needed".to_owned()),
-        Need::Strace => (!may_trace()).then(|| {
+        Requirement::Strace => (!may_trace()).then(|| {
             "strace and the right to trace are needed (apt-get install strace)".to_owned()
         }),
-        Need::PowerCuts(mib) => no_power_cuts(mib)?,
-        Need::SmallDisks => no_mount("tmpfs", |at| Disk::small(at, 1)),
-        Need::CpuGroups => (CpuLimit::available().is_none() || !is_root())
+        Requirement::PowerCuts(mib) => no_power_cuts(mib)?,
+        Requirement::SmallDisks => no_mount("tmpfs", |at| Disk::small(at, 1)),
+        Requirement::CpuGroups => (CpuLimit::available().is_none() || !is_root())
             .then(|| "root and a cgroup CPU controller are needed".to_owned()),
-        Need::FakeTime => (wrong_clock("+0").is_none())
+        Requirement::FakeTime => (wrong_clock("+0").is_none())
             .then(|| "libfaketime is needed (apt-get install faketime)".to_owned()),
-        Need::Networks => (!crate::traffic::can_run())
+        Requirement::Networks => (!crate::traffic::can_run())
             .then(|| "root, ip (iproute2) and /dev/net/tun are needed".to_owned()),
-        Need::Containers => (!is_root() || !Path::new(BUSYBOX).exists())
+        Requirement::Containers => (!is_root() || !Path::new(BUSYBOX).exists())
             .then(|| format!("root and {BUSYBOX} are needed (apt-get install busybox-static)")),
     };
     missing.map_or(Ok(()), |missing| Err(skipped(missing)))
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn missing_requirement_is_a_reason_to_skip() {
-        let error = check(Need::PowerCuts(u64::MAX)).expect_err("no disk is that large");
+        let error = check(Requirement::PowerCuts(u64::MAX)).expect_err("no disk is that large");
         let verdict = super::super::Verdict::of(&Err(error));
         assert_eq!(verdict.code(), 4);
         assert!(verdict.to_string().contains("MiB free"), "{verdict}");

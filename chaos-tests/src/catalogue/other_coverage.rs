@@ -38,7 +38,7 @@ const ADMISSION: &str = "net/src/quic/tests/admission.rs";
 const HOSTILE: &str = "net/src/quic/tests/hostile.rs";
 const TRICKLE: &str = "net/src/quic/tests/trickle.rs";
 const SESSION: &str = "node/src/dispatch/session.rs";
-const DOUBLES: &str = "chaos-tests/tests/real/doubles.rs";
+const DOUBLES: &str = "chaos-tests/tests/real/duplicate_nodes.rs";
 const HISTORIES: &str = "chaos-tests/tests/real/histories.rs";
 const VOLUMES: &str = "chaos-tests/tests/real/volumes.rs";
 

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Map, Value};
 use swarm_node::api::types::Written;
 
-use super::{Ask, Need, Run, Scenario, Sheet};
+use super::{Ask, Requirement, Run, Scenario, Sheet};
 use crate::real::{Cluster, Swarm, busybox, spec, wait_until};
 use crate::sim::chance::Chance;
 
@@ -20,7 +20,7 @@ pub(super) const ALL: [Scenario; 1] = [Scenario {
     name: "flips-anywhere",
     injects: "one bit flipped in a file of a stopped node, each file in turn, ×200; 1 manager",
     figure: "no undetected error; each refusal names the file and the next step",
-    needs: &[Need::Containers],
+    needs: &[Requirement::Containers],
     run: Run::Real(|ask| Box::pin(flips_anywhere(ask))),
 }];
 
