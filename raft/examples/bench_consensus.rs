@@ -40,9 +40,9 @@ const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 const ROUND: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
-struct Standing;
+struct FixedClock;
 
-impl Clock for Standing {
+impl Clock for FixedClock {
     fn now(&self) -> Timestamp {
         NOW
     }
@@ -116,7 +116,7 @@ fn start(number: u128, root: &Root, dir: &Path) -> Node {
             members: Arc::new(Everybody),
             handler: Arc::new(late.clone()),
             tasks: tasks.clone(),
-            clock: Arc::new(Standing),
+            clock: Arc::new(FixedClock),
         })
         .expect("a free port");
         let store = Store::open(&dir.join(number.to_string())).expect("an empty folder");

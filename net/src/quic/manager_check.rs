@@ -17,7 +17,7 @@ use super::{tls, trust};
 use crate::Error;
 use crate::ca::certificate::NodeCertificate;
 use crate::ca::digest;
-use crate::rpc::admission::{self, Standing};
+use crate::rpc::admission::{self, CallerStatus};
 use crate::transport::Members;
 
 const PEER: &str = "peer's certificate";
@@ -108,8 +108,8 @@ impl ManagerCheck {
             }
         }
         let NodeCertificate { node_id, role, public_key, .. } = NodeCertificate::read(leaf)?;
-        let standing = match &self.trusted {
-            Trusted::Token(_) | Trusted::Successors(_) => Some(Standing::Member(role)),
+        let status = match &self.trusted {
+            Trusted::Token(_) | Trusted::Successors(_) => Some(CallerStatus::Member(role)),
             // Without this check, one manager could impersonate several others.
             Trusted::Member { node, .. } if *node != node_id => {
                 return Err(Error::OtherNode { addr });
@@ -118,14 +118,13 @@ impl ManagerCheck {
                 admission::admit(&**members, node_id, role, Some(public_key)).ok()
             }
         };
-        match standing {
-            Some(Standing::Member(role) | Standing::Certified(role)) => match role {
+        match status {
+            Some(CallerStatus::Member(role) | CallerStatus::Certified(role)) => match role {
                 Role::Manager => Ok(()),
                 Role::Worker => Err(Error::NotManager { addr }),
             },
-            Some(Standing::Unlisted | Standing::Unconfirmed | Standing::Anonymous) | None => {
-                Err(Error::Impostor { addr })
-            }
+            Some(CallerStatus::Unlisted | CallerStatus::Unconfirmed | CallerStatus::Anonymous)
+            | None => Err(Error::Impostor { addr }),
         }
     }
 }

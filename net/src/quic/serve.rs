@@ -11,7 +11,7 @@ use super::framed::{FrameReader, FrameWriter};
 use super::shared::Shared;
 use super::{codes, expiry, limits};
 use crate::frame::{self, FrameError};
-use crate::rpc::admission::{self, Standing};
+use crate::rpc::admission::{self, CallerStatus};
 use crate::rpc::wire::{RequestHead, Status};
 use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::stream::{MessageReceiver, MessageSender, MessageStream};
@@ -26,9 +26,9 @@ pub(crate) fn current_peer(
     shared: &Shared,
     connection: &Connection,
     guest: Guest,
-) -> Result<(Standing, Option<Peer>), Refusal> {
+) -> Result<(CallerStatus, Option<Peer>), Refusal> {
     let Guest::Node { id: node_id, role, expires_at, key } = guest else {
-        return Ok((Standing::Anonymous, None));
+        return Ok((CallerStatus::Anonymous, None));
     };
     if shared.clock.0.now() > expires_at {
         connection.close(codes::EXPIRED, expiry::REASON);
@@ -36,9 +36,9 @@ pub(crate) fn current_peer(
         return Err(Refusal::new(RefusalCode::NotAllowed, message));
     }
     match admission::admit(&*shared.members, node_id, role, Some(key)) {
-        Ok(standing) => {
-            let (certified, role, addr) = (role, standing.role(), connection.remote_address());
-            Ok((standing, Some(Peer { node_id, role, certified, addr, key: Some(key) })))
+        Ok(status) => {
+            let (certified, role, addr) = (role, status.role(), connection.remote_address());
+            Ok((status, Some(Peer { node_id, role, certified, addr, key: Some(key) })))
         }
         Err(refusal) => {
             dismissal(shared, &refusal).close(connection);
@@ -110,8 +110,8 @@ async fn read(
     })?;
     let kind = method.rule().kind;
     let check = || {
-        let (standing, peer) = current_peer(shared, connection, guest)?;
-        admission::authorise(method, kind, lane, standing).map(|()| peer)
+        let (status, peer) = current_peer(shared, connection, guest)?;
+        admission::authorise(method, kind, lane, status).map(|()| peer)
     };
     check()?;
     let limit = method.longest_request();

@@ -17,7 +17,7 @@ use super::window::Window;
 use super::{codes, epochs, limits};
 use crate::frame;
 use crate::rpc::Lane;
-use crate::rpc::admission::Standing;
+use crate::rpc::admission::CallerStatus;
 
 /// Accepts connections until the mesh closes.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -145,7 +145,7 @@ async fn serve(
             datagram = connection.read_datagram(), if lane == Lane::Gossip => {
                 let Ok(payload) = datagram else { return };
                 match current_peer(shared, connection, guest) {
-                    Ok((Standing::Unconfirmed, _)) => {}
+                    Ok((CallerStatus::Unconfirmed, _)) => {}
                     Ok((_, Some(peer))) => shared.handler.datagram(peer, payload),
                     Ok((_, None)) | Err(_) => return,
                 }

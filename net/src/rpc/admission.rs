@@ -12,7 +12,7 @@ use crate::transport::{Members, Membership};
 
 /// The rights of a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum CallerStatus {
     /// It has no certificate.
     Anonymous,
     /// It has a certificate from a CA that may have been replaced.
@@ -25,7 +25,7 @@ pub(crate) enum Standing {
     Member(Role),
 }
 
-impl Standing {
+impl CallerStatus {
     /// The role that is passed to the handler. An unlisted node has the fewest rights.
     pub(crate) fn role(self) -> Role {
         match self {
@@ -35,7 +35,7 @@ impl Standing {
     }
 }
 
-/// The current standing of `node`, whose certificate has this role and key.
+/// The current status of `node`, whose certificate has this role and key.
 ///
 /// # Errors
 /// When the node was removed from the cluster, or another key is recorded for it.
@@ -44,12 +44,12 @@ pub(crate) fn admit(
     node: NodeId,
     certified: Role,
     key: Option<PublicKey>,
-) -> Result<Standing, Refusal> {
-    let standing = match members.membership(node) {
-        Membership::Member(role) => Standing::Member(role),
-        Membership::Unknown => Standing::Certified(certified),
-        Membership::Unlisted => Standing::Unlisted,
-        Membership::Unconfirmed => Standing::Unconfirmed,
+) -> Result<CallerStatus, Refusal> {
+    let status = match members.membership(node) {
+        Membership::Member(role) => CallerStatus::Member(role),
+        Membership::Unknown => CallerStatus::Certified(certified),
+        Membership::Unlisted => CallerStatus::Unlisted,
+        Membership::Unconfirmed => CallerStatus::Unconfirmed,
         Membership::Removed => {
             let message = format!("node {node} was removed from the cluster");
             return Err(Refusal::removed(message, members.epoch()));
@@ -58,7 +58,7 @@ pub(crate) fn admit(
     if is_impostor(members, node, key) {
         return Err(Refusal::new(RefusalCode::NotAllowed, other_key(node)));
     }
-    Ok(standing)
+    Ok(status)
 }
 
 /// Whether `key` differs from the recorded key of `node`. A mismatch is reported to the member list.
@@ -85,7 +85,7 @@ pub(crate) fn authorise(
     method: Method,
     kind: Kind,
     lane: Lane,
-    caller: Standing,
+    caller: CallerStatus,
 ) -> Result<(), Refusal> {
     let rule = method.rule();
     if rule.lane != lane || rule.kind != kind {
@@ -96,23 +96,25 @@ pub(crate) fn authorise(
     }
     let allowed = match rule.callers {
         Callers::Anonymous => true,
-        Callers::Certified => !matches!(caller, Standing::Anonymous | Standing::Unconfirmed),
-        Callers::Member => matches!(caller, Standing::Member(_) | Standing::Certified(_)),
+        Callers::Certified => {
+            !matches!(caller, CallerStatus::Anonymous | CallerStatus::Unconfirmed)
+        }
+        Callers::Member => matches!(caller, CallerStatus::Member(_) | CallerStatus::Certified(_)),
         // A removed or demoted manager still has a certificate with the manager role.
-        Callers::Manager => caller == Standing::Member(Role::Manager),
+        Callers::Manager => caller == CallerStatus::Member(Role::Manager),
     };
     if allowed {
         return Ok(());
     }
     let who = match caller {
-        Standing::Anonymous => "a caller without a certificate",
-        Standing::Unlisted | Standing::Unconfirmed | Standing::Certified(_) => {
+        CallerStatus::Anonymous => "a caller without a certificate",
+        CallerStatus::Unlisted | CallerStatus::Unconfirmed | CallerStatus::Certified(_) => {
             // If the node has just joined, the next attempt succeeds.
             let message = format!("this node does not list the caller of {method:?} as a member");
             return Err(Refusal::new(RefusalCode::Unavailable, message));
         }
-        Standing::Member(Role::Worker) => "a worker",
-        Standing::Member(Role::Manager) => "a manager",
+        CallerStatus::Member(Role::Worker) => "a worker",
+        CallerStatus::Member(Role::Manager) => "a manager",
     };
     Err(Refusal::new(RefusalCode::NotAllowed, format!("{who} may not call {method:?}")))
 }
@@ -123,12 +125,12 @@ mod tests {
 
     const NODE: NodeId = NodeId::from_raw(7);
     const KEY: PublicKey = PublicKey::from_bytes([7; 32]);
-    const ALL: [Standing; 5] = [
-        Standing::Anonymous,
-        Standing::Unlisted,
-        Standing::Certified(Role::Manager),
-        Standing::Member(Role::Worker),
-        Standing::Member(Role::Manager),
+    const ALL: [CallerStatus; 5] = [
+        CallerStatus::Anonymous,
+        CallerStatus::Unlisted,
+        CallerStatus::Certified(Role::Manager),
+        CallerStatus::Member(Role::Worker),
+        CallerStatus::Member(Role::Manager),
     ];
 
     #[test]
@@ -153,7 +155,7 @@ mod tests {
         for &method in Method::ALL {
             let rule = method.rule();
             let by = |caller| authorise(method, rule.kind, rule.lane, caller).is_ok();
-            assert_eq!(by(Standing::Unconfirmed), by(Standing::Anonymous), "{method:?}");
+            assert_eq!(by(CallerStatus::Unconfirmed), by(CallerStatus::Anonymous), "{method:?}");
         }
     }
 
@@ -162,8 +164,9 @@ mod tests {
         for &method in Method::ALL {
             let rule = method.rule();
             for lane in Lane::ALL.into_iter().filter(|lane| *lane != rule.lane) {
-                let refusal = authorise(method, rule.kind, lane, Standing::Member(Role::Manager))
-                    .expect_err("the lane is wrong");
+                let refusal =
+                    authorise(method, rule.kind, lane, CallerStatus::Member(Role::Manager))
+                        .expect_err("the lane is wrong");
                 assert_eq!(refusal.code, RefusalCode::UnknownMethod);
             }
         }
@@ -183,14 +186,14 @@ mod tests {
 
     #[test]
     fn the_member_list_outranks_the_certificate() {
-        let standing = |list, certified| admit(&List(list), NODE, certified, Some(KEY));
-        let member = |role| Ok(Standing::Member(role));
-        assert_eq!(standing(Membership::Member(Role::Worker), Role::Manager), member(Role::Worker));
-        let certified = Ok(Standing::Certified(Role::Manager));
-        assert_eq!(standing(Membership::Unknown, Role::Manager), certified);
-        assert_eq!(standing(Membership::Unlisted, Role::Manager), Ok(Standing::Unlisted));
-        assert_eq!(standing(Membership::Unconfirmed, Role::Manager), Ok(Standing::Unconfirmed));
-        let refusal = standing(Membership::Removed, Role::Manager).expect_err("it was removed");
+        let status = |list, certified| admit(&List(list), NODE, certified, Some(KEY));
+        let member = |role| Ok(CallerStatus::Member(role));
+        assert_eq!(status(Membership::Member(Role::Worker), Role::Manager), member(Role::Worker));
+        let certified = Ok(CallerStatus::Certified(Role::Manager));
+        assert_eq!(status(Membership::Unknown, Role::Manager), certified);
+        assert_eq!(status(Membership::Unlisted, Role::Manager), Ok(CallerStatus::Unlisted));
+        assert_eq!(status(Membership::Unconfirmed, Role::Manager), Ok(CallerStatus::Unconfirmed));
+        let refusal = status(Membership::Removed, Role::Manager).expect_err("it was removed");
         assert_eq!(refusal.code, RefusalCode::Removed);
     }
 

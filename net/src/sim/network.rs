@@ -15,7 +15,7 @@ use super::link::Link;
 use super::port::Port;
 use super::state::{Certificate, IDLE_TIMEOUT, Slot};
 use crate::address_book::AddressBook;
-use crate::rpc::admission::Standing;
+use crate::rpc::admission::CallerStatus;
 use crate::rpc::{Kind, Lane, Method, Refusal};
 use crate::transport::{CallError, Caller, Handler, Members, Transport};
 
@@ -199,7 +199,7 @@ impl Network {
             Method::Join,
             Kind::Unary,
             Lane::Join,
-            Standing::Anonymous,
+            CallerStatus::Anonymous,
         )?;
         let (there, back) = {
             let state = &mut *self.0.state();

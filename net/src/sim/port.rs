@@ -20,7 +20,7 @@ use super::pump::{WINDOW, pump};
 use super::state::{Slot, State};
 use crate::Error;
 use crate::address_book::{AddressBook, NodeAddresses};
-use crate::rpc::admission::{Standing, admit, authorise};
+use crate::rpc::admission::{CallerStatus, admit, authorise};
 use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::transport::{
     CallError, Caller, Foreign, Membership, MessageReceiver, MessageSender, MessageStream, Peer,
@@ -59,7 +59,7 @@ struct Line {
     path: Path,
     slot: Slot,
     from: Peer,
-    standing: Standing,
+    status: CallerStatus,
 }
 
 impl Port {
@@ -80,7 +80,7 @@ impl Inner {
 
     /// Returns the peer, provided that it is running at a known address, and the peer's view of this node. Does
     /// not wait.
-    fn find(&self, to: NodeId) -> Result<(Slot, Peer, Standing), CallError> {
+    fn find(&self, to: NodeId) -> Result<(Slot, Peer, CallerStatus), CallError> {
         let NodeAddresses { first, other } =
             self.addresses.of(to).ok_or(CallError::UnknownAddress { node: to })?;
         let unreachable = |reason: String| CallError::Unreachable { node: to, reason };
@@ -104,13 +104,13 @@ impl Inner {
             }
         })?;
         let key = state.key(self.me);
-        let standing = admit(&*slot.members, self.me, me.role, key)?;
+        let status = admit(&*slot.members, self.me, me.role, key)?;
         self.addresses.answered(to, addr);
         slot.addresses.met(self.me, me.addr);
         me.members.accepted_by(to);
-        let (role, certified, addr) = (standing.role(), me.role, me.addr);
+        let (role, certified, addr) = (status.role(), me.role, me.addr);
         let peer = Peer { node_id: self.me, role, certified, addr, key };
-        Ok((slot.clone(), peer, standing))
+        Ok((slot.clone(), peer, status))
     }
 
     /// Returns the node whose certificate has expired according to its peer's clock, and the expiry time. The
@@ -172,14 +172,14 @@ impl Inner {
     async fn reach(&self, to: NodeId, lane: Lane, until: Instant) -> Result<Line, CallError> {
         let route = (self.me, to, lane);
         let path = |closed| Path { fabric: self.fabric.clone(), from: self.me, to, lane, closed };
-        let standing = self.fabric.state().connection(route);
-        if let Some(closed) = standing {
+        let existing = self.fabric.state().connection(route);
+        if let Some(closed) = existing {
             // The connection of a dead peer stays open until it times out: the caller sees silence, not an error.
             let path = path(closed);
             let carried = timeout_at(until, path.carry()).await;
             if carried.map_err(|_elapsed| CallError::DeadlineExceeded)?.is_ok() {
-                let (slot, from, standing) = self.find(to)?;
-                return Ok(Line { path, slot, from, standing });
+                let (slot, from, status) = self.find(to)?;
+                return Ok(Line { path, slot, from, status });
             }
         }
         let dialing = path(CancellationToken::new());
@@ -190,16 +190,16 @@ impl Inner {
         let reason = || format!("no answer from {:?}", self.address(to));
         let silent = |_elapsed| CallError::Unreachable { node: to, reason: reason() };
         timeout_at(until, dialed).await.map_err(silent)??;
-        let (slot, from, standing) = self.find(to)?;
+        let (slot, from, status) = self.find(to)?;
         let path = path(self.fabric.state().connect(route));
-        Ok(Line { path, slot, from, standing })
+        Ok(Line { path, slot, from, status })
     }
 
     async fn call(&self, ask: Ask) -> Result<Bytes, CallError> {
         let until = Instant::now() + ask.deadline;
         let lane = ask.method.rule().lane;
         let line = self.reach(ask.to, lane, until).await?;
-        authorise(ask.method, Kind::Unary, lane, line.standing)?;
+        authorise(ask.method, Kind::Unary, lane, line.status)?;
         if self.fabric.state().unknown.contains(&(ask.to, ask.method)) {
             line.path.back().carry().await?;
             return Err(Refusal::new(RefusalCode::UnknownMethod, "an older program").into());
@@ -241,7 +241,7 @@ impl Inner {
         method: Method,
         body: Bytes,
     ) -> Result<Bytes, CallError> {
-        authorise(method, Kind::Unary, Lane::Join, Standing::Anonymous)?;
+        authorise(method, Kind::Unary, Lane::Join, CallerStatus::Anonymous)?;
         let NodeAddresses { first, other } =
             self.addresses.of(to).ok_or(CallError::UnknownAddress { node: to })?;
         let (found, own) = {
@@ -266,8 +266,8 @@ impl Inner {
     async fn open(&self, ask: Ask) -> Result<MessageStream, CallError> {
         let until = Instant::now() + ask.deadline;
         let lane = ask.method.rule().lane;
-        let Line { path, slot, from, standing } = self.reach(ask.to, lane, until).await?;
-        authorise(ask.method, Kind::Stream, lane, standing)?;
+        let Line { path, slot, from, status } = self.reach(ask.to, lane, until).await?;
+        authorise(ask.method, Kind::Stream, lane, status)?;
         let (near, far) = self.wire(&path, &slot);
         let serve = slot.handler.stream(from, ask.method, ask.body, far);
         let life = slot.life.clone();
@@ -299,8 +299,8 @@ impl Inner {
             return self.address(to).map(drop).ok_or(CallError::UnknownAddress { node: to });
         }
         let (slot, from) = match self.find(to) {
-            Ok((_, _, Standing::Unconfirmed)) => return Ok(()),
-            Ok((slot, from, _standing)) => (slot, from),
+            Ok((_, _, CallerStatus::Unconfirmed)) => return Ok(()),
+            Ok((slot, from, _status)) => (slot, from),
             Err(error @ CallError::UnknownAddress { .. }) => return Err(error),
             // The message is lost, but the sender cannot tell.
             Err(_lost) => return Ok(()),

@@ -23,7 +23,7 @@ pub fn crashing_companions(status: &TaskStatus) -> Vec<&str> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum CompanionState {
     Starting,
     Steady,
     Crashing,
@@ -31,7 +31,7 @@ enum Standing {
 
 #[derive(Debug)]
 struct Companion {
-    standing: Standing,
+    state: CompanionState,
     /// Its current run, and when that was first seen.
     run: Option<(u64, Duration)>,
 }
@@ -50,12 +50,12 @@ impl CompanionHealth {
         let has_run = recorded.is_some_and(|it| it.state == ObservedState::Running);
         let crashing = recorded.map(crashing_companions).unwrap_or_default();
         let entry = |name: &String| {
-            let standing = match (crashing.contains(&name.as_str()), has_run) {
-                (true, _) => Standing::Crashing,
-                (false, true) => Standing::Steady,
-                (false, false) => Standing::Starting,
+            let state = match (crashing.contains(&name.as_str()), has_run) {
+                (true, _) => CompanionState::Crashing,
+                (false, true) => CompanionState::Steady,
+                (false, false) => CompanionState::Starting,
             };
-            (name.clone(), Companion { standing, run: None })
+            (name.clone(), Companion { state, run: None })
         };
         Self { all: names.iter().map(entry).collect(), have_started: has_run || names.is_empty() }
     }
@@ -79,12 +79,12 @@ impl CompanionHealth {
 
     /// Whether the task may be ready.
     pub(super) fn are_steady(&self) -> bool {
-        self.all.values().all(|it| it.standing == Standing::Steady)
+        self.all.values().all(|it| it.state == CompanionState::Steady)
     }
 
     /// The health message, if a companion is crashing.
     pub(super) fn message(&self) -> Option<String> {
-        let crashing = self.all.iter().filter(|(_, it)| it.standing == Standing::Crashing);
+        let crashing = self.all.iter().filter(|(_, it)| it.state == CompanionState::Crashing);
         let names: Vec<&str> = crashing.map(|(name, _)| name.as_str()).collect();
         (!names.is_empty()).then(|| format!("{CRASHING}{}", names.join(", ")))
     }
@@ -95,19 +95,19 @@ impl Companion {
         match (run, self.run) {
             (SidecarRun::Running(id), Some((known, since))) if id == known => {
                 let needed =
-                    if self.standing == Standing::Crashing { LATER_RUN } else { FIRST_RUN };
+                    if self.state == CompanionState::Crashing { LATER_RUN } else { FIRST_RUN };
                 if now >= since + needed {
-                    self.standing = Standing::Steady;
+                    self.state = CompanionState::Steady;
                 }
             }
             (SidecarRun::Running(id), None) => self.run = Some((id, now)),
             (SidecarRun::Running(id), Some(_earlier)) => {
-                (self.standing, self.run) = (Standing::Crashing, Some((id, now)));
+                (self.state, self.run) = (CompanionState::Crashing, Some((id, now)));
             }
-            (SidecarRun::Ended, _) => self.standing = Standing::Crashing,
+            (SidecarRun::Ended, _) => self.state = CompanionState::Crashing,
             // Companions start before the program, so this one could not be started.
-            (SidecarRun::Unknown, None) if self.standing == Standing::Starting => {
-                self.standing = Standing::Crashing;
+            (SidecarRun::Unknown, None) if self.state == CompanionState::Starting => {
+                self.state = CompanionState::Crashing;
             }
             // A problem of the node must not take its tasks out of service.
             (SidecarRun::Unknown, _) => {}

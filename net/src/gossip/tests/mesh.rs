@@ -22,9 +22,9 @@ const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 const DAY: Duration = Duration::from_secs(86_400);
 
 #[derive(Debug)]
-struct Standing;
+struct FixedClock;
 
-impl Clock for Standing {
+impl Clock for FixedClock {
     fn now(&self) -> Timestamp {
         NOW
     }
@@ -52,7 +52,7 @@ fn start(identity: &Identity, index: usize, listen: SocketAddr, life: u128) -> N
         members: Arc::new(Everybody),
         handler: route.clone(),
         tasks: tasks.clone(),
-        clock: Arc::new(Standing),
+        clock: Arc::new(FixedClock),
     })
     .expect("bound");
     let addr = mesh.local_addr().expect("bound");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use swarm_model::node::Role;
 
-use super::{DAY, NOW, Node, Standing, any_port, identity, node, root};
+use super::{DAY, ManualClock, NOW, Node, any_port, identity, node, root};
 use crate::Error;
 use crate::ca::{Authorities, Identity, Root};
 use crate::conformance::LONG;
@@ -116,7 +116,7 @@ async fn a_token_from_before_the_replacement_is_not_sent() {
     let own = renewed(&identity(&old, 1, Role::Manager), &new);
     let manager = node(&own.among(authorities(&[&new], &old, &new)), any_port());
     let join = async |ca: &Root| {
-        let clock = Arc::new(Standing::at(NOW));
+        let clock = Arc::new(ManualClock::at(NOW));
         join_call(&[manager.addr], ca.digest(), BODY, LONG, clock).await
     };
     let refused = join(&old).await.expect_err("it was replaced");
@@ -136,7 +136,7 @@ async fn a_cluster_is_found_by_each_ca_that_it_had() {
     let [before, after] = [before, after].map(|own| node(&own, any_port()));
     let probe = async |to: &Node, known: &[&Root]| {
         let known: Vec<_> = known.iter().map(|ca| ca.cert_der().to_vec()).collect();
-        let clock = Arc::new(Standing::at(NOW));
+        let clock = Arc::new(ManualClock::at(NOW));
         probe_call(&[to.addr], &known, BODY, LONG, clock).await.ok()
     };
     assert_eq!(probe(&after, &[&old]).await, Some(BODY), "through the bridge");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarm_model::node::Role;
 
-use super::{DAY, NOW, Standing, any_port, identity, node, root};
+use super::{DAY, ManualClock, NOW, any_port, identity, node, root};
 use crate::Error;
 use crate::conformance::LONG;
 use crate::frame;
@@ -15,14 +15,14 @@ use crate::quic::join_call;
 use crate::rpc::RefusalCode;
 
 async fn join(addrs: &[SocketAddr], pin: [u8; 32], body: &'static [u8]) -> Result<Bytes, Error> {
-    join_at(addrs, pin, body, Standing::at(NOW)).await
+    join_at(addrs, pin, body, ManualClock::at(NOW)).await
 }
 
 async fn join_at(
     addrs: &[SocketAddr],
     pin: [u8; 32],
     body: &'static [u8],
-    clock: Standing,
+    clock: ManualClock,
 ) -> Result<Bytes, Error> {
     join_call(addrs, pin, Bytes::from_static(body), LONG, Arc::new(clock)).await
 }
@@ -57,7 +57,7 @@ async fn a_worker_gets_no_secret() {
 async fn a_clock_far_off_is_named() {
     let root = root(1);
     let manager = node(&identity(&root, 1, Role::Manager), any_port());
-    let late = Standing::at(NOW.after(2 * DAY));
+    let late = ManualClock::at(NOW.after(2 * DAY));
     let error = join_at(&[manager.addr], root.digest(), b"x", late).await.expect_err("expired");
     assert!(matches!(error, Error::ClockSkew { .. }), "{error}");
 }
@@ -69,7 +69,7 @@ async fn silent_addresses_are_passed_over_and_named_when_none_answers() {
     let silent = std::net::UdpSocket::bind(any_port()).expect("bound");
     let silent = (silent.local_addr().expect("bound"), silent);
     let pin = root.digest();
-    let clock = || Arc::new(Standing::at(NOW));
+    let clock = || Arc::new(ManualClock::at(NOW));
     let deadline = Duration::from_secs(2);
     let addrs = [silent.0, manager.addr];
     let answer = join_call(&addrs, pin, Bytes::from_static(b"x"), deadline, clock()).await;
@@ -85,7 +85,7 @@ async fn a_request_without_an_answer_may_have_been_carried_out() {
     let root = root(1);
     let manager = node(&identity(&root, 1, Role::Manager), any_port());
     let body = Bytes::from_static(b"hang");
-    let clock = Arc::new(Standing::at(NOW));
+    let clock = Arc::new(ManualClock::at(NOW));
     let deadline = Duration::from_millis(500);
     let error = join_call(&[manager.addr], root.digest(), body, deadline, clock)
         .await

@@ -29,9 +29,9 @@ pub(super) const DAY: Duration = Duration::from_secs(86_400);
 
 /// A wall clock that stands still and can be set.
 #[derive(Debug, Clone)]
-pub(super) struct Standing(Arc<AtomicU64>);
+pub(super) struct ManualClock(Arc<AtomicU64>);
 
-impl Standing {
+impl ManualClock {
     pub(super) fn at(moment: Timestamp) -> Self {
         Self(Arc::new(AtomicU64::new(moment.as_millis())))
     }
@@ -41,7 +41,7 @@ impl Standing {
     }
 }
 
-impl Clock for Standing {
+impl Clock for ManualClock {
     fn now(&self) -> Timestamp {
         Timestamp::from_millis(self.0.load(Ordering::Relaxed))
     }
@@ -64,7 +64,7 @@ pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) addr: SocketAddr,
     pub(super) members: List,
-    pub(super) clock: Standing,
+    pub(super) clock: ManualClock,
     pub(super) tasks: TaskGroup,
     pub(super) datagrams: mpsc::Receiver<(Peer, bytes::Bytes)>,
 }
@@ -75,7 +75,7 @@ pub(super) fn any_port() -> SocketAddr {
 
 pub(super) fn node(identity: &Identity, listen: SocketAddr) -> Node {
     let (tell, datagrams) = mpsc::channel(100);
-    let (members, clock, tasks) = (List::default(), Standing::at(NOW), TaskGroup::new());
+    let (members, clock, tasks) = (List::default(), ManualClock::at(NOW), TaskGroup::new());
     let mesh = Mesh::bind(MeshConfig {
         listen,
         identity: identity.clone(),

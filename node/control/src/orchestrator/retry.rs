@@ -15,7 +15,7 @@ use super::Round;
 use super::clock::over_at;
 use super::permits::{PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
-use super::rule::{Standing, Step, step};
+use super::rule::{SlotState, Step, step};
 use super::slot::{self, Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};
 
@@ -85,7 +85,7 @@ fn look<'p, 'a>(
             found.later.extend(until);
         }
         Stage::Failed if waits(service, plan) => {
-            match step(Standing::Failed, update.phase) {
+            match step(SlotState::Failed, update.phase) {
                 Step::Retry => {}
                 Step::Turn | Step::Stay | Step::New | Step::Former => {
                     plan.next = Next::Nothing;

@@ -16,7 +16,7 @@ use swarm_model::update::UpdatePhase;
 
 /// The state of a slot in the update of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum SlotState {
     /// The slot has not had its turn yet. Its tasks have the previous version.
     Waiting,
     /// Its new task is starting, or has to prove itself.
@@ -47,16 +47,16 @@ pub(crate) enum Step {
 }
 
 /// The table.
-pub(crate) fn step(slot: Standing, phase: UpdatePhase) -> Step {
+pub(crate) fn step(slot: SlotState, phase: UpdatePhase) -> Step {
     use UpdatePhase::{Completed, Paused, Rolling};
     match (slot, phase) {
-        (Standing::Waiting, Rolling | Completed) => Step::Turn,
-        (Standing::Waiting, Paused) => Step::Stay,
-        (Standing::Trying | Standing::Done, Rolling | Paused | Completed) => Step::Stay,
-        (Standing::Lost, Rolling | Completed) => Step::New,
-        (Standing::Lost, Paused) => Step::Former,
-        (Standing::Failed, Rolling | Paused | Completed) => Step::Retry,
-        (Standing::Down, Rolling | Paused) => Step::Former,
-        (Standing::Down, Completed) => Step::New,
+        (SlotState::Waiting, Rolling | Completed) => Step::Turn,
+        (SlotState::Waiting, Paused) => Step::Stay,
+        (SlotState::Trying | SlotState::Done, Rolling | Paused | Completed) => Step::Stay,
+        (SlotState::Lost, Rolling | Completed) => Step::New,
+        (SlotState::Lost, Paused) => Step::Former,
+        (SlotState::Failed, Rolling | Paused | Completed) => Step::Retry,
+        (SlotState::Down, Rolling | Paused) => Step::Former,
+        (SlotState::Down, Completed) => Step::New,
     }
 }

@@ -10,7 +10,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::update::UpdatePhase;
 
-use super::rule::{Standing, Step, step};
+use super::rule::{SlotState, Step, step};
 use super::slot::{self, Next, SlotPlan, assess_as, had_its_turn};
 use super::stage::{Stage, is_served_as_before, stage};
 use crate::enforcer::meets_constraints;
@@ -26,12 +26,12 @@ pub(super) fn assess<'a>(
     let Some(former) = facts.former.get(&service.id) else {
         return assess_as(facts, service, slot, tasks);
     };
-    let mut standing = Standing::Waiting;
+    let mut state = SlotState::Waiting;
     if had_its_turn(service, tasks) {
         let plan = assess_as(facts, service, slot, tasks);
-        standing = standing_of(facts, service, former, tasks, &plan);
+        state = state_of(facts, service, former, tasks, &plan);
         let phase = service.update.as_ref().map_or(UpdatePhase::Completed, |update| update.phase);
-        match step(standing, phase) {
+        match step(state, phase) {
             Step::Former => {}
             Step::Turn | Step::Stay | Step::New | Step::Retry => return plan,
         }
@@ -52,7 +52,7 @@ pub(super) fn assess<'a>(
         seed.record.displaced |= lately && keep.restart.displaced && keep.node.is_none();
     }
     before.turn = Some(Box::new(plan));
-    if standing == Standing::Down {
+    if state == SlotState::Down {
         before.fell_back = true;
         match &mut before.next {
             Next::Create { seed, .. } => mark(&mut seed.record, service),
@@ -91,13 +91,13 @@ fn mark(record: &mut RestartRecord, service: &Service) {
 }
 
 /// The state of a slot in the update; `plan` is the slot's plan with the new version.
-fn standing_of(
+fn state_of(
     facts: RoundContext<'_>,
     service: &Service,
     former: &Service,
     tasks: &[&Task],
     plan: &SlotPlan<'_>,
-) -> Standing {
+) -> SlotState {
     let excluded = match plan.slot {
         Slot::Node(id) => {
             let node = facts.view.nodes.get(&id);
@@ -106,7 +106,7 @@ fn standing_of(
         Slot::Replica(_) | Slot::Job { .. } | Slot::JobNode { .. } => false,
     };
     if plan.keep.is_some_and(slot::runs) || plan.held || excluded {
-        return Standing::Done;
+        return SlotState::Done;
     }
     let update = service.update.as_ref();
     let marked = tasks.iter().any(|task| {
@@ -116,12 +116,12 @@ fn standing_of(
     let fails = |update| stage(facts, service, update, plan) == Stage::Failed;
     let failed = marked || update.is_some_and(fails);
     if is_served_as_before(plan) {
-        return if failed { Standing::Failed } else { Standing::Trying };
+        return if failed { SlotState::Failed } else { SlotState::Trying };
     }
     if failed {
-        return Standing::Down;
+        return SlotState::Down;
     }
     let is_back = tasks.iter().any(|task| task.is_active() && is_current(task, former));
     let replaced = matches!(plan.next, Next::Create { .. }) || is_back && plan.keep.is_none();
-    if replaced { Standing::Lost } else { Standing::Trying }
+    if replaced { SlotState::Lost } else { SlotState::Trying }
 }

@@ -17,7 +17,7 @@ use super::clock::over_at;
 use super::failure_text::{reason, with_cause};
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
-use super::rule::{Standing, Step, step};
+use super::rule::{SlotState, Step, step};
 use super::slot::{Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits, wants_permit};
 use super::unmet_constraints::unmet_constraints;
@@ -61,7 +61,7 @@ pub(super) fn steer<'a>(
         allow(service, &mut slots, PARALLELISM);
         return Steering::GoOn { former: None, fresh: 0 };
     };
-    let turns = match (update.phase, step(Standing::Waiting, update.phase)) {
+    let turns = match (update.phase, step(SlotState::Waiting, update.phase)) {
         (UpdatePhase::Rolling, _) => roll(round, update, &mut slots, missing),
         (UpdatePhase::Paused | UpdatePhase::Completed, Step::Turn) => {
             allow(service, &mut slots, PARALLELISM);

@@ -23,7 +23,7 @@ use crate::node_names::NodeNames;
 use crate::round_context::RoundContext;
 
 /// The rank of a node in one level of preferences; lower is better.
-type Standing = (i64, u64, String);
+type LevelRank = (i64, u64, String);
 
 /// The result for one more task of a service.
 #[derive(Debug)]
@@ -47,12 +47,12 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
         class.shares[at].staying > 0 || filter::check(&class.candidate(&nodes, at)).is_ok()
     };
     let counted: Vec<bool> = (0..nodes.len()).map(counts).collect();
-    let standings = standings(&nodes, &class, &counted);
-    let scores = preference_scores(facts, &nodes, &class, &standings);
+    let level_ranks = level_ranks(&nodes, &class, &counted);
+    let scores = preference_scores(facts, &nodes, &class, &level_ranks);
     let rejections = rejections(view, service);
     let mut verdicts = Vec::new();
     let mut refused = Vec::new();
-    for (at, (standing, preferences)) in standings.into_iter().zip(scores).enumerate() {
+    for (at, (level_rank, preferences)) in level_ranks.into_iter().zip(scores).enumerate() {
         let place = class.candidate(&nodes, at);
         let mut refusals = filter::refusals(&place);
         refusals.extend(rejections.get(&place.node.id).copied().map(Refusal::Rejected));
@@ -72,7 +72,7 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
             refusals: refusals.iter().map(ToString::to_string).collect(),
             score,
         };
-        verdicts.push(((!verdict.refusals.is_empty(), standing, rank), verdict));
+        verdicts.push(((!verdict.refusals.is_empty(), level_rank, rank), verdict));
     }
     let fits = refused.len() < nodes.len();
     verdicts.sort_by(|(left, _), (right, _)| left.cmp(right));
@@ -99,9 +99,9 @@ fn rejections<'v>(view: &'v View, service: &Service) -> BTreeMap<NodeId, &'v str
 
 /// The rank of each node in each level of the class's preferences. Only the tasks on the `counted` nodes count
 /// towards the total of their group.
-fn standings(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Vec<Standing>> {
+fn level_ranks(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Vec<LevelRank>> {
     let count = nodes.len();
-    let mut standings = vec![Vec::<Standing>::new(); count];
+    let mut level_ranks = vec![Vec::<LevelRank>::new(); count];
     // The values that each node shares with others.
     let mut group: Vec<Vec<(i64, String)>> = vec![Vec::new(); count];
     for level in &class.preferences.levels {
@@ -123,7 +123,7 @@ fn standings(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Ve
             *size += 1;
         }
         for at in 0..count {
-            let standing = match level {
+            let level_rank = match level {
                 Level::Best(scores) => (-scores[at], 0, String::new()),
                 Level::Even(_) => {
                     let (own, all, size) = sums.get(&*group[at]).copied().unwrap_or_default();
@@ -131,10 +131,10 @@ fn standings(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Ve
                     (own, all * 1000 / size.max(1), value.unwrap_or_default())
                 }
             };
-            standings[at].push(standing);
+            level_ranks[at].push(level_rank);
         }
     }
-    standings
+    level_ranks
 }
 
 /// A node's ranks as text, one entry per preference.
@@ -142,7 +142,7 @@ fn preference_scores(
     facts: RoundContext<'_>,
     nodes: &NodeSet<'_>,
     class: &Class<'_>,
-    standings: &[Vec<Standing>],
+    level_ranks: &[Vec<LevelRank>],
 ) -> Vec<Vec<PreferenceScore>> {
     let mut scores = vec![Vec::new(); nodes.len()];
     let levels = class.preferences.levels.iter().enumerate();
@@ -156,8 +156,8 @@ fn preference_scores(
         match preference {
             Preference::Spread(_) => {
                 let Some((level, _)) = even.next() else { continue };
-                for (score, standing) in scores.iter_mut().zip(standings) {
-                    let (tasks, _, value) = &standing[level];
+                for (score, level_rank) in scores.iter_mut().zip(level_ranks) {
+                    let (tasks, _, value) = &level_rank[level];
                     score.push(tell(*tasks, value.clone()));
                 }
             }

@@ -16,7 +16,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 
 use super::{Cluster, offer, whole};
-use crate::orchestrator::rule::{Standing, Step, step};
+use crate::orchestrator::rule::{SlotState, Step, step};
 
 impl Cluster {
     /// Checks that every task gets a node that accepts it.
@@ -95,17 +95,17 @@ impl Cluster {
             let served = tasks.iter().any(|task| {
                 task.is_active() && task.status.runs() && !is_new(task.template_version)
             });
-            let standings: &[Standing] = match (tried, served) {
-                (false, _) => &[Standing::Waiting],
-                (true, true) => &[Standing::Trying, Standing::Failed, Standing::Down],
-                (true, false) => &[Standing::Lost, Standing::Down],
+            let states: &[SlotState] = match (tried, served) {
+                (false, _) => &[SlotState::Waiting],
+                (true, true) => &[SlotState::Trying, SlotState::Failed, SlotState::Down],
+                (true, false) => &[SlotState::Lost, SlotState::Down],
             };
-            let may = |standing: &Standing| match step(*standing, update.phase) {
+            let may = |state: &SlotState| match step(*state, update.phase) {
                 Step::Turn => true,
                 Step::New | Step::Retry => is_new(new.template_version),
                 Step::Stay | Step::Former => !is_new(new.template_version),
             };
-            assert!(standings.iter().any(may), "{new:?} while {:?}: {tasks:#?}", update.phase);
+            assert!(states.iter().any(may), "{new:?} while {:?}: {tasks:#?}", update.phase);
         }
     }
 

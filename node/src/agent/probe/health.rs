@@ -14,7 +14,7 @@ pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
 /// The state that follows from the answers so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum ProbeState {
     /// No success yet.
     Starting,
     /// A probe has succeeded, and the number of consecutive failures since then is below the threshold.
@@ -27,7 +27,7 @@ pub(super) enum Standing {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Health {
     /// The state that follows from the answers so far.
-    pub(super) standing: Standing,
+    pub(super) state: ProbeState,
     /// Number of consecutive failures that count towards the threshold.
     pub(super) streak: u32,
     /// The message of the newest failure; empty after a success.
@@ -44,7 +44,7 @@ impl Health {
     pub(super) fn new(probe: &Probe, now: Duration) -> Self {
         let start_period = Duration::from_millis(probe.start_period_ms);
         Self {
-            standing: Standing::Starting,
+            state: ProbeState::Starting,
             streak: 0,
             message: String::new(),
             since: start_period.max(now),
@@ -65,7 +65,7 @@ impl Health {
         self.asked = self.asked.saturating_add(1);
         match answer {
             Answer::Passed => {
-                self.standing = Standing::Passing;
+                self.state = ProbeState::Passing;
                 self.streak = 0;
                 self.since = began;
                 self.message.clear();
@@ -77,7 +77,7 @@ impl Health {
                     self.streak = self.streak.saturating_add(1);
                 }
                 if self.streak >= probe.retries {
-                    self.standing = Standing::Failing;
+                    self.state = ProbeState::Failing;
                 }
             }
             // The probe could not run. A problem of the node must not restart its tasks.
@@ -89,13 +89,13 @@ impl Health {
     /// from the start of monitoring.
     pub(super) fn pause(&self, probe: &Probe) -> Duration {
         let interval = Duration::from_millis(probe.interval_ms);
-        match self.standing {
-            Standing::Starting => {
+        match self.state {
+            ProbeState::Starting => {
                 let start_interval = Duration::from_millis(probe.start_interval_ms);
                 let doubled = PAUSE_FIRST.saturating_mul(1 << self.asked.min(16));
                 doubled.min(start_interval).min(interval)
             }
-            Standing::Passing | Standing::Failing => interval,
+            ProbeState::Passing | ProbeState::Failing => interval,
         }
     }
 }
@@ -144,8 +144,8 @@ mod tests {
         let seen = run(&probe, Duration::ZERO, instantly(vec![failed(), failed(), Answer::Passed]));
         let began: Vec<_> = seen.iter().map(|(began, ..)| began.as_millis()).collect();
         assert_eq!(began, [50, 150, 350]);
-        let standings: Vec<_> = seen.iter().map(|(_, _, health)| health.standing).collect();
-        assert_eq!(standings, [Standing::Starting, Standing::Starting, Standing::Passing]);
+        let states: Vec<_> = seen.iter().map(|(_, _, health)| health.state).collect();
+        assert_eq!(states, [ProbeState::Starting, ProbeState::Starting, ProbeState::Passing]);
         assert_eq!(seen[2].2.message, "");
     }
 
@@ -153,7 +153,7 @@ mod tests {
     fn failures_before_the_first_success_count_once_an_interval() {
         let probe = probe(10_000, 3, 5000);
         let seen = run(&probe, Duration::ZERO, instantly(vec![failed(); 60]));
-        let fails = seen.iter().find(|(_, _, health)| health.standing == Standing::Failing);
+        let fails = seen.iter().find(|(_, _, health)| health.state == ProbeState::Failing);
         let at = fails.map(|(began, ..)| began.as_millis()).expect("the task becomes unhealthy");
         assert!((35_000..39_000).contains(&at), "{at}");
         assert_eq!(seen[0].2.message, "port 80: connection refused");
@@ -166,7 +166,7 @@ mod tests {
         let probe = probe(1000, 3, 0);
         let late = Duration::from_secs(3600);
         let seen = run(&probe, late, instantly(vec![failed(); 20]));
-        let fails = seen.iter().find(|(_, _, health)| health.standing == Standing::Failing);
+        let fails = seen.iter().find(|(_, _, health)| health.state == ProbeState::Failing);
         assert!(fails.is_some_and(|(began, ..)| *began >= late + Duration::from_secs(3)));
     }
 
@@ -177,7 +177,7 @@ mod tests {
         let mut answers = vec![Answer::Passed];
         answers.extend(vec![unknown; 100]);
         let seen = run(&probe, Duration::ZERO, instantly(answers));
-        assert!(seen.iter().all(|(_, _, health)| health.standing == Standing::Passing));
+        assert!(seen.iter().all(|(_, _, health)| health.state == ProbeState::Passing));
     }
 
     fn answer() -> impl Strategy<Value = Answer> {
@@ -208,23 +208,23 @@ mod tests {
             // Only failures after this time count: after the start period, or after the newest success.
             let mut counts_from = start_period.max(from);
             let mut failures = 0;
-            let mut before = Standing::Starting;
+            let mut before = ProbeState::Starting;
             for (began, answer, health) in seen {
                 match answer {
                     Answer::Passed => {
-                        prop_assert_eq!(health.standing, Standing::Passing);
+                        prop_assert_eq!(health.state, ProbeState::Passing);
                         prop_assert_eq!(health.streak, 0);
                         (counts_from, failures) = (began, 0);
                     }
                     Answer::Failed(_) => failures += 1,
-                    Answer::Unknown(_) => prop_assert_eq!(health.standing, before),
+                    Answer::Unknown(_) => prop_assert_eq!(health.state, before),
                 }
-                if health.standing == Standing::Failing && before != Standing::Failing {
+                if health.state == ProbeState::Failing && before != ProbeState::Failing {
                     prop_assert!(failures >= retries, "{failures} of {retries}");
                     prop_assert!(began >= counts_from + interval * retries, "{began:?} {counts_from:?}");
                 }
-                prop_assert!(health.standing != Standing::Starting || before == Standing::Starting);
-                before = health.standing;
+                prop_assert!(health.state != ProbeState::Starting || before == ProbeState::Starting);
+                before = health.state;
             }
         }
 
@@ -239,7 +239,7 @@ mod tests {
             let mut answers = if well_first { vec![Answer::Passed] } else { vec![] };
             answers.extend(vec![failed(); 5000]);
             let seen = run(&probe, Duration::ZERO, instantly(answers));
-            let found = seen.iter().find(|(_, _, health)| health.standing == Standing::Failing);
+            let found = seen.iter().find(|(_, _, health)| health.state == ProbeState::Failing);
             let (at, ..) = found.expect("the task becomes unhealthy");
             // One additional interval, because the first failures may come too early to count.
             let latest = start_period + (interval + 1000) * u64::from(retries + 1) + 1000;

@@ -17,7 +17,7 @@ use swarm_model::view::View;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use self::health::{Health, Standing};
+use self::health::{Health, ProbeState};
 use super::companion_health::CompanionHealth;
 use super::status_table::StatusTable;
 use swarm_runtime::{Answer, Started, TaskRuntime};
@@ -204,7 +204,7 @@ impl Watcher {
             health.step(probe, at, answer);
             self.note(which, health);
             let may_stop = which == Which::Health && !self.probes.only_report;
-            if may_stop && health.standing == Standing::Failing {
+            if may_stop && health.state == ProbeState::Failing {
                 return format!("{} ({} times in a row)", health.message, health.streak);
             }
         }
@@ -217,7 +217,7 @@ impl Watcher {
             Which::Health => seen.health = Some(health.clone()),
             Which::Ready => seen.ready = Some(health.clone()),
         }
-        let passes = |it: &Health| it.standing == Standing::Passing;
+        let passes = |it: &Health| it.state == ProbeState::Passing;
         if seen.runs_since.is_none()
             && seen.health.as_ref().is_none_or(passes)
             && (!self.waits_for_readiness() || seen.ready.as_ref().is_none_or(passes))
@@ -307,7 +307,7 @@ impl Watcher {
             (Some(since), Origin::Adopted) => (ObservedState::Running, since, "adopted"),
             (None, _) => {
                 let is_healthy =
-                    seen.health.as_ref().is_none_or(|it| it.standing == Standing::Passing);
+                    seen.health.as_ref().is_none_or(|it| it.state == ProbeState::Passing);
                 let message = match is_healthy {
                     true => "started, its readiness probe has not succeeded yet",
                     false => "started, its health probe has not succeeded yet",
@@ -330,14 +330,14 @@ impl Watcher {
         {
             return None;
         }
-        let status = match seen.health.as_ref().map(|health| health.standing) {
+        let status = match seen.health.as_ref().map(|health| health.state) {
             None => HealthState::None,
-            Some(Standing::Starting) => HealthState::Starting,
-            Some(Standing::Passing) => HealthState::Healthy,
-            Some(Standing::Failing) => HealthState::Unhealthy,
+            Some(ProbeState::Starting) => HealthState::Starting,
+            Some(ProbeState::Passing) => HealthState::Healthy,
+            Some(ProbeState::Failing) => HealthState::Unhealthy,
         };
         let is_well = is_well(status);
-        let takes = seen.ready.as_ref().is_none_or(|ready| ready.standing == Standing::Passing);
+        let takes = seen.ready.as_ref().is_none_or(|ready| ready.state == ProbeState::Passing);
         let words = |health: &Option<Health>| health.as_ref().map(|health| health.message.clone());
         let crashing = seen.companions.message().filter(|_| !seen.draining);
         let message = if crashing.is_some() {
