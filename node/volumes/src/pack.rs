@@ -14,6 +14,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use swarm_images::files::{Attributes, DEPTH_MAX, EXTENTS_MAX, Extents};
+use swarm_runtime::archive::pax;
 use tar::{EntryType, Header};
 
 use crate::error::{Error, plain};
@@ -266,7 +267,8 @@ impl<W: Write> Packer<W> {
         }
         header.set_cksum();
         if !records.is_empty() {
-            let text: Vec<u8> = records.iter().flat_map(record).collect();
+            let text: Vec<u8> =
+                records.iter().flat_map(|(key, value)| pax::record(key, value)).collect();
             let mut extended = Header::new_ustar();
             extended.set_entry_type(EntryType::XHeader);
             extended.set_mode(0o644);
@@ -296,16 +298,6 @@ fn header(about: &Stat, kind: EntryType, size: u64) -> Header {
         header.set_device_minor(minor(about.st_rdev)).ok();
     }
     header
-}
-
-/// Formats a record: `LENGTH KEY=VALUE` and a line feed. The length includes its own digits.
-fn record((key, value): &(Vec<u8>, Vec<u8>)) -> Vec<u8> {
-    let rest = key.len() + value.len() + 3;
-    let mut length = rest;
-    while length != rest + length.to_string().len() {
-        length = rest + length.to_string().len();
-    }
-    [length.to_string().as_bytes(), b" ", key, b"=", value, b"\n"].concat()
 }
 
 /// The error for a file that a program changed while it was being packed.

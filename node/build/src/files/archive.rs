@@ -5,6 +5,7 @@ use std::io::{Read as _, Write};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
+use swarm_runtime::archive::pax;
 use tar::{EntryType, Header};
 
 use super::entry::{DiskFile, Entry, Kind};
@@ -91,11 +92,11 @@ impl<'a> Archive<'a> {
             let length = text.len().min(NAME_MAX);
             field[..length].copy_from_slice(&text[..length]);
             if text.len() > NAME_MAX {
-                records.extend(record(key.as_bytes(), text));
+                records.extend(pax::record(key.as_bytes(), text));
             }
         }
         for (name, value) in &entry.xattrs {
-            records.extend(record(&[b"SCHILY.xattr.", &name[..]].concat(), value));
+            records.extend(pax::record(&[b"SCHILY.xattr.", &name[..]].concat(), value));
         }
         if !records.is_empty() {
             let mut extended = Header::new_ustar();
@@ -140,14 +141,4 @@ impl<'a> Archive<'a> {
 
 fn write_error(why: std::io::Error) -> Error {
     Error::file("write", Path::new("an archive"), why)
-}
-
-/// A PAX record: `LENGTH KEY=VALUE` and a line feed. The length includes its own digits.
-fn record(key: &[u8], value: &[u8]) -> Vec<u8> {
-    let rest = key.len() + value.len() + 3;
-    let mut length = rest;
-    while length != rest + length.to_string().len() {
-        length = rest + length.to_string().len();
-    }
-    [length.to_string().as_bytes(), b" ", key, b"=", value, b"\n"].concat()
 }
