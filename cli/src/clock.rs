@@ -4,13 +4,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use jiff::tz::TimeZone;
 use swarm_manifest::duration;
-use swarm_model::units::Timestamp;
+use swarm_model::units::{self, Timestamp};
 
 /// The time now.
 #[expect(clippy::disallowed_methods, reason = "the one place where commands read the wall clock")]
 pub(crate) fn now() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::from_millis(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
+    Timestamp::from_millis(units::millis(since_epoch))
 }
 
 /// The user's time zone from `TZ` or `/etc/localtime`, UTC if neither is set.

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use rand::Rng;
 use swarm_model::clock::Clock;
 use swarm_model::id::IdSource;
-use swarm_model::units::Timestamp;
+use swarm_model::units::{self, Timestamp};
 
 /// The machine's wall clock.
 #[derive(Debug, Clone, Copy, Default)]
@@ -15,8 +15,7 @@ impl Clock for SystemClock {
     #[expect(clippy::disallowed_methods, reason = "all other code uses this Clock")]
     fn now(&self) -> Timestamp {
         let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-        let millis = since_epoch.unwrap_or_default().as_millis();
-        Timestamp::from_millis(u64::try_from(millis).unwrap_or(u64::MAX))
+        Timestamp::from_millis(units::millis(since_epoch.unwrap_or_default()))
     }
 }
 

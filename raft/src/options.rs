@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use openraft::{Config, SnapshotPolicy};
 use swarm_model::id::NodeId;
+use swarm_model::units::millis;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::Transport;
 use swarm_state::store::{LogTable, MetaTable, SnapshotTable, VoteTable};
 
 use crate::gate::Gate;
 use crate::tail::Sources;
-use crate::timing::{Timing, millis};
+use crate::timing::Timing;
 
 /// Default number of records between two snapshots.
 pub const DEFAULT_SNAPSHOT_INTERVAL: u64 = 10_000;

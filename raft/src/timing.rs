@@ -48,11 +48,6 @@ impl Default for Timing {
     }
 }
 
-/// `span` in whole milliseconds, as openraft takes it.
-pub(crate) fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use swarm_model::clock::Clock;
 use swarm_model::id::IdSource;
-use swarm_model::units::Timestamp;
+use swarm_model::units::{self, Timestamp};
 use tokio::time::Instant;
 
 use super::chance::Chance;
@@ -42,7 +42,7 @@ impl SimClock {
 
     /// Milliseconds since the start.
     pub fn millis(&self) -> u64 {
-        u64::try_from(self.origin.elapsed().as_millis()).unwrap_or(u64::MAX)
+        units::millis(self.origin.elapsed())
     }
 }
 

@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+pub use swarm_model::units::millis;
+
 /// The units and their lengths in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
@@ -60,7 +62,7 @@ pub fn scaled(number: &str, unit: u64) -> Option<u64> {
 
 /// Formats a duration exactly, in the form that [`parse`] accepts.
 pub fn format(span: Duration) -> String {
-    let mut rest = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+    let mut rest = millis(span);
     if rest == 0 {
         return "0s".to_owned();
     }
@@ -73,11 +75,6 @@ pub fn format(span: Duration) -> String {
         }
     }
     text
-}
-
-/// The duration in milliseconds.
-pub fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Formats a duration roughly in words: `5 seconds`, `About an hour`, `3 days`.

@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp as Moment};
 use swarm_model::schedule::{CatchUp, Cron, DUE_MAX, Overlap, ScheduleSpec, ScheduleState};
 use swarm_model::service::Service;
 use swarm_model::similar::by_similarity;
-use swarm_model::units::Timestamp;
+use swarm_model::units::{self, Timestamp};
 
 /// A due time counts as missed if it is noticed later than this.
 const LATE: Duration = Duration::from_secs(60);
@@ -177,7 +177,7 @@ impl<'a> Schedule<'a> {
         loop {
             // Searches backwards in growing steps, because a schedule that fires every few seconds may have years
             // of missed times.
-            let from = Timestamp::from_millis(now.as_millis().saturating_sub(span_millis(span)));
+            let from = Timestamp::from_millis(now.as_millis().saturating_sub(units::millis(span)));
             let begin = from.max(cursor);
             let mut times: Vec<Timestamp> = Vec::new();
             let mut at = begin;
@@ -197,10 +197,6 @@ impl<'a> Schedule<'a> {
             span = span.saturating_mul(2);
         }
     }
-}
-
-fn span_millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The first local time that `cron` matches, at or after `from` and before `until`.

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Node, Reachability};
+use swarm_model::units;
 use swarm_model::view::View;
 
 use super::answer;
@@ -96,7 +97,7 @@ impl Read {
         if self.stale {
             headers.insert(STALE, HeaderValue::from_static("true"));
             if let Some(silent) = self.silent {
-                let millis = u64::try_from(silent.as_millis()).unwrap_or(u64::MAX);
+                let millis = units::millis(silent);
                 headers.insert(LEADER_SILENT, HeaderValue::from(millis));
             }
         }

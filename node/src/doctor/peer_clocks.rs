@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
-use swarm_model::units::Timestamp;
+use swarm_model::units::{self, Timestamp};
 use swarm_net::frame;
 use swarm_net::rpc::Method;
 use tokio::time::Instant;
@@ -67,7 +67,7 @@ fn compare(
     theirs: Timestamp,
 ) -> PeerClock {
     let millis = |at: Timestamp| i64::try_from(at.as_millis()).unwrap_or(i64::MAX);
-    let round_trip_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    let round_trip_ms = units::millis(took);
     let half = i64::try_from(round_trip_ms / 2).unwrap_or(i64::MAX);
     let ahead_ms = millis(theirs).saturating_sub(millis(sent).saturating_add(half));
     PeerClock { node_id, hostname, ahead_ms, round_trip_ms }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
+use swarm_model::units;
 use swarm_net::gossip::{Liveness, StatusKey};
 
 use crate::api::backend::ProposeError;
@@ -60,9 +61,7 @@ pub(crate) async fn report(core: &Core) -> Result<RecoveryReport, ProposeError> 
         committed: view.revision,
         voters: &status.voters,
         heard: &heard,
-        silent_ms: core
-            .silence()
-            .map(|silent| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX)),
+        silent_ms: core.silence().map(units::millis),
         newest: None,
     };
     Ok(survivor.report())

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
+use swarm_model::units;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::transport::{CallError, MessageStream, Peer};
@@ -162,7 +163,7 @@ impl TailServer {
             false => self.contact.last().elapsed(),
         };
         let is_near = status.applied.0.saturating_add(BEHIND) >= agreed;
-        is_near.then(|| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX))
+        is_near.then(|| units::millis(silent))
     }
 
     async fn snapshot(&self, stream: &mut MessageStream) -> Result<(), Ended> {

@@ -29,7 +29,7 @@ impl Timestamp {
     /// This time plus `span`, at most the largest timestamp.
     #[must_use]
     pub fn after(self, span: Duration) -> Self {
-        Self(self.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
+        Self(self.0.saturating_add(millis(span)))
     }
 
     /// Time since `earlier`; zero if `earlier` is in the future.
@@ -129,6 +129,11 @@ impl fmt::Display for Bytes {
             tenths => write!(f, "{value}.{tenths}{}", UNITS[unit]),
         }
     }
+}
+
+/// `span` in whole milliseconds, at most `u64::MAX`.
+pub fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task};
 use swarm_model::task_state::ObservedState;
-use swarm_model::units::Timestamp;
+use swarm_model::units::{self, Timestamp};
 use swarm_model::update::{UpdateKind, UpdateState};
 use swarm_model::view::View;
 
@@ -203,7 +203,7 @@ impl<'a> Teller<'a> {
     fn step(&self, task: &Task, kind: StepKind, at: Option<Moment>, reason: String) -> Step {
         let after = at.map(|moment| moment.at.since(self.trace.began)).unwrap_or_default();
         Step {
-            after_ms: u64::try_from(after.as_millis()).unwrap_or(u64::MAX),
+            after_ms: units::millis(after),
             batch: 0,
             kind,
             service: task.service,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use swarm_model::id::NodeId;
+use swarm_model::units;
 
 use super::path::{self, Path, Probe, Traffic};
 use crate::control::PeerStatus;
@@ -58,7 +59,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Milliseconds since `start`.
 fn millis(start: Instant) -> u64 {
-    u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX)
+    units::millis(start.elapsed())
 }
 
 impl Peer {

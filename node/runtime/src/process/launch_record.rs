@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::TaskId;
 use swarm_model::port::{Port, Protocol};
 use swarm_model::runtime::{Namespace, Signal};
+use swarm_model::units;
 
 use super::processes::ProcessRef;
 use crate::cgroup::Group;
@@ -191,7 +192,7 @@ pub(super) struct StopRecord {
 
 impl StopRecord {
     pub(super) fn of(launch: &Launch) -> Self {
-        let grace_ms = u64::try_from(launch.stop_grace.as_millis()).unwrap_or(u64::MAX);
+        let grace_ms = units::millis(launch.stop_grace);
         Self { signal: launch.stop_signal, grace_ms }
     }
 
@@ -202,7 +203,7 @@ impl StopRecord {
 
 impl Default for StopRecord {
     fn default() -> Self {
-        let grace_ms = u64::try_from(STOP_GRACE.as_millis()).unwrap_or(u64::MAX);
+        let grace_ms = units::millis(STOP_GRACE);
         Self { signal: Signal::TERM, grace_ms }
     }
 }

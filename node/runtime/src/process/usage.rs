@@ -9,6 +9,7 @@ use std::io::Read as _;
 
 use rustix::param::{clock_ticks_per_second, page_size};
 use swarm_model::id::TaskId;
+use swarm_model::units;
 
 use super::launch_record::LaunchRecord;
 use super::process_table::ProcessTable;
@@ -121,8 +122,7 @@ impl Machine {
 
 /// Converts seconds with a fraction, as the kernel writes them.
 fn millis(seconds: f64) -> u64 {
-    std::time::Duration::try_from_secs_f64(seconds)
-        .map_or(0, |span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    std::time::Duration::try_from_secs_f64(seconds).map_or(0, units::millis)
 }
 
 fn command(pid: i32) -> Option<String> {
