@@ -3,7 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-pub use swarm_model::units::millis;
+use swarm_model::units::{ParseDurationError, parse_duration};
+pub use swarm_model::units::{millis, scaled};
 
 /// The units and their lengths in milliseconds, longest first.
 const UNITS: [(&str, u64); 5] =
@@ -16,48 +17,17 @@ const HINT: &str = "write it like 90s, 1m30s, 2h or 500ms";
 /// # Errors
 /// The message says what is invalid and how to write a duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
     if text.is_empty() {
         return Err(format!("a duration is missing: {HINT}"));
     }
-    let mut total: u64 = 0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
-        let (number, tail) = rest.split_at(digits);
-        let letters = tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len());
-        let (unit, next) = tail.split_at(letters);
-        let (_, millis) = UNITS
-            .into_iter()
-            .find(|(name, _)| *name == unit)
-            .ok_or_else(|| format!("\"{text}\" is not a duration: {HINT}"))?;
-        let part = scaled(number, millis)
-            .ok_or_else(|| format!("\"{text}\" is not a duration, or too long: {HINT}"))?;
-        total = total.checked_add(part).ok_or_else(|| format!("\"{text}\" is too long"))?;
-        rest = next;
+    match parse_duration(text, Duration::from_millis(1)) {
+        Ok(span) if u64::try_from(span.as_millis()).is_ok() => Ok(span),
+        Ok(_) | Err(ParseDurationError::TooLong) => Err(format!("\"{text}\" is too long")),
+        Err(ParseDurationError::Unit) => Err(format!("\"{text}\" is not a duration: {HINT}")),
+        Err(ParseDurationError::Number) => {
+            Err(format!("\"{text}\" is not a duration, or too long: {HINT}"))
+        }
     }
-    Ok(Duration::from_millis(total))
-}
-
-/// Multiplies `number` (digits with at most one point) by `unit` without floating point, and rounds down.
-pub fn scaled(number: &str, unit: u64) -> Option<u64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() || fraction.len() > 9 {
-        return None;
-    }
-    let all_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if !all_digits(whole) || !all_digits(fraction) {
-        return None;
-    }
-    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let mut part = 0u128;
-    if !fraction.is_empty() {
-        let scale = 10u128.pow(u32::try_from(fraction.len()).ok()?);
-        part = u128::from(fraction.parse::<u64>().ok()?) * u128::from(unit) / scale;
-    }
-    whole.checked_mul(unit)?.checked_add(u64::try_from(part).ok()?)
 }
 
 /// Formats a duration exactly, in the form that [`parse`] accepts.

@@ -1,8 +1,6 @@
 //! Parses amounts: memory like `64m` or `1g` (binary units), and CPUs like `0.5`.
 
-use swarm_model::units::{Bytes, MilliCpu};
-
-use crate::duration::scaled;
+use swarm_model::units::{Bytes, MilliCpu, parse_size, scaled};
 
 /// Parses a size in bytes: a number with `b`, `k`, `m`, `g` or `t`. Spellings like `kb` and `KiB` are also
 /// accepted.
@@ -11,17 +9,7 @@ use crate::duration::scaled;
 /// The message says what is invalid and how to write a size.
 pub fn bytes(text: &str) -> Result<Bytes, String> {
     let hint = || format!("\"{text}\" is not a size: write it like 512k, 64m or 1.5g");
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let unit = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" | "kb" | "kib" => 1 << 10,
-        "m" | "mb" | "mib" => 1 << 20,
-        "g" | "gb" | "gib" => 1 << 30,
-        "t" | "tb" | "tib" => 1 << 40,
-        _ => return Err(hint()),
-    };
-    scaled(number, unit).map(Bytes).ok_or_else(hint)
+    parse_size(text).ok_or_else(hint)
 }
 
 /// Parses a number of CPUs with up to three decimals.

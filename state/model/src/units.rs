@@ -136,6 +136,93 @@ pub fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Why a text is not a duration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ParseDurationError {
+    /// A unit is missing or unknown.
+    #[error("a unit is missing or unknown")]
+    Unit,
+    /// A number is malformed or too large.
+    #[error("a number is malformed or too large")]
+    Number,
+    /// The sum of the parts is too large.
+    #[error("the duration is too long")]
+    TooLong,
+}
+
+/// Parses a duration like `90s`, `1m30s` or `1.5h`, with the units `d`, `h`, `m`, `s`, `ms` and `us`.
+///
+/// `0` and the empty text are zero. Each part is rounded down to a multiple of `resolution`.
+///
+/// # Errors
+/// When the text has another form, or the duration is too long.
+pub fn parse_duration(text: &str, resolution: Duration) -> Result<Duration, ParseDurationError> {
+    let mut total = Duration::ZERO;
+    let mut rest = if text == "0" { "" } else { text };
+    while !rest.is_empty() {
+        let (number, tail) = split_number(rest);
+        let letters = tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len());
+        let (unit, next) = tail.split_at(letters);
+        let unit = match unit {
+            "d" => Duration::from_secs(86_400),
+            "h" => Duration::from_secs(3600),
+            "m" => Duration::from_secs(60),
+            "s" => Duration::from_secs(1),
+            "ms" => Duration::from_millis(1),
+            "us" => Duration::from_micros(1),
+            _ => return Err(ParseDurationError::Unit),
+        };
+        let part = duration_part(number, unit, resolution).ok_or(ParseDurationError::Number)?;
+        total = total.checked_add(part).ok_or(ParseDurationError::TooLong)?;
+        rest = next;
+    }
+    Ok(total)
+}
+
+/// `number` times `unit`, rounded down to a multiple of `resolution`.
+fn duration_part(number: &str, unit: Duration, resolution: Duration) -> Option<Duration> {
+    const SECOND: u128 = 1_000_000_000;
+    let exact = product(number, unit.as_nanos())?;
+    let nanos = exact - exact.checked_rem(resolution.as_nanos()).unwrap_or(0);
+    Some(Duration::new(u64::try_from(nanos / SECOND).ok()?, u32::try_from(nanos % SECOND).ok()?))
+}
+
+/// Parses a size like `4096`, `64m` or `1.5GiB`. The units `k`, `m`, `g` and `t` are binary.
+pub fn parse_size(text: &str) -> Option<Bytes> {
+    let (number, unit) = split_number(text);
+    let unit = unit.to_lowercase();
+    let unit = unit.trim_end_matches('b').trim_end_matches('i');
+    let power = ["", "k", "m", "g", "t"].iter().position(|own| *own == unit)?;
+    scaled(number, 1 << (10 * power)).map(Bytes)
+}
+
+/// Multiplies `number` (digits with at most nine decimals) by `unit` without floating point, and rounds down.
+pub fn scaled(number: &str, unit: u64) -> Option<u64> {
+    if number.split_once('.').is_some_and(|(_, fraction)| fraction.len() > 9) {
+        return None;
+    }
+    u64::try_from(product(number, unit.into())?).ok()
+}
+
+/// Like [`scaled`], but ignores decimals after the eighteenth instead of refusing them.
+fn product(number: &str, unit: u128) -> Option<u128> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let all_digits = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    if whole.is_empty() && fraction.is_empty() || !all_digits {
+        return None;
+    }
+    let value =
+        |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<u128>().ok() };
+    let fraction = &fraction[..fraction.len().min(18)];
+    let scale = 10u128.pow(u32::try_from(fraction.len()).ok()?);
+    value(whole)?.checked_mul(unit)?.checked_add(value(fraction)?.checked_mul(unit)? / scale)
+}
+
+/// Splits `text` after its leading digits and points.
+fn split_number(text: &str) -> (&str, &str) {
+    text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -163,6 +250,24 @@ mod tests {
             let text = Timestamp::from_millis(millis).to_string();
             let read = Timestamp::parse_rfc3339(&text).map(Timestamp::as_millis);
             assert_eq!(read, Ok(millis.min(LAST_MILLIS)));
+        }
+    }
+
+    #[test]
+    fn parts_of_a_duration_are_rounded_down_to_the_resolution() {
+        for (text, exact, coarse) in [
+            ("1d1.5ms", 86_400_001_500, 86_400_001),
+            ("500us", 500, 0),
+            ("0.5ms0.5ms", 1000, 0),
+            ("0.25000000000000000000s", 250_000, 250),
+        ] {
+            let parse = |resolution| parse_duration(text, resolution);
+            assert_eq!(parse(Duration::from_nanos(1)), Ok(Duration::from_micros(exact)), "{text}");
+            assert_eq!(
+                parse(Duration::from_millis(1)),
+                Ok(Duration::from_millis(coarse)),
+                "{text}"
+            );
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use swarm_model::units::{parse_duration, parse_size};
+
 /// `true` or `false`.
 pub(super) fn switch(text: &str) -> Result<bool, String> {
     match text.to_lowercase().as_str() {
@@ -19,33 +21,16 @@ pub(super) fn number(text: &str) -> Result<u32, String> {
 
 /// A time like `1m30s` or `0.5s`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let is_digit = |it: char| it.is_ascii_digit() || it == '.';
-    let read = || {
-        let (mut rest, mut seconds) = (text, 0.0);
-        while !rest.is_empty() && text != "0" {
-            let (number, after) = rest.split_at(rest.find(|it| !is_digit(it))?);
-            let unit;
-            (unit, rest) = after.split_at(after.find(is_digit).unwrap_or(after.len()));
-            let units = [("h", 3600.0), ("m", 60.0), ("s", 1.0), ("ms", 1e-3), ("us", 1e-6)];
-            let (_, unit) = units.into_iter().find(|(name, _)| *name == unit)?;
-            seconds += number.parse::<f64>().ok()? * unit;
-        }
-        Duration::try_from_secs_f64(seconds).ok()
-    };
-    read().ok_or_else(|| format!("{text:?} is not a duration: write it like 30s or 1m30s"))
+    parse_duration(text, Duration::from_nanos(1))
+        .ok()
+        .ok_or_else(|| format!("{text:?} is not a duration: write it like 30s or 1m30s"))
 }
 
 /// A number of bytes like `4096` or `64m`.
 pub(super) fn size(text: &str) -> Result<u64, String> {
-    let read = || {
-        let unit = text.trim_start_matches(|it: char| it.is_ascii_digit());
-        let number: u64 = text[..text.len() - unit.len()].parse().ok()?;
-        let unit = unit.to_lowercase();
-        let unit = unit.trim_end_matches('b').trim_end_matches('i');
-        let power = ["", "k", "m", "g", "t"].iter().position(|own| *own == unit)?;
-        number.checked_mul(1 << (10 * power))
-    };
-    read().ok_or_else(|| format!("{text:?} is not a size: write it like 64m"))
+    parse_size(text)
+        .map(|size| size.0)
+        .ok_or_else(|| format!("{text:?} is not a size: write it like 64m"))
 }
 
 /// Expands a port or port range of `EXPOSE`, like `80/tcp`. A host port before a colon is ignored.
