@@ -4,9 +4,14 @@ use std::fmt::Write as _;
 
 /// Encodes everything except letters, digits and `-._~`.
 pub fn encode(text: &str) -> String {
+    encode_except(text, b"")
+}
+
+/// Like [`encode`], but also leaves the ASCII characters in `kept` as they are.
+pub fn encode_except(text: &str, kept: &[u8]) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept.contains(&byte) {
             out.push(char::from(byte));
         } else {
             // Writing to a `String` cannot fail.

@@ -10,6 +10,7 @@ use http::header::{
 use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full};
 use serde::Deserialize;
+use swarm_model::percent;
 use tokio_rustls::TlsConnector;
 
 use super::address::Address;
@@ -295,23 +296,7 @@ pub(super) fn form(fields: &[(&str, &str)]) -> String {
         }
         text.push_str(key);
         text.push('=');
-        for byte in value.bytes() {
-            match byte {
-                b'A'..=b'Z'
-                | b'a'..=b'z'
-                | b'0'..=b'9'
-                | b'-'
-                | b'.'
-                | b'_'
-                | b'~'
-                | b'/'
-                | b':'
-                | b',' => {
-                    text.push(char::from(byte));
-                }
-                _ => text.push_str(&format!("%{byte:02X}")),
-            }
-        }
+        text.push_str(&percent::encode_except(value, b"/:,"));
     }
     text
 }
