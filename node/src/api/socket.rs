@@ -83,10 +83,7 @@ pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     if temporary.as_os_str().len() > PATH_MAX {
         return Err(BindError::PathTooLong { path: path.to_owned() });
     }
-    match fs::remove_file(&temporary) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => return Err(failed(source)),
-        _ => {}
-    }
+    swarm_file::remove_if_exists(&temporary).map_err(failed)?;
     let listener =
         restricted(&temporary).and_then(|socket| socket.listen(BACKLOG)).map_err(failed)?;
     fs::rename(&temporary, path).map_err(failed)?;

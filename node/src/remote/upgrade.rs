@@ -5,7 +5,7 @@
 //!
 //! [`Method::Upgrade`]: swarm_net::rpc::Method::Upgrade
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -88,7 +88,7 @@ async fn take(
         }
         Err(reason) => Err(reason),
     };
-    blocking(move || remove(&place)).await?;
+    blocking(move || swarm_file::remove_if_exists(&place)).await?;
     begun.map(|version| UpgradeState::Running { version })
 }
 
@@ -102,7 +102,7 @@ async fn receive(
     let (parts, mut arriving) = mpsc::channel::<Bytes>(PARTS);
     let (path, expected) = (place.to_owned(), file.clone());
     let writing = tokio::task::spawn_blocking(move || {
-        remove(&path)?;
+        swarm_file::remove_if_exists(&path)?;
         let mut options = File::options();
         let mut out = options.write(true).create_new(true).mode(0o700).open(&path)?;
         let mut left = expected.size;
@@ -140,14 +140,6 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, String> {
     let done = tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?;
     done.map_err(|error| error.to_string())
-}
-
-/// Removes a file, if it exists.
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }
 
 /// The request, for the fuzz driver.

@@ -133,13 +133,19 @@ pub fn renew_bytes(path: &Path) -> io::Result<()> {
 /// # Errors
 /// Errors of the disk.
 pub fn remove(path: &Path) -> io::Result<()> {
-    for path in [path, &beside(path)] {
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+    remove_if_exists(path)?;
+    remove_if_exists(&beside(path))
+}
+
+/// Removes any file, and nothing beside it. A missing file is not an error.
+///
+/// # Errors
+/// Errors of the disk.
+pub fn remove_if_exists(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// The path of the checksum file for `path`.

@@ -50,7 +50,7 @@ impl Programs {
     pub(crate) fn prepare(&self, next: &Path, running: &Path) -> io::Result<()> {
         let copied = copy(next, &self.new).and_then(|()| self.keep(running));
         if copied.is_err() {
-            remove(&self.new)?;
+            swarm_file::remove_if_exists(&self.new)?;
         }
         copied
     }
@@ -85,7 +85,7 @@ impl Programs {
     /// # Errors
     /// Disk errors. A failure leaves the program unchanged.
     pub(crate) fn restore(&self) -> io::Result<()> {
-        remove(&self.new)?;
+        swarm_file::remove_if_exists(&self.new)?;
         if is_same(&self.old, &self.program) {
             return Ok(());
         }
@@ -99,8 +99,8 @@ impl Programs {
     /// # Errors
     /// Disk errors.
     pub(crate) fn commit(&self) -> io::Result<()> {
-        remove(&self.helper)?;
-        remove(&self.older)
+        swarm_file::remove_if_exists(&self.helper)?;
+        swarm_file::remove_if_exists(&self.older)
     }
 
     /// Cleans up after an upgrade that was refused or rolled back. `old` is reset to what it was before the
@@ -112,8 +112,8 @@ impl Programs {
         if self.older.exists() {
             fs::rename(&self.older, &self.old)?;
         }
-        remove(&self.new)?;
-        remove(&self.helper)
+        swarm_file::remove_if_exists(&self.new)?;
+        swarm_file::remove_if_exists(&self.helper)
     }
 }
 
@@ -128,7 +128,7 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
 /// Gives a program a second name. Uses a hard link, which needs no space, or a copy if the file system has no hard
 /// links.
 fn link(from: &Path, to: &Path) -> io::Result<()> {
-    remove(to)?;
+    swarm_file::remove_if_exists(to)?;
     fs::hard_link(from, to).or_else(|_unsupported| copy(from, to))
 }
 
@@ -136,23 +136,15 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut from = File::open(from)?;
     // A running program cannot be written to, but its file can be removed.
-    remove(to)?;
+    swarm_file::remove_if_exists(to)?;
     let mut file = File::create_new(to)?;
     let copied = io::copy(&mut from, &mut file)
         .and_then(|_size| file.set_permissions(fs::Permissions::from_mode(MODE)))
         .and_then(|()| file.sync_all());
     if copied.is_err() {
-        remove(to)?;
+        swarm_file::remove_if_exists(to)?;
     }
     copied
-}
-
-/// Removes a file, if it exists.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }
 
 fn rename(from: &Path, to: &Path) -> io::Result<()> {

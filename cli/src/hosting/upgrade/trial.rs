@@ -151,7 +151,7 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
         (_, Ok(())) => files.abandon(),
         // The record could not be saved, so the rollback may be repeated. `old` therefore has to keep the program
         // that is running now.
-        (_, Err(_)) => programs::remove(&files.helper),
+        (_, Err(_)) => swarm_file::remove_if_exists(&files.helper),
     };
     if let Err(error) = cleaned {
         tracing::warn!(%error, "cannot remove the files of the upgrade");

@@ -82,10 +82,7 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
 
 /// Removes the end mark, because the task is writing again.
 pub(super) fn clear_end(dir: &Path) -> io::Result<()> {
-    match fs::remove_file(end_mark(dir)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    swarm_file::remove_if_exists(&end_mark(dir))
 }
 
 #[cfg(test)]

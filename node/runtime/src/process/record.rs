@@ -165,10 +165,7 @@ impl RunDir {
 
     /// Prevents a program that waits for its pre hook from starting. It needs no disk space.
     pub(super) fn unwant(&self) -> io::Result<()> {
-        match fs::remove_file(self.0.join("wanted")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        swarm_file::remove_if_exists(&self.0.join("wanted"))
     }
 
     pub(super) fn is_wanted(&self) -> bool {
