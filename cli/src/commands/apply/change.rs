@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::Args;
 use serde_json::Value;
 use swarm_model::meta::Revision;
 use swarm_node::api::json;
@@ -22,6 +23,21 @@ use crate::output::{self, inspect, line};
 
 /// Pause between two attempts to remove objects that are still in use by stopping tasks.
 const PAUSE: Duration = Duration::from_millis(200);
+
+// Whether and how declared objects are applied. Not a doc comment: clap would use it as help.
+#[derive(Debug, Args)]
+pub(crate) struct ChangeOptions {
+    /// Show what would change and which tasks would start, move or stop, but change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// table, json (one line) or a template like '{{.Revision}}'
+    #[arg(long, value_name = "FORMAT", default_value = "table", hide_default_value = true)]
+    pub(crate) format: Format,
+    #[command(flatten)]
+    pub(crate) wait: WaitOptions,
+    #[command(flatten)]
+    pub(crate) guard: Guard,
+}
 
 /// Declared objects, and how they are applied.
 #[derive(Debug)]

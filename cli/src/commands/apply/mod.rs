@@ -14,16 +14,14 @@ use swarm_model::name::Name;
 use swarm_node::api::types::ApplyRequest;
 
 use self::sources::{Content, Sources};
-use super::guard::Guard;
 use super::plan;
-use super::service::WaitOptions;
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::manifest::kube;
 use crate::output::format::Format;
 use crate::output::inspect;
 
-pub(crate) use change::Change;
+pub(crate) use change::{Change, ChangeOptions};
 
 /// Create and change the objects that a file declares
 ///
@@ -71,16 +69,8 @@ pub(crate) struct Apply {
     /// Look up the tags of images again
     #[arg(long)]
     pull: bool,
-    /// Show what would change and which tasks would start, move or stop, but change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// table, json (one line) or a template like '{{.Revision}}'
-    #[arg(long, value_name = "FORMAT", default_value = "table", hide_default_value = true)]
-    format: Format,
     #[command(flatten)]
-    wait: WaitOptions,
-    #[command(flatten)]
-    guard: Guard,
+    change: ChangeOptions,
 }
 
 impl Apply {
@@ -101,16 +91,17 @@ impl Apply {
             Content::Kubernetes(_) => Box::pin(kube::state(&client)).await?,
         };
         let request = self.request(content, &state)?;
-        let switches = [("prune", self.prune), ("pull", self.pull), ("dry-run", self.dry_run)];
+        let switches =
+            [("prune", self.prune), ("pull", self.pull), ("dry-run", self.change.dry_run)];
         let switches = switches.into_iter().filter(|(_, is_set)| *is_set);
         let set = self.set.iter().map(|set| ("set", set.as_str()));
         let query: Vec<_> = switches.map(|(name, _)| (name, "true")).chain(set).collect();
         let change = Change {
             request: &request,
             query: &query,
-            guard: &self.guard,
-            format: &self.format,
-            wait: &self.wait,
+            guard: &self.change.guard,
+            format: &self.change.format,
+            wait: &self.change.wait,
             again: plan::without_dry_run,
         };
         change.make(&client, global).await

@@ -8,7 +8,7 @@ use super::builds::Builds;
 use super::sources::{Content, Sources};
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::apply::Change;
+use crate::commands::apply::{Change, ChangeOptions};
 use crate::commands::guard::Guard;
 use crate::commands::plan;
 use crate::commands::service::{WaitOptions, with_registry_auth};
@@ -33,16 +33,8 @@ use crate::output::format::Format;
 pub(crate) struct Deploy {
     #[command(flatten)]
     options: DeployOptions,
-    /// Show what would change and which tasks would start, move or stop, but change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// table, json (one line) or a template like '{{.Revision}}'
-    #[arg(long, value_name = "FORMAT", default_value = "table", hide_default_value = true)]
-    format: Format,
     #[command(flatten)]
-    wait: WaitOptions,
-    #[command(flatten)]
-    guard: Guard,
+    change: ChangeOptions,
 }
 
 // What is deployed.
@@ -79,18 +71,8 @@ impl Deploy {
     /// # Errors
     /// When a file has mistakes, the node refuses, or the timeout expires.
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
-        let Self { options, dry_run, format, wait, guard } = self;
-        let how = How { dry_run, format: &format, wait: &wait, guard: &guard };
-        options.make(client, global, how, plan::without_dry_run).await
+        self.options.make(client, global, &self.change, plan::without_dry_run).await
     }
-}
-
-/// Whether and how a stack is changed.
-struct How<'a> {
-    dry_run: bool,
-    format: &'a Format,
-    wait: &'a WaitOptions,
-    guard: &'a Guard,
 }
 
 impl DeployOptions {
@@ -106,15 +88,15 @@ impl DeployOptions {
         again: fn(Revision) -> String,
     ) -> Result<(), Failure> {
         let (wait, guard) = (WaitOptions::default(), Guard::default());
-        let how = How { dry_run: true, format, wait: &wait, guard: &guard };
-        self.make(client, global, how, again).await
+        let how = ChangeOptions { dry_run: true, format: format.clone(), wait, guard };
+        self.make(client, global, &how, again).await
     }
 
     async fn make(
         &self,
         client: &Client,
         global: &Global,
-        how: How<'_>,
+        how: &ChangeOptions,
         again: fn(Revision) -> String,
     ) -> Result<(), Failure> {
         let Content { mut request, builds, externals } = self.sources.objects(&self.stack)?;
@@ -127,7 +109,7 @@ impl DeployOptions {
             .into_iter()
             .chain(switches.map(|(name, _)| (name, "true")))
             .collect();
-        let How { format, wait, guard, .. } = how;
+        let ChangeOptions { format, wait, guard, .. } = how;
         let change = Change { request: &request, query: &query, guard, format, wait, again };
         change.make(client, global).await
     }
