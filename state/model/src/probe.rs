@@ -201,6 +201,13 @@ pub enum HealthState {
     Unhealthy,
 }
 
+impl HealthState {
+    /// Whether the task is healthy, or has no health probe.
+    pub fn is_passing(self) -> bool {
+        matches!(self, Self::None | Self::Healthy)
+    }
+}
+
 /// The results of a task's probes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

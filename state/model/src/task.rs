@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::meta::{Meta, Revision, Version};
 use crate::port::{self, PORTS_MAX, Port};
-use crate::probe::{Health, HealthState, PROBE_TEXT_MAX};
+use crate::probe::{Health, PROBE_TEXT_MAX};
 use crate::resources::Resources;
 use crate::restart::RestartRecord;
 use crate::slot::Slot;
@@ -227,11 +227,10 @@ impl Task {
 
     /// Whether its program runs and is healthy, but has not been ready yet and so does not count as running.
     pub fn awaits_readiness(&self) -> bool {
-        let is_well = |it: &Health| matches!(it.status, HealthState::None | HealthState::Healthy);
         self.template.wait_for_ready
             && self.status.state == ObservedState::Starting
             && self.status.exit.is_none()
-            && self.status.health.as_ref().is_some_and(is_well)
+            && self.status.health.as_ref().is_some_and(|it| it.status.is_passing())
     }
 
     /// Whether it occupies its slot: it is desired, or may still have a process.
@@ -263,6 +262,7 @@ impl Task {
 mod tests {
     use super::*;
     use crate::port::{Protocol, PublishMode};
+    use crate::probe::HealthState;
 
     #[test]
     fn long_status_is_refused_until_it_is_shortened() {

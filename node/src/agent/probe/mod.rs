@@ -276,8 +276,8 @@ impl Watcher {
     /// Posts the current health if it has changed.
     fn post(&self, seen: &mut Seen) {
         let status = self.status(seen);
-        let is_well = status.health.as_ref().is_none_or(|health| is_well(health.status));
-        if self.is_unasked(seen) && status.state == ObservedState::Running && is_well {
+        let is_passing = status.health.as_ref().is_none_or(|health| health.status.is_passing());
+        if self.is_unasked(seen) && status.state == ObservedState::Running && is_passing {
             // There is no answer yet. The recorded status stays until the first one.
             return;
         }
@@ -336,13 +336,13 @@ impl Watcher {
             Some(ProbeState::Passing) => HealthState::Healthy,
             Some(ProbeState::Failing) => HealthState::Unhealthy,
         };
-        let is_well = is_well(status);
+        let is_passing = status.is_passing();
         let takes = seen.ready.as_ref().is_none_or(|ready| ready.state == ProbeState::Passing);
         let words = |health: &Option<Health>| health.as_ref().map(|health| health.message.clone());
         let crashing = seen.companions.message().filter(|_| !seen.draining);
         let message = if crashing.is_some() {
             crashing
-        } else if !is_well {
+        } else if !is_passing {
             words(&seen.health)
         } else if seen.draining {
             Some("draining before it stops".to_owned())
@@ -351,11 +351,7 @@ impl Watcher {
         } else {
             None
         };
-        let ready = is_well && takes && seen.companions.are_steady() && !seen.draining;
+        let ready = is_passing && takes && seen.companions.are_steady() && !seen.draining;
         Some(Said { status, ready, message: message.unwrap_or_default() })
     }
-}
-
-fn is_well(health: HealthState) -> bool {
-    matches!(health, HealthState::None | HealthState::Healthy)
 }

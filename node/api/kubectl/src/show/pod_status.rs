@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 use swarm_model::lifecycle::PRE_RUNS;
-use swarm_model::probe::HealthState;
 use swarm_model::task::{Task, TaskStatus};
 use swarm_model::task_state::ObservedState;
 use swarm_node::agent::companion_health::crashing_companions;
@@ -44,9 +43,8 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
         })
     };
     let crashing = if task.holds_node() { crashing_companions(status) } else { Vec::new() };
-    let is_well = |it: HealthState| matches!(it, HealthState::None | HealthState::Healthy);
     let others_run =
-        !crashing.is_empty() && status.health.as_ref().is_some_and(|it| is_well(it.status));
+        !crashing.is_empty() && status.health.as_ref().is_some_and(|it| it.status.is_passing());
     let main = |it: &Value| match crashing.iter().any(|name| it["name"] == *name) {
         true => {
             let why = "has crashed or cannot start: see its logs";
