@@ -41,11 +41,7 @@ pub(crate) enum Home {
 /// The number under which the data of `slot` is recorded; `None` if the slot is tied to a node anyway. A
 /// standalone container uses the directory on its own node, as in Docker.
 pub(crate) fn slot_number(template: &TaskTemplate, slot: Slot) -> Option<u32> {
-    match slot {
-        _ if template.standalone().is_some_and(|it| it.local_volumes) => None,
-        Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
-        Slot::Node(_) | Slot::JobNode { .. } => None,
-    }
+    slot.ordinal().filter(|_| !template.standalone().is_some_and(|it| it.local_volumes))
 }
 
 /// The location of the data for a task of `slot` that is created from `template`.

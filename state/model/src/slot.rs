@@ -48,9 +48,14 @@ impl Slot {
 
     /// The slot number that programs see; 0 if slots are identified by their node.
     pub fn number(self) -> u32 {
+        self.ordinal().unwrap_or(0)
+    }
+
+    /// The slot number; `None` if slots are identified by their node.
+    pub fn ordinal(self) -> Option<u32> {
         match self {
-            Self::Replica(number) | Self::Job { index: number, .. } => number,
-            Self::Node(_) | Self::JobNode { .. } => 0,
+            Self::Replica(number) | Self::Job { index: number, .. } => Some(number),
+            Self::Node(_) | Self::JobNode { .. } => None,
         }
     }
 }

@@ -15,7 +15,6 @@ use swarm_model::mount::MountSource;
 use swarm_model::object::Object;
 use swarm_model::outcome::{Done, Outcome, TASK};
 use swarm_model::service::ServiceSpec;
-use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::volume::VolumeSpec;
@@ -65,7 +64,7 @@ impl Change<'_> {
             return;
         }
         let is_guest = task.template.standalone().is_some_and(|it| it.local_volumes);
-        let number = number_of(task).filter(|_| !is_guest);
+        let number = task.slot.ordinal().filter(|_| !is_guest);
         for id in task.template.runtime.program().volumes().filter_map(|volume| volume.volume) {
             let known = self.view.volume_data.get(&id);
             if known.is_some_and(|data| data.removed.is_some()) {
@@ -113,7 +112,7 @@ impl Change<'_> {
         let is_user = |task: &Arc<Task>| {
             let mut volumes = task.template.runtime.program().volumes();
             task.status.state == ObservedState::Running
-                && slot.is_none_or(|slot| number_of(task) == Some(slot))
+                && slot.is_none_or(|slot| task.slot.ordinal() == Some(slot))
                 && volumes.any(|it| it.volume == Some(volume))
         };
         if self.view.tasks_on(node).any(is_user) {
@@ -175,14 +174,6 @@ impl Change<'_> {
         };
         let tasks = self.view.tasks.values().filter(uses);
         tasks.map(|task| format!("{TASK}{}", self.task_name(task))).collect()
-    }
-}
-
-/// The number of the task's slot; `None` if the slot is tied to its node anyway.
-fn number_of(task: &Task) -> Option<u32> {
-    match task.slot {
-        Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
-        Slot::Node(_) | Slot::JobNode { .. } => None,
     }
 }
 
