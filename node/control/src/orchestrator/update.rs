@@ -62,13 +62,13 @@ pub(super) fn steer<'a>(
         return Steering::GoOn { former: None, fresh: 0 };
     };
     let turns = match (update.phase, step(SlotState::Waiting, update.phase)) {
-        (UpdatePhase::Rolling, _) => roll(round, update, &mut slots, missing),
+        (UpdatePhase::Rolling, Step::Turn) => roll(round, update, &mut slots, missing),
         (UpdatePhase::Paused | UpdatePhase::Completed, Step::Turn) => {
             allow(service, &mut slots, PARALLELISM);
             Some(Turns::default())
         }
         (
-            UpdatePhase::Paused | UpdatePhase::Completed,
+            UpdatePhase::Rolling | UpdatePhase::Paused | UpdatePhase::Completed,
             Step::Stay | Step::New | Step::Former | Step::Retry,
         ) => {
             allow(service, &mut slots, 0);
