@@ -13,8 +13,8 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::Order;
 use swarm_model::view::View;
 
-use crate::facts;
 use crate::node_names::NodeNames;
+use crate::round_context;
 
 /// The location of a slot's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -41,11 +41,7 @@ pub(crate) enum Home {
 /// The number that identifies the data of `slot` in a volume; `None` if the slot is tied to a node anyway. A
 /// standalone container uses the directory on its own node, as in Docker.
 pub(crate) fn slot_number(template: &TaskTemplate, slot: Slot) -> Option<u32> {
-    match slot {
-        _ if template.standalone().is_some_and(|it| it.local_volumes) => None,
-        Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
-        Slot::Node(_) | Slot::JobNode { .. } => None,
-    }
+    slot.ordinal().filter(|_| !template.standalone().is_some_and(|it| it.local_volumes))
 }
 
 /// The location of the data for a task of `slot` that is created from `template`.
@@ -78,7 +74,7 @@ impl Home {
 
 /// Whether tasks of `slot` can run on one node only, because of the kind of slot or because of its data.
 pub(crate) fn is_bound(view: &View, service: &Service, slot: Slot) -> bool {
-    facts::is_bound(slot) || home(view, &service.template, slot) != Home::Anywhere
+    round_context::is_bound(slot) || home(view, &service.template, slot) != Home::Anywhere
 }
 
 /// Whether the node of `task` holds the data for both the task and its replacement.

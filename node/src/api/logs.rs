@@ -1,7 +1,7 @@
 //! `/v1/services/{ref}/logs` and `/v1/tasks/{ref}/logs`: output of tasks, merged from all nodes.
 //!
-//! Each node has its own stream (see [`super::log_lane`]). Clients in follow mode also get the lines of tasks that
-//! start later.
+//! Each node has its own stream (see [`super::node_log_stream`]). Clients in follow mode also get the lines of
+//! tasks that start later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use swarm_runtime::logs::{LogQuery, merge_by_time};
 use super::answer;
 use super::consistency::Read;
 use super::errors::ApiError;
-use super::log_lane::LogLane;
+use super::node_log_stream::NodeLogStream;
 use super::request::Params;
 use super::resolve;
 use super::state::Api;
@@ -136,7 +136,7 @@ fn merged(
     for (task, node) in placed {
         by_node.entry(node).or_default().push(task);
     }
-    let lane = |(node, tasks)| LogLane::new(backend.clone(), node, tasks, query).entries();
+    let lane = |(node, tasks)| NodeLogStream::new(backend.clone(), node, tasks, query).entries();
     merge_by_time(by_node.into_iter().map(lane).collect(), WINDOW, |entry: &LogEntry| entry.at)
 }
 

@@ -5,7 +5,7 @@
 //! depend on this daemon.
 
 mod balancers;
-mod closed;
+mod blocked_ports;
 mod frames_port;
 mod hostname;
 mod ipv6;
@@ -133,7 +133,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 break;
             }
             let topology = Topology {
-                closed: closed::of(&view, listen),
+                closed: blocked_ports::of(&view, listen),
                 ..topology::of(&view, core.id, &core.heard())
             };
             if last.as_ref() != Some(&topology) {

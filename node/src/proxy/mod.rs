@@ -4,7 +4,6 @@
 //! addresses and on the published ports, and tunnels each TCP connection over a mesh stream to the target task's
 //! node. See docs/design/proxy.md.
 
-mod declared;
 mod dial;
 mod endpoints;
 mod files;
@@ -16,6 +15,7 @@ mod plan;
 mod relay;
 mod rootless;
 mod route;
+mod scope;
 mod serve;
 mod stand_ins;
 #[cfg(test)]
@@ -34,9 +34,9 @@ use self::rootless::Rootless;
 use self::stand_ins::StandIns;
 use crate::core::Core;
 
-pub(crate) use declared::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle, warnings};
 pub use handle::Proxy;
 pub(crate) use loopback::task_address;
+pub(crate) use scope::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle, warnings};
 pub(crate) use serve::serve;
 pub(crate) use wire::{ASK, MESSAGE};
 

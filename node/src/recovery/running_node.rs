@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
+use swarm_model::units;
 use swarm_net::gossip::{Liveness, StatusKey};
 
 use crate::api::backend::ProposeError;
@@ -16,9 +17,9 @@ use crate::backup::{self, Facts};
 use crate::core::Core;
 use crate::membership::authority;
 use crate::membership::keys::NO_KEY;
-use crate::recovery::order::Order;
 use crate::recovery::quarantine;
 use crate::recovery::recover::Survivor;
+use crate::recovery::request::RecoveryRequest;
 
 /// Time allowed for sending the response to the user before the node restarts.
 const ANSWER_TIME: Duration = Duration::from_millis(200);
@@ -61,9 +62,7 @@ pub(crate) async fn report(core: &Core) -> Result<RecoveryReport, ProposeError> 
         committed: view.revision,
         voters: &status.voters,
         heard: &heard,
-        silent_ms: core
-            .silence()
-            .map(|silent| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX)),
+        silent_ms: core.silence().map(units::millis),
         newest: None,
     };
     Ok(survivor.report())
@@ -104,7 +103,7 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
         return Err(ProposeError::Unavailable { reason: reason.to_owned() });
     }
     let draw = u64::try_from(core.draw() >> 64).unwrap_or_default();
-    let order = Order { lost, at: core.clock.now(), draw };
+    let order = RecoveryRequest { lost, at: core.clock.now(), draw };
     *core.order.lock().unwrap_or_else(PoisonError::into_inner) = Some(order);
     let restart = core.restart.clone();
     core.tasks.spawn("recovery", async move {

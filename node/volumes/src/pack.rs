@@ -14,6 +14,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use swarm_images::files::{Attributes, DEPTH_MAX, EXTENTS_MAX, Extents};
+use swarm_runtime::archive::pax;
 use tar::{EntryType, Header};
 
 use crate::error::{Error, plain};
@@ -30,7 +31,7 @@ const NAME_MAX: usize = 100;
 /// The sockets that were skipped, because no program could connect to a copy of a socket. Skipping them is not an
 /// error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LeftOut {
+pub struct SkippedFiles {
     /// How many.
     pub count: u64,
     /// The first one.
@@ -38,10 +39,10 @@ pub struct LeftOut {
 }
 
 /// Writes the directory `from`, with its own attributes and everything in it, to `out`.
-pub(crate) fn pack(from: &Path, out: impl Write) -> Result<LeftOut, Error> {
+pub(crate) fn pack(from: &Path, out: impl Write) -> Result<SkippedFiles, Error> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let root = openat(CWD, from, flags, Mode::empty()).map_err(Error::errno("open", from))?;
-    let (links, left_out, buffer) = (BTreeMap::new(), LeftOut::default(), vec![0; BUFFER]);
+    let (links, left_out, buffer) = (BTreeMap::new(), SkippedFiles::default(), vec![0; BUFFER]);
     let mut packer = Packer { out, links, left_out, buffer };
     packer.all(root)?;
     let end = packer.out.write_all(&[0; 2 * BLOCK]).and_then(|()| packer.out.flush());
@@ -57,7 +58,7 @@ struct Packer<W> {
     /// The files with several hard links, keyed by device and inode number. The value is the name that the file
     /// was packed under.
     links: BTreeMap<(u64, u64), PathBuf>,
-    left_out: LeftOut,
+    left_out: SkippedFiles,
     buffer: Vec<u8>,
 }
 
@@ -270,7 +271,8 @@ impl<W: Write> Packer<W> {
         }
         header.set_cksum();
         if !records.is_empty() {
-            let text: Vec<u8> = records.iter().flat_map(record).collect();
+            let text: Vec<u8> =
+                records.iter().flat_map(|(key, value)| pax::record(key, value)).collect();
             let mut extended = Header::new_ustar();
             extended.set_entry_type(EntryType::XHeader);
             extended.set_mode(0o644);
@@ -300,16 +302,6 @@ fn header(about: &Stat, kind: EntryType, size: u64) -> Header {
         header.set_device_minor(minor(about.st_rdev)).ok();
     }
     header
-}
-
-/// Formats a record: `LENGTH KEY=VALUE` and a line feed. The length includes its own digits.
-fn record((key, value): &(Vec<u8>, Vec<u8>)) -> Vec<u8> {
-    let rest = key.len() + value.len() + 3;
-    let mut length = rest;
-    while length != rest + length.to_string().len() {
-        length = rest + length.to_string().len();
-    }
-    [length.to_string().as_bytes(), b" ", key, b"=", value, b"\n"].concat()
 }
 
 /// The error for a file that a program changed while it was being packed.

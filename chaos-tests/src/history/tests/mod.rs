@@ -1,7 +1,7 @@
 //! Tests of the checks with valid and invalid histories. Some histories are spelled out, and others are generated.
 
+mod examples;
 mod generated;
-mod hand;
 mod notation;
 
 use super::History;

@@ -9,13 +9,13 @@ use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::Fingerprint;
+use crate::object_index::{ObjectIndex, pod_labels};
 use crate::pod::ANNOTATIONS_LABEL;
 use crate::pod_metadata::tells_apart;
-use crate::world::{World, pod_labels};
 
 /// Copies the labels of the Pod's existing service to `task` where possible, so that the pod is not replaced.
 /// `task` is the translation of the Pod at `root`.
-pub(crate) fn keep_labels(world: &World<'_>, root: &Cursor<'_>, task: &mut TaskTemplate) {
+pub(crate) fn keep_labels(world: &ObjectIndex<'_>, root: &Cursor<'_>, task: &mut TaskTemplate) {
     let Some(live) = world.live(root.key()).map(|it| &it.task_template) else { return };
     let hash = |task| Fingerprint::of(task).map(|it| it.hash);
     if hash(live) != hash(task) {

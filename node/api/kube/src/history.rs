@@ -14,7 +14,7 @@ use crate::cursor::Cursor;
 use crate::fingerprint::{Fingerprint, template, template_hash};
 use crate::names::{Key, OWNER_LABEL, REVISION_ANNOTATION};
 use crate::native::Native;
-use crate::world::{WORKLOADS, World};
+use crate::object_index::{ObjectIndex, WORKLOADS};
 use crate::{drift, record};
 
 /// Size limit for the earlier templates of a workload. The newest of these templates is always kept.
@@ -113,7 +113,7 @@ impl<'a> History<'a> {
 /// Builds the history config for a workload that is applied again. `None` if the workload has no earlier
 /// templates. `natives` is the translation of the new object.
 pub(crate) fn config(
-    before: &World<'_>,
+    before: &ObjectIndex<'_>,
     root: &Cursor<'_>,
     natives: &mut [Native],
 ) -> Option<Native> {

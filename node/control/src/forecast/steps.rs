@@ -12,16 +12,16 @@ use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task};
 use swarm_model::task_state::ObservedState;
-use swarm_model::units::Timestamp;
+use swarm_model::units::{self, Timestamp};
 use swarm_model::update::{UpdateKind, UpdateState};
 use swarm_model::view::View;
 
 use super::STEPS_MAX;
 use super::trace::{Moment, TaskTrace, Trace};
 use crate::dependencies;
-use crate::held_back::HeldBack;
 use crate::node_names::NodeNames;
 use crate::schedule::Schedule;
+use crate::wait_reasons::WaitReasons;
 
 /// Describes `trace`, which ended in the view `after` at `now`.
 pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) -> Forecast {
@@ -76,7 +76,7 @@ fn number_batches(told: &mut [(Moment, Step)]) {
 /// considered. If such a task has a waiting replacement, the reason is reported for the replacement instead of the
 /// task.
 fn held_back<'a>(trace: &Trace, after: &'a View, now: Timestamp) -> Vec<(&'a Task, String)> {
-    let mut held = HeldBack::new(after, now);
+    let mut held = WaitReasons::new(after, now);
     let drained = trace.nodes.iter().filter(|id| is_closed(after, **id));
     let tasks = drained.flat_map(|id| after.tasks_on(*id)).map(AsRef::as_ref);
     let is_followed = |task: &Task| {
@@ -204,7 +204,7 @@ impl<'a> Teller<'a> {
     fn step(&self, task: &Task, kind: StepKind, at: Option<Moment>, reason: String) -> Step {
         let after = at.map(|moment| moment.at.since(self.trace.began)).unwrap_or_default();
         Step {
-            after_ms: u64::try_from(after.as_millis()).unwrap_or(u64::MAX),
+            after_ms: units::millis(after),
             batch: 0,
             kind,
             service: task.service,

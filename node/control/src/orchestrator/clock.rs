@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swarm_model::units::Timestamp;
 
-use crate::facts::Facts;
+use crate::round_context::RoundContext;
 
 /// After leading for this long, a leader has either received each node's earlier reports or declared the node
 /// down.
@@ -13,13 +13,17 @@ const HEARD_AFTER: Duration = Duration::from_secs(3);
 /// The time at which a time-out of length `span` expires for a task that has not changed since `since`. `None` if
 /// the time-out has already expired. A new leader extends the time-out until the nodes have reported, because the
 /// task may have changed while there was no leader.
-pub(super) fn over_at(facts: Facts<'_>, since: Timestamp, span: Duration) -> Option<Timestamp> {
+pub(super) fn over_at(
+    facts: RoundContext<'_>,
+    since: Timestamp,
+    span: Duration,
+) -> Option<Timestamp> {
     ahead(since, span, facts.now).max(heard_at(facts, since))
 }
 
 /// The time by which a new leader will have received the nodes' reports about work that began at `since`. `None`
 /// if that time has passed, or if this leader was already leading at `since`.
-pub(super) fn heard_at(facts: Facts<'_>, since: Timestamp) -> Option<Timestamp> {
+pub(super) fn heard_at(facts: RoundContext<'_>, since: Timestamp) -> Option<Timestamp> {
     ahead(facts.led_since, HEARD_AFTER, facts.now).filter(|_| since < facts.led_since)
 }
 

@@ -16,9 +16,9 @@ use swarm_model::update::{
 
 use super::clock::over_at;
 use super::failure_text::{reason, with_cause};
-use super::need::Trial;
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
-use super::rule::{Standing, Step, step};
+use super::placement_request::Trial;
+use super::rule::{SlotState, Step, step};
 use super::slot::{Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits, wants_permit};
 use super::unmet_constraints::unmet_constraints;
@@ -62,14 +62,14 @@ pub(super) fn steer<'a>(
         allow(service, &mut slots, PARALLELISM);
         return Steering::GoOn { former: None, fresh: 0 };
     };
-    let turns = match (update.phase, step(Standing::Waiting, update.phase)) {
-        (UpdatePhase::Rolling, _) => roll(round, update, &mut slots, missing),
+    let turns = match (update.phase, step(SlotState::Waiting, update.phase)) {
+        (UpdatePhase::Rolling, Step::Turn) => roll(round, update, &mut slots, missing),
         (UpdatePhase::Paused | UpdatePhase::Completed, Step::Turn) => {
             allow(service, &mut slots, PARALLELISM);
             Some(Turns::default())
         }
         (
-            UpdatePhase::Paused | UpdatePhase::Completed,
+            UpdatePhase::Rolling | UpdatePhase::Paused | UpdatePhase::Completed,
             Step::Stay | Step::New | Step::Former | Step::Retry,
         ) => {
             allow(service, &mut slots, 0);

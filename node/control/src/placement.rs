@@ -1,0 +1,339 @@
+//! Places all tasks of a round: by priority, and waiting tasks before new ones.
+//!
+//! If a task fits nowhere, its predecessor may be stopped first, or tasks of lower priority may be preempted.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use swarm_model::id::{IdSource, ServiceId};
+use swarm_model::port::Port;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::units::Timestamp;
+
+use crate::draft::Draft;
+use crate::enforcer::Stance;
+use crate::orchestrator::{Old, PlacementRequest, PlacementRequests, Seed, Trial};
+use crate::reasons;
+use crate::restart::delayed_until;
+use crate::scheduler::{Fate, PreemptionResult, Scheduler};
+use crate::volume_affinity;
+
+/// If this round has already examined many nodes, lower-ranked tasks search for room again after this delay.
+const LATER: Duration = Duration::from_secs(1);
+
+/// Places each of `needs`, and records in `draft` its node or the reason why there is none.
+pub(crate) fn place<'a>(
+    scheduler: Scheduler<'a>,
+    mut needs: PlacementRequests<'a>,
+    draft: Draft,
+    ids: &mut dyn IdSource,
+) -> Draft {
+    let permits = std::mem::take(&mut needs.permits);
+    let (started, leaving) = Default::default();
+    let mut round = Placer { scheduler, draft, started, permits, leaving };
+    round.place(needs, ids);
+    round.draft
+}
+
+/// The placement phase of a round.
+struct Placer<'a> {
+    scheduler: Scheduler<'a>,
+    draft: Draft,
+    /// Services with a task that was placed in this round.
+    started: BTreeSet<ServiceId>,
+    /// For services in an update: how many more tasks may be retried while the old tasks still run.
+    permits: BTreeMap<ServiceId, usize>,
+    /// For services with ports: tasks that are being stopped while their replacements run on other nodes.
+    leaving: BTreeMap<ServiceId, Vec<&'a Task>>,
+}
+
+/// Why a task has no node yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    /// No node has room for the task.
+    NoRoom,
+    /// The task has to wait, regardless of free resources.
+    HeldUp,
+}
+
+/// The order in which services are placed.
+fn importance(service: &Service) -> impl Ord + use<> {
+    Reverse(service.spec.priority)
+}
+
+impl<'a> Placer<'a> {
+    /// Places tasks by priority. Tasks of equal priority are placed in five groups. (1) Tasks whose predecessor
+    /// has just left its node come first, so that no waiting task takes the freed room. (2) Waiting tasks follow,
+    /// oldest first. (3) Next come new tasks that inherit reserved room from their predecessor. (4) Preempted
+    /// tasks come late, so that they cannot take the room that was made for other tasks. (5) All other new tasks
+    /// come last. After all placements, the reasons for waiting are recorded.
+    fn place(&mut self, needs: PlacementRequests<'a>, ids: &mut dyn IdSource) {
+        let PlacementRequests { mut waiting, new, .. } = needs;
+        waiting.sort_by_cached_key(|(task, need)| {
+            let displaced = task.restart.displaced;
+            let order = (importance(need.service), displaced, !self.had_place(need, displaced));
+            (order, task.meta.created_at, task.id)
+        });
+        let mut new: Vec<_> =
+            new.into_iter().map(|(seed, need)| (self.replaced_task(&need), seed, need)).collect();
+        new.sort_by_key(|(before, _, need)| {
+            (need.voluntary, importance(need.service), before.is_none())
+        });
+        let (mut waiting, mut new) = (waiting.into_iter().peekable(), new.into_iter().peekable());
+        let mut unplaced = Vec::new();
+        loop {
+            let first = match (waiting.peek(), new.peek()) {
+                (None, None) => break,
+                (Some(_), None) => true,
+                (None, Some(_)) => false,
+                (Some((task, waits)), Some((before, seed, comes))) => {
+                    let displaced = task.restart.displaced;
+                    let last = displaced && before.is_some()
+                        || self.had_place(comes, seed.record.displaced)
+                            && !self.had_place(waits, displaced);
+                    let order = importance(waits.service).cmp(&importance(comes.service));
+                    comes.voluntary || order.is_lt() || order.is_eq() && !last
+                }
+            };
+            if first {
+                let Some((task, need)) = waiting.next() else { break };
+                if !self.place_waiting(task, &need) {
+                    unplaced.push((task, need));
+                }
+            } else {
+                let Some((before, seed, need)) = new.next() else { break };
+                self.place_new(before, seed, &need, ids);
+            }
+        }
+        unplaced.iter().for_each(|(task, need)| self.vacate(task, need));
+        let (count, now) = (unplaced.len(), self.scheduler.now());
+        for (turn, (task, need)) in reasons::in_turn(unplaced).into_iter().enumerate() {
+            let held_up = self.held_up(&need, delayed_until(task, now));
+            let refusal = || self.scheduler.refusal(task, need.service, &need.wish);
+            let reason = held_up.unwrap_or_else(refusal);
+            reasons::tell(task, &reason, (turn, count), now, &mut self.draft);
+            reasons::tell_overdue(need.service, task, &reason, now, &mut self.draft);
+        }
+    }
+
+    /// Whether the slot of `need` has no running task, but had a placed task that was not preempted.
+    fn had_place(&self, need: &PlacementRequest<'_>, displaced: bool) -> bool {
+        let view = self.scheduler.facts().view;
+        let mut tasks = view.tasks_in(need.service.id, need.slot);
+        !displaced && need.old.is_none() && tasks.any(|task| task.node.is_some())
+    }
+
+    /// Why a task is not placed, regardless of free resources. The task may wait for other services or for an
+    /// update permit. A task with dependencies also waits until its `delay` is over, because the dependencies may
+    /// be down again by then.
+    fn held_up(&self, need: &PlacementRequest<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
+        let PlacementRequest { service, trial, .. } = need;
+        if let Some(why) = self.scheduler.facts().shut(service) {
+            return Some(Rc::clone(why));
+        }
+        if delay.is_some() && !service.spec.depends_on.is_empty() {
+            return Some("waits for its restart delay to end".into());
+        }
+        if let Some(why) = volume_affinity::in_use(self.scheduler.facts().view, service, need.slot)
+        {
+            return Some(why);
+        }
+        let full = trial.is_late() && self.permits.get(&service.id).is_none_or(|left| *left == 0);
+        full.then(|| "waits for its turn: other tasks of the new version are being tried".into())
+    }
+
+    /// Records that the task of `need` was placed.
+    fn start(&mut self, need: &PlacementRequest<'_>) {
+        self.started.insert(need.service.id);
+        self.take_permit(need);
+    }
+
+    /// Takes a permit for `need` if it is a retry.
+    fn take_permit(&mut self, need: &PlacementRequest<'_>) {
+        if need.trial.is_late()
+            && let Some(left) = self.permits.get_mut(&need.service.id)
+        {
+            *left = left.saturating_sub(1);
+        }
+    }
+
+    /// Places the waiting `task`. Returns whether it got a node.
+    fn place_waiting(&mut self, task: &'a Task, need: &PlacementRequest<'a>) -> bool {
+        if self.held_up(need, delayed_until(task, self.scheduler.now())).is_some() {
+            self.yield_place(need, Wait::HeldUp);
+            return false;
+        }
+        match self.scheduler.place_waiting(task, need.service, &need.wish) {
+            Ok(node) => {
+                self.start(need);
+                self.draft.assign(task, node);
+                true
+            }
+            Err(_reason) => {
+                if !self.yield_place(need, Wait::NoRoom) && !need.trial.is_late() {
+                    self.preempt(task, need);
+                }
+                false
+            }
+        }
+    }
+
+    /// The previous task in the slot of `need`, if room is being made for that task but this plan removes the
+    /// task.
+    fn replaced_task(&self, need: &PlacementRequest<'a>) -> Option<&'a Task> {
+        let view = self.scheduler.facts().view;
+        if view.making_room.is_empty() {
+            return None;
+        }
+        let mut tasks = view.tasks_in(need.service.id, need.slot).map(AsRef::as_ref);
+        tasks.find(|task: &&Task| {
+            self.draft.removes(task.id) && view.makers_of_room(task.id).next().is_some()
+        })
+    }
+
+    /// Creates the task for `need`, and places it if there is room. `before` is the result of
+    /// [`Self::replaced_task`].
+    fn place_new(
+        &mut self,
+        before: Option<&Task>,
+        mut seed: Seed,
+        need: &PlacementRequest<'a>,
+        ids: &mut dyn IdSource,
+    ) {
+        if need.voluntary && need.trial == Trial::None && self.started.contains(&need.service.id) {
+            return;
+        }
+        if self.draft.is_full() {
+            self.draft.leave(need.service.id);
+            return;
+        }
+        let now = self.scheduler.now();
+        let delay = seed.not_before.filter(|until| *until > now);
+        let held_up = self.held_up(need, delay);
+        if held_up.is_some() && need.trial == Trial::Retry {
+            return;
+        }
+        let placed = match &held_up {
+            Some(why) => Err(Rc::clone(why)),
+            None => self.scheduler.place(need.service, &need.wish),
+        };
+        if placed.is_err() && need.old.is_some_and(|old| old.moves_to().is_some()) {
+            return;
+        }
+        if placed.is_err() {
+            // Tasks of higher priority were placed earlier in this round, and may have preempted the replaced
+            // task.
+            let view = self.scheduler.facts().view;
+            let mut tasks = view.tasks_in(need.service.id, need.slot);
+            seed.record.displaced |= tasks.any(|task| self.draft.preempts(task.id));
+        }
+        let task = seed.into_task(need, placed.as_ref(), now, ids);
+        if let Some(until) = task.not_before {
+            self.draft.wake(need.service.id, until);
+        }
+        self.draft.create(task);
+        for ended in &need.replaced {
+            self.draft.stop(ended);
+        }
+        let wait = held_up.map_or(Wait::NoRoom, |_why| Wait::HeldUp);
+        if placed.is_ok() {
+            self.start(need);
+        } else if !self.yield_place(need, wait)
+            && wait == Wait::NoRoom
+            && let Some(before) = before
+        {
+            let draft = &self.draft;
+            self.scheduler.pass_on(before, need.service, &|task| draft.fate(task));
+        }
+    }
+
+    /// Stops the old task before the replacement has a node. The old task is stopped if that makes room for the
+    /// replacement, or if the old task must not stay on its node. Returns true if the old task is stopped, or if
+    /// another stopping task will free the room.
+    fn yield_place(&mut self, need: &PlacementRequest<'a>, wait: Wait) -> bool {
+        let helps = |old: &Old<'_>| match wait {
+            Wait::NoRoom if need.trial == Trial::Retry => false,
+            Wait::NoRoom => old.yields(need.service, &self.scheduler),
+            Wait::HeldUp => old.stance == Stance::Forbidden,
+        };
+        let old = need.old.filter(helps);
+        let Some(old) = old else { return false };
+        match old.stance {
+            Stance::Outdated if self.has_port_coming(need) => {}
+            Stance::Outdated => {
+                let facts = self.scheduler.facts();
+                let ends = self.draft.give_way_within(facts, need.service, old.task, &[]);
+                if ends {
+                    self.take_permit(need);
+                }
+                return ends;
+            }
+            Stance::Good
+            | Stance::Drained { .. }
+            | Stance::Forbidden
+            | Stance::Evicted { .. }
+            | Stance::Lost
+            | Stance::Held => self.draft.stop(old.task),
+        }
+        true
+    }
+
+    /// Whether another task of the service that is being stopped will free a port for `need`. If so, no further
+    /// task has to be stopped.
+    fn has_port_coming(&mut self, need: &PlacementRequest<'a>) -> bool {
+        let service = need.service;
+        if !service.template.ports.iter().any(Port::is_counted) || need.wish.only.is_some() {
+            return false;
+        }
+        let (view, draft) = (self.scheduler.facts().view, &self.draft);
+        let ends = |task: &Task| !task.is_active() || draft.fate(task) == Fate::Ending;
+        let leaves = |task: &&Task| {
+            let mut others = view.tasks_in(service.id, task.slot);
+            let mut replaced = || others.any(|other| !ends(other) && other.node.is_some());
+            task.holds_node() && ends(task) && replaced()
+        };
+        let leaving = self.leaving.entry(service.id);
+        let leaving = leaving.or_insert_with(|| {
+            view.tasks_of(service.id).map(AsRef::as_ref).filter(leaves).collect()
+        });
+        leaving.iter().any(|task| self.scheduler.fits_in_place(service, task))
+    }
+
+    /// Handles a `task` that waits to replace an old task on a drained node. If the ports of `task` are in use on
+    /// all other nodes, `task` cannot start, and the old task would never leave the drained node. In that case,
+    /// this function stops the old task if the budget allows it.
+    fn vacate(&mut self, task: &Task, need: &PlacementRequest<'a>) {
+        let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
+        let (facts, service) = (self.scheduler.facts(), need.service);
+        let may_come = facts.shut(service).is_some() || self.scheduler.keeps_room(task);
+        let draft = &self.draft;
+        let is_home = need.wish.home.node().is_some_and(|node| Some(node) == old.node);
+        if !may_come && (is_home || self.scheduler.lacks_ports(service, &|task| draft.fate(task))) {
+            self.draft.give_way_within(facts, service, old, &[]);
+        }
+    }
+
+    /// Stops tasks of lower priority if that makes room for `task`.
+    fn preempt(&mut self, task: &'a Task, need: &PlacementRequest<'a>) {
+        let draft = &self.draft;
+        let fate = |task: &Task| draft.fate(task);
+        let left = draft.changes_left();
+        match self.scheduler.make_room(task, need.service, &need.wish, &fate) {
+            PreemptionResult::None => {}
+            PreemptionResult::Later => {
+                let now = self.scheduler.now();
+                self.draft.wake(need.service.id, now.after(LATER));
+            }
+            // Stopping only some of the victims would not free enough room.
+            PreemptionResult::Victims(victims) if victims.len() > left => {
+                self.draft.leave(need.service.id)
+            }
+            PreemptionResult::Victims(victims) => {
+                victims.into_iter().for_each(|victim| self.draft.preempt(victim, task.id));
+            }
+        }
+    }
+}

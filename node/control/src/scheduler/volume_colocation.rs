@@ -1,0 +1,60 @@
+//! Keeps slots that share a new volume on one node.
+//!
+//! The state machine records the location of data only once a program has run. Until then, the data is assumed to
+//! be on the node of the first placed task. Without this assumption, services that start together could be placed
+//! on different nodes, and each service would get its own copy of the volume.
+
+use std::collections::BTreeMap;
+
+use swarm_model::id::{NodeId, ObjectId, ServiceId};
+use swarm_model::service::Service;
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
+
+use crate::volume_affinity::{Home, slot_number};
+
+/// For each pair of volume and slot number: the first service whose task uses the volume in that slot, and the
+/// node of that task.
+#[derive(Debug, Default)]
+pub(super) struct VolumeColocation(BTreeMap<(ObjectId, u32), (ServiceId, NodeId)>);
+
+fn volumes(template: &TaskTemplate) -> impl Iterator<Item = ObjectId> {
+    template.runtime.program().volumes().filter_map(|volume| volume.volume)
+}
+
+impl VolumeColocation {
+    /// Collects the volume uses of all active tasks. Tasks on nodes that accept no new tasks are ignored.
+    pub(super) fn of(view: &View) -> Self {
+        let mut uses = Self::default();
+        for task in view.tasks.values().filter(|task| task.is_active()) {
+            let node = task.node.filter(|id| view.nodes.get(id).is_some_and(|it| it.takes_tasks()));
+            if let Some((node, number)) = node.zip(slot_number(&task.template, task.slot)) {
+                uses.add(task.service, &task.template, number, node);
+            }
+        }
+        uses
+    }
+
+    /// Records that the task of `service` in slot `number` is on `node`.
+    pub(super) fn add(
+        &mut self,
+        service: ServiceId,
+        template: &TaskTemplate,
+        number: u32,
+        node: NodeId,
+    ) {
+        for volume in volumes(template) {
+            self.0.entry((volume, number)).or_insert((service, node));
+        }
+    }
+
+    /// The location of the data for slot `number` of `service`, if another service was the first to use one of the
+    /// volumes.
+    pub(super) fn home(&self, service: &Service, number: u32) -> Home {
+        let used = |volume| {
+            let (user, node) = *self.0.get(&(volume, number))?;
+            (user != service.id).then_some(Home::On { node, volume })
+        };
+        volumes(&service.template).find_map(used).unwrap_or_default()
+    }
+}

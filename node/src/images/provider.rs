@@ -1,0 +1,116 @@
+//! Provides images for the agent's containers.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use swarm_images::{Digest, Error, Images, Reference, Root};
+use swarm_model::lifecycle::PULLS;
+use tokio::time::Instant;
+
+use super::{NodeImages, not_provided};
+use crate::agent::container::{Image, ImageProvider, Progress};
+use swarm_runtime::Access;
+
+/// Minimum time between two progress messages of a download.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(500);
+
+impl ImageProvider for NodeImages {
+    fn provide(
+        &self,
+        image: String,
+        progress: Progress,
+    ) -> BoxFuture<'static, Result<Image, String>> {
+        let images = self.clone();
+        async move {
+            // Check the user first, so that an image is not downloaded only to fail during unpacking.
+            swarm_runtime::check_user()?;
+            let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
+            if let Ok(digest) = images.here().find(&name)
+                && let Ok(image) = unpacked(images.here(), digest).await
+            {
+                images.suspects().start(&image.layers);
+                return Ok(image);
+            }
+            progress(format!("{PULLS}{}", short(&name)));
+            let mut how = images.pull(&name).await;
+            let said = Downloads::new(&name, progress);
+            how.progress = Some(std::sync::Arc::new(move |it| said.note(it)));
+            let pulled = images.here().pull(&name, &how).await;
+            let pulled = pulled.map_err(|error| not_provided(&name, &error))?;
+            unpacked(images.here(), pulled.digest).await
+        }
+        .boxed()
+    }
+
+    fn find(&self, image: String) -> BoxFuture<'static, Result<Image, String>> {
+        let images = self.here().clone();
+        async move {
+            let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
+            let digest = images.find(&name).map_err(|error| error.to_string())?;
+            unpacked(&images, digest).await
+        }
+        .boxed()
+    }
+
+    fn suspect(&self, layers: Vec<PathBuf>) {
+        self.suspects().fail(layers);
+    }
+}
+
+async fn unpacked(images: &Images, digest: Digest) -> Result<Image, String> {
+    let images = images.clone();
+    let unpack = move || images.image(digest).map_err(|error| error.to_string());
+    let image = tokio::task::spawn_blocking(unpack).await.map_err(|error| error.to_string())??;
+    let Root { mode, uid, gid } = image.root;
+    Ok(Image {
+        digest: image.digest,
+        layers: image.layers,
+        root: Access { mode, uid, gid },
+        config: image.config,
+        lease: Box::new(image.lease),
+    })
+}
+
+/// The name for progress messages: without the digest, if there is a tag.
+fn short(name: &Reference) -> String {
+    name.tagged().as_ref().unwrap_or(name).familiar()
+}
+
+/// The progress of an image's layers, reported as one number.
+struct Downloads {
+    name: String,
+    progress: Progress,
+    state: Mutex<Layers>,
+}
+
+/// The progress of each layer.
+#[derive(Default)]
+struct Layers {
+    /// Received and total number of bytes.
+    bytes: BTreeMap<Digest, (u64, u64)>,
+    told: Option<Instant>,
+}
+
+impl Downloads {
+    fn new(name: &Reference, progress: Progress) -> Self {
+        Self { name: short(name), progress, state: Mutex::default() }
+    }
+
+    fn note(&self, it: swarm_images::Progress) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.bytes.insert(it.digest, (it.done, it.size));
+        if state.told.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) {
+            return;
+        }
+        state.told = Some(Instant::now());
+        let (done, size) =
+            state.bytes.values().fold((0, 0), |(a, b), (done, size)| (a + done, b + size));
+        drop(state);
+        let mib = |bytes: u64| bytes.div_ceil(1 << 20);
+        (self.progress)(format!("{PULLS}{}: {} of {} MiB", self.name, mib(done), mib(size)));
+    }
+}

@@ -1,0 +1,43 @@
+//! Layers whose files may be damaged.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+/// Layers of containers that have started or failed since the last [`SuspectLayers::take`].
+#[derive(Debug, Default)]
+pub(super) struct SuspectLayers {
+    layers: Mutex<Layers>,
+    pub(super) changed: Notify,
+}
+
+/// Directories of layers.
+#[derive(Debug, Default)]
+pub(super) struct Layers {
+    /// Layers of containers that have failed.
+    pub(super) failed: BTreeSet<PathBuf>,
+    /// Layers of containers that have started.
+    pub(super) started: BTreeSet<PathBuf>,
+}
+
+impl SuspectLayers {
+    fn layers(&self) -> MutexGuard<'_, Layers> {
+        self.layers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn fail(&self, layers: Vec<PathBuf>) {
+        self.layers().failed.extend(layers);
+        self.changed.notify_one();
+    }
+
+    pub(super) fn start(&self, layers: &[PathBuf]) {
+        self.layers().started.extend(layers.iter().cloned());
+        self.changed.notify_one();
+    }
+
+    pub(super) fn take(&self) -> Layers {
+        std::mem::take(&mut *self.layers())
+    }
+}

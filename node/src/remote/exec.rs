@@ -1,0 +1,132 @@
+//! Runs an additional program in a task of this node: the server side of [`Method::Exec`].
+//!
+//! [`Method::Exec`]: swarm_net::rpc::Method::Exec
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use swarm_model::id::TaskId;
+use swarm_net::frame;
+use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
+
+use crate::core::Core;
+use crate::remote::request::ExecAsk;
+use swarm_runtime::chunk::{Chunk, Ended};
+use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
+
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
+pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+    let Ok(ExecAsk { task, request }) = frame::decode(&hello) else { return };
+    carry(core, silence, task, request, stream).await;
+}
+
+/// Runs the program in the task until the program exits or the request ends.
+pub(super) async fn carry(
+    core: Arc<Core>,
+    silence: Duration,
+    task: TaskId,
+    request: ExecRequest,
+    stream: MessageStream,
+) {
+    let session = super::of_its_runtime(&core, task, |it| it.exec(task, request.clone())).await;
+    answer(&core, silence, session, stream).await;
+}
+
+/// Connects a request to its session, or reports why there is no session.
+pub(super) async fn answer(
+    core: &Core,
+    silence: Duration,
+    session: Result<ExecSession, Failure>,
+    stream: MessageStream,
+) {
+    let session = match session {
+        Ok(session) => session,
+        Err(failure) => {
+            let ended = Ended { code: failure.exec_code(), message: failure.to_line() };
+            return refuse(stream.split().0, ended).await;
+        }
+    };
+    relay(core, silence, session, stream.split()).await;
+}
+
+/// Ends a request whose action was not started.
+pub(crate) async fn refuse(mut sender: MessageSender, ended: Ended) {
+    drop(sender.send(Chunk::Ended(ended).to_message()).await);
+    sender.finish();
+}
+
+/// Relays between a request and a session until either of them ends.
+pub(crate) async fn relay(
+    core: &Core,
+    silence: Duration,
+    session: ExecSession,
+    (sender, receiver): (MessageSender, MessageReceiver),
+) {
+    let ExecSession { input, output } = session;
+    let stop = core.tasks.token();
+    let unread = sender.closed();
+    // If either end closes, the session ends. Dropping the session's input kills every process that the session
+    // started.
+    tokio::select! {
+        () = tell(output, sender) => {}
+        () = listen(receiver, input, silence) => {}
+        () = unread => {}
+        () = stop.cancelled() => {}
+    }
+}
+
+/// Forwards the caller's input until the caller is gone.
+async fn listen(mut from: MessageReceiver, mut to: ExecInput, silence: Duration) {
+    while let Some(message) = from.recv_unless_silent(silence).await {
+        match Chunk::of_message(message) {
+            Ok(Chunk::Ping) => {}
+            Ok(chunk @ (Chunk::Input(_) | Chunk::InputEnd | Chunk::Resize(_))) => {
+                if to.send(&chunk).await.is_err() {
+                    // The program has exited, but its last output may still be arriving.
+                    return std::future::pending().await;
+                }
+            }
+            Ok(_) | Err(_) => return,
+        }
+    }
+}
+
+/// Forwards the program's output until the output ends.
+async fn tell(mut from: ExecOutput, mut to: MessageSender) {
+    let lost = || {
+        Chunk::Ended(Ended {
+            code: 1,
+            message: "the process that controls the program was killed".to_owned(),
+        })
+    };
+    loop {
+        let chunk = from.next().await.ok().flatten().unwrap_or_else(lost);
+        let sent = to.send(chunk.to_message()).await;
+        if sent.is_err() || matches!(chunk, Chunk::Ended(_)) {
+            to.finish();
+            return;
+        }
+    }
+}
+
+/// The request, for the fuzz driver.
+pub(crate) mod fuzz {
+    use swarm_model::fuzz::Target;
+    use swarm_net::fuzz::message;
+
+    use super::*;
+    use swarm_runtime::chunk::Size;
+
+    /// A program.
+    pub(crate) const ASK: Target = Target::new("node.exec-ask", message::<ExecAsk>, || {
+        let request = ExecRequest {
+            env: vec![("A".to_owned(), "1".to_owned())],
+            user: Some("web".to_owned()),
+            terminal: Some(Size { rows: 2, columns: 3 }),
+            input: true,
+            ..ExecRequest::run(["/bin/sh", "-c", "true"])
+        };
+        vec![frame::encode(&ExecAsk { task: TaskId::from_raw(3), request }).to_vec()]
+    });
+}

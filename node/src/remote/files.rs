@@ -1,0 +1,43 @@
+//! Copies files out of and into a task of this node: the server side of [`Method::Files`].
+//!
+//! [`Method::Files`]: swarm_net::rpc::Method::Files
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use swarm_model::id::TaskId;
+use swarm_net::frame;
+use swarm_net::transport::MessageStream;
+
+use super::exec;
+use crate::core::Core;
+use crate::remote::request::FilesAsk;
+use swarm_runtime::ExecRequest;
+use swarm_runtime::archive::Transfer;
+
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
+pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+    let Ok(FilesAsk { task, transfer }) = frame::decode(&hello) else { return };
+    exec::carry(core, silence, task, ExecRequest::copy(transfer), stream).await;
+}
+
+/// The request, for the fuzz driver.
+pub(crate) mod fuzz {
+    use swarm_model::fuzz::Target;
+    use swarm_net::fuzz::message;
+
+    use super::*;
+    use swarm_runtime::archive::Naming;
+
+    /// Both directions.
+    pub(crate) const ASK: Target = Target::new("node.files-ask", message::<FilesAsk>, || {
+        let path = || "a/b".to_owned();
+        let all = [
+            Transfer::Pack { path: path() },
+            Transfer::Unpack { path: path(), naming: Naming::Copied },
+        ];
+        let ask = |transfer| FilesAsk { task: TaskId::from_raw(3), transfer };
+        all.into_iter().map(|transfer| frame::encode(&ask(transfer)).to_vec()).collect()
+    });
+}

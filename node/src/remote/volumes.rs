@@ -1,0 +1,200 @@
+//! Exports, imports and deletes the files of a volume on this node: the server side of [`Method::Volume`].
+//!
+//! [`Method::Volume`]: swarm_net::rpc::Method::Volume
+
+use std::io::{self, BufWriter, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use swarm_model::id::ObjectId;
+use swarm_net::frame;
+use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
+use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use crate::core::Core;
+use crate::propose;
+use crate::remote::request::{VolumeAsk, VolumeOperation};
+use crate::volumes::{self, Existence};
+
+/// Number of buffered parts between the network and the disk.
+const PARTS: usize = 16;
+/// Time for the cluster to record where the files are.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
+pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+    let Ok(ask) = frame::decode::<VolumeAsk>(&hello) else { return };
+    let (mut sender, receiver) = stream.split();
+    let stop = core.tasks.token();
+    let work = async {
+        let done = match ask.transfer {
+            VolumeOperation::Export => export(&core, ask, &mut sender).await,
+            VolumeOperation::Import => import(&core, ask, receiver, silence).await,
+            VolumeOperation::Delete { slot } => {
+                let deleted = volumes::delete_unused(&core, ask.volume, ask.name, slot);
+                Box::pin(deleted).await.map(|()| String::new())
+            }
+        };
+        let ended = match done {
+            Ok(message) => Ended { code: 0, message },
+            Err(message) => Ended { code: 1, message },
+        };
+        drop(sender.send(Chunk::Ended(ended).to_message()).await);
+        sender.finish();
+    };
+    stop.run_until_cancelled(work).await;
+}
+
+/// Sends all files. Returns a message for the user.
+async fn export(core: &Core, ask: VolumeAsk, to: &mut MessageSender) -> Result<String, String> {
+    let (parts, mut packed) = mpsc::channel(PARTS);
+    let volumes = core.volumes.clone();
+    let pack = move || {
+        let out = BufWriter::with_capacity(DATA_MAX, PackedWriter(parts));
+        volumes.export(ask.volume, &ask.name, out)
+    };
+    let packing = tokio::task::spawn_blocking(pack);
+    while let Some(part) = packed.recv().await {
+        let sent = to.send(Chunk::Output(part).to_message()).await;
+        sent.map_err(|error| error.to_string())?;
+    }
+    let left_out = packing.await.map_err(|error| error.to_string())?;
+    let left_out = left_out.map_err(|error| error.to_string())?;
+    Ok(match left_out.count {
+        0 => String::new(),
+        1 => format!("{} is a socket and was left out", left_out.first),
+        many => format!("{} and {} more sockets were left out", left_out.first, many - 1),
+    })
+}
+
+/// Creates the volume from the received archive, and records that this node holds data for the volume. Returns a
+/// message for the user.
+async fn import(
+    core: &Arc<Core>,
+    ask: VolumeAsk,
+    mut from: MessageReceiver,
+    silence: Duration,
+) -> Result<String, String> {
+    let (parts, arriving) = mpsc::channel(PARTS);
+    let (store, VolumeAsk { volume: id, name, .. }) = (core.volumes.clone(), ask);
+    let before = store.unused(id);
+    // The requesting node has checked that the volume is unused, but a task may have started since.
+    let read = propose::read_barrier(core).await;
+    read.map_err(|error| format!("volume {name} cannot be imported now: {error}"))?;
+    if volumes::user(&core.consensus.view(), core.id, id).is_some() {
+        return Err(format!("volume {name} is in use by a task on this node: stop it first"));
+    }
+    let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
+    let called = name.clone();
+    let unpacking = tokio::task::spawn_blocking(move || store.import(before, &called, input));
+    while let Some(message) = from.recv_unless_silent(silence).await {
+        let part = match Chunk::of_message(message) {
+            Ok(Chunk::Ping) => continue,
+            Ok(Chunk::Input(part)) => Some(part),
+            Ok(Chunk::InputEnd) => None,
+            Ok(_) | Err(_) => break,
+        };
+        let is_last = part.is_none();
+        // A failed send means that the unpacking thread has refused the archive, so the rest is not read.
+        if parts.send(part).await.is_err() || is_last {
+            break;
+        }
+    }
+    drop(parts);
+    let unpacked = unpacking.await.map_err(|error| error.to_string())?;
+    unpacked.map_err(|error| error.to_string())?;
+    match timeout(PATIENCE, announced(core, id)).await {
+        Ok(Some(Existence::Noted)) => Ok(String::new()),
+        Ok(Some(Existence::Removed)) => {
+            Err(format!("volume {name} and its files were removed during the import"))
+        }
+        Ok(None) | Err(_) => Ok(format!(
+            "volume {name} was imported, but there is no leader to record that: until there is one, \
+             tasks may start on other nodes"
+        )),
+    }
+}
+
+/// Tells the cluster that this node holds data for a volume. Continues even if the caller no longer waits. Returns
+/// `None` if the node stops first. In that case, the node reports the data after its next start.
+async fn announced(core: &Arc<Core>, id: ObjectId) -> Option<Existence> {
+    let (done, existence) = oneshot::channel();
+    let (node, cancel) = (core.clone(), core.tasks.token());
+    let announce = async move {
+        let Some(existence) = cancel.run_until_cancelled(volumes::announce(&node, id)).await else {
+            return;
+        };
+        if existence == Existence::Removed {
+            volumes::delete(&node, id).await;
+        }
+        done.send(existence).ok();
+    };
+    core.tasks.spawn("volume announcement", announce);
+    existence.await.ok()
+}
+
+/// A blocking writer for the thread that packs the archive.
+struct PackedWriter(mpsc::Sender<Bytes>);
+
+impl Write for PackedWriter {
+    fn write(&mut self, part: &[u8]) -> io::Result<usize> {
+        let part = &part[..part.len().min(DATA_MAX)];
+        let sent = self.0.blocking_send(Bytes::copy_from_slice(part));
+        sent.map_err(|_closed| io::Error::from(io::ErrorKind::BrokenPipe))?;
+        Ok(part.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A blocking reader for the thread that unpacks the archive. `None` marks the end.
+struct PackedReader {
+    parts: mpsc::Receiver<Option<Bytes>>,
+    part: Bytes,
+    is_over: bool,
+}
+
+impl Read for PackedReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() && !self.is_over {
+            match self.parts.blocking_recv() {
+                Some(Some(part)) => self.part = part,
+                Some(None) => self.is_over = true,
+                // The sender disconnected before the end, so the archive is incomplete.
+                None => return Err(io::ErrorKind::UnexpectedEof.into()),
+            }
+        }
+        let count = buffer.len().min(self.part.len());
+        self.part.copy_to_slice(&mut buffer[..count]);
+        Ok(count)
+    }
+}
+
+/// The request, for the fuzz driver.
+pub(crate) mod fuzz {
+    use swarm_model::fuzz::Target;
+    use swarm_model::id::ObjectId;
+    use swarm_net::fuzz::message;
+
+    use super::*;
+
+    /// A request for each operation.
+    pub(crate) const ASK: Target = Target::new("node.volume-ask", message::<VolumeAsk>, || {
+        let ask = |transfer| VolumeAsk {
+            volume: ObjectId::from_raw(4),
+            name: "data".to_owned(),
+            transfer,
+        };
+        let all = [
+            VolumeOperation::Export,
+            VolumeOperation::Import,
+            VolumeOperation::Delete { slot: Some(2) },
+        ];
+        all.into_iter().map(|transfer| frame::encode(&ask(transfer)).to_vec()).collect()
+    });
+}
