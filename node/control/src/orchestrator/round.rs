@@ -21,8 +21,8 @@ use crate::restart;
 use crate::round_context::{RoundContext, ended_by_itself};
 use crate::scheduler::Wish;
 
-/// The state of the round for one service. It has the input for the decisions, and the `Draft` and `PlacementRequests` that
-/// record the decisions.
+/// The state of the round for one service. It has the input for the decisions, and the `Draft` and
+/// `PlacementRequests` that record the decisions.
 pub(super) struct Round<'a, 'b> {
     pub(super) facts: RoundContext<'a>,
     pub(super) service: &'a Service,
