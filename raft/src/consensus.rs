@@ -316,7 +316,7 @@ impl Consensus {
     }
 
     /// Ensures that the next start begins with the current view or a newer view, even after a power cut. Without
-    /// this call, the node may start with a view that is empty or a few seconds old. Blocks on the disk.
+    /// this call, the node may start with a view that is empty or a few seconds older. Blocks on the disk.
     ///
     /// # Errors
     /// [`Error::Stopped`], also when the disk cannot be written.

@@ -1,5 +1,5 @@
 //! The leader's side of a node's departure. The leader moves the node's tasks, then removes the node's vote, and
-//! finally removes its membership. The departure is always either completed or undone, even if the leaving node
+//! finally removes its membership. The departure is either completed or undone, even if the leaving node
 //! disconnects in the meantime.
 //!
 //! A leader that loses the leadership half-way cannot undo the departure. Instead, the leaving node asks the next

@@ -83,7 +83,7 @@ impl ManagerKeys {
     }
 
     /// The CA that signs the certificates of `cluster`. If that CA's key is missing, returns the newest other CA
-    /// that is still valid. The key is missing if all managers that had the key were lost during a replacement.
+    /// that is still valid. The key can be missing because all its holders were lost during a replacement.
     pub fn valid_ca(&self, cluster: &Cluster) -> Option<&Root> {
         let mut former = cluster.authority.former.iter().filter(|former| former.trusted);
         let present = self.ca(&cluster.ca_certificate);

@@ -146,8 +146,8 @@ impl Survivor<'_> {
     }
 }
 
-/// Reports the data of the stopped node in `dir`, and lists the members that a recovery would remove. A recovery
-/// removes all other managers. Blocks on the disk.
+/// Reports the data of the stopped node in `dir`, and lists the members that a recovery would remove. A stopped
+/// node hears from no other manager, so the list has all other managers. Blocks on the disk.
 ///
 /// # Errors
 /// See [`RecoverError`].

@@ -131,7 +131,7 @@ impl Change<'_> {
     fn response(&self, holder: Holder, chooser: Chooser, wanted: (ObjectId, Ipv4Addr)) -> Response {
         match (holder, chooser) {
             (Holder::Last, _) | (Holder::Task(_), Chooser::Stopped(_)) => Response::Shares,
-            // During a restart, the new task waits until the old task has released the address.
+            // During a restart, both tasks may hold the address, because the new task waits for the old task.
             (Holder::Task(task), Chooser::Running(id))
                 if self.view.tasks.get(&task).is_some_and(|it| it.service == id) =>
             {
@@ -208,8 +208,8 @@ impl Change<'_> {
         }
     }
 
-    /// Gives the task of a standalone container its chosen address. If that address is in use, the task gets no
-    /// address, and the task's node reports the problem.
+    /// Gives the task of a standalone container its chosen address. While that address is in use, the task has
+    /// no address, and the task's node reports the problem.
     pub(super) fn give_chosen(&mut self, task: &Task, network: ObjectId, address: Ipv4Addr) {
         let holder = Holder::Task(task.id);
         if !self.view.addresses.contains_key(&(network, holder))

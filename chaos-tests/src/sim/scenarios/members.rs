@@ -94,8 +94,8 @@ pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     async move {
         run.start_clients(3);
         let leading = leader_of(run)?;
-        // When the number of voters shrinks, the voters with the lowest ids are preferred. The test kills exactly
-        // those voters, which is the worst case.
+        // When the number of voters shrinks, otherwise equal voters keep their votes in the order of their ids.
+        // The worst case is therefore to kill the leader and the voters with the lowest ids.
         let mut rest = others(run, &[leading]);
         rest.sort_by_key(|number| run.cluster.id(*number).ok());
         let living = rest.split_off(rest.len() / 2 - 1);

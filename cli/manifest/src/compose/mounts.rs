@@ -67,9 +67,8 @@ fn volume(
 ) -> Result<MountSource, Fault> {
     match objects.volumes.get(name) {
         Some(Volume::Named(declared)) => {
-            // Copy the volume's labels to the mount, as Docker's client does. The task template is then identical
-            // to the template from Docker's client, so redeploying a stack that Docker's client created does not
-            // replace the tasks.
+            // Copy the volume's labels to the mount, as Docker's client does. Otherwise the mount would differ
+            // when a stack that Docker's client created is redeployed, and the stack's tasks would be replaced.
             let mut labels = declared.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
             labels.extend(options.labels);
             let name = declared.name.to_string();
