@@ -366,6 +366,10 @@ pub(super) const ALL: [Scenario; 32] = [
                 "chaos-tests/tests/real/addresses.rs",
                 "nodes_that_all_move_find_each_other_even_after_a_recovery",
             ),
+            Place::Test(
+                "chaos-tests/tests/real/addresses.rs",
+                "nodes_with_expired_certificates_find_managers_that_have_moved",
+            ),
             Place::Simulated("addresses-change"),
         ],
     ),

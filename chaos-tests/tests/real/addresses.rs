@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::site::{Site, can_build};
-use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
+use swarm_chaos::real::{ClockLeftovers, Cluster, Swarm, spec, wait_until, wrong_clock};
 use swarm_model::node::{Reachability, Role};
 use swarm_node::api::types::{NodeEntry, Written};
 
@@ -66,4 +66,34 @@ async fn nodes_that_all_move_find_each_other_even_after_a_recovery() -> Result<(
     site.give(3, "10.68.0.4")?;
     cluster.node(3).restart()?;
     found(&cluster, 2, "10.68.0.").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_with_expired_certificates_find_managers_that_have_moved() -> Result<()> {
+    if !can_build() || wrong_clock("+0").is_none() {
+        return skip("root, ip and libfaketime are needed");
+    }
+    let mut leftovers = ClockLeftovers::default();
+    let site = Site::build(4)?;
+    let mut cluster = Cluster::empty()?;
+    for role in [None, Some(Role::Manager), Some(Role::Manager), Some(Role::Worker)] {
+        site.start(&mut cluster, role).await?;
+    }
+    cluster.settled().await?;
+    for number in 0..4 {
+        cluster.node(number).stop().await?;
+    }
+    // The clock of the third manager stood still, so that manager does not notice that its certificate has
+    // expired. It starts after the others have a leader, because they then send no beacons.
+    for (number, by) in [(0, "+100d"), (1, "+100d"), (2, "+0"), (3, "+100d")] {
+        site.give(number, &format!("10.67.0.{}", number + 11))?;
+        if number == 2 {
+            found(&cluster, 2, "10.67.0.").await?;
+        }
+        let node = cluster.node(number);
+        node.set_environment(wrong_clock(by).unwrap_or_default());
+        node.restart()?;
+        leftovers.of(node.pid());
+    }
+    found(&cluster, 4, "10.67.0.").await
 }

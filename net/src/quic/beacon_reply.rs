@@ -1,8 +1,13 @@
 //! Dials the senders of beacons, so that these nodes can find the cluster again.
+//!
+//! A sender with an expired certificate learns nothing from such a dial, because the handshake fails. A manager
+//! therefore sends a beacon back. The sender then dials the manager, and knows where to renew its certificate.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use swarm_model::node::Role;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -13,6 +18,7 @@ use crate::transport::Membership;
 
 /// Dials the senders of beacons until the mesh closes.
 pub(crate) async fn run(shared: Arc<Shared>, mut beacons: mpsc::Receiver<(IpAddr, Beacon)>) {
+    let mut last_echo = HashMap::new();
     let answering = async {
         while let Some((ip, Beacon { cluster, node, port })) = beacons.recv().await {
             // Dial only known nodes, because an attacker could forge beacons from any number of senders.
@@ -23,7 +29,16 @@ pub(crate) async fn run(shared: Arc<Shared>, mut beacons: mpsc::Receiver<(IpAddr
                 continue;
             }
             let next = Instant::now() + limits::BEACON_PAUSE;
-            epochs::tell_epoch(&shared, node, SocketAddr::new(ip, port)).await;
+            let addr = SocketAddr::new(ip, port);
+            let has_expired = epochs::tell_epoch(&shared, node, addr).await;
+            last_echo.retain(|_, at: &mut Instant| at.elapsed() < limits::BEACON_ECHO_PAUSE);
+            if has_expired
+                && shared.members.membership(shared.me) == Membership::Member(Role::Manager)
+                && !last_echo.contains_key(&node)
+            {
+                last_echo.insert(node, Instant::now());
+                shared.beacon(&[addr]);
+            }
             sleep_until(next).await;
         }
     };

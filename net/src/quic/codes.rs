@@ -42,6 +42,12 @@ pub(crate) fn says_expired(error: &ConnectionError) -> bool {
     is_refusal(error, EXPIRED, TLS_EXPIRED)
 }
 
+/// Whether this node refused the peer because the peer's certificate has expired.
+pub(crate) fn found_expired(error: &ConnectionError) -> bool {
+    let code = TransportErrorCode::crypto(TLS_EXPIRED);
+    matches!(error, ConnectionError::TransportError(error) if error.code == code)
+}
+
 /// Whether this node refused the peer because the key in the peer's certificate differs from the recorded key.
 pub(crate) fn found_other_key(error: &ConnectionError) -> bool {
     let code = TransportErrorCode::crypto(TLS_ACCESS_DENIED);

@@ -73,16 +73,25 @@ pub(super) fn heed(
     }
 }
 
-/// Dials `node` at `addr`, so that `node` learns this node's epoch.
-pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) {
+/// Dials `node` at `addr`, so that `node` learns this node's epoch. Returns whether the dial failed because the
+/// certificate of `node` has expired.
+pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) -> bool {
+    let mut has_expired = false;
     let comparing = async {
         let config = shared.dial_config(Lane::Rpc);
         let dialed = shared.endpoint.connect_with(config, addr, &server_name(node));
         let connection = dialed.map_err(|error| error.to_string())?.await;
-        let connection = connection.map_err(|error| error.to_string())?;
+        let connection = connection.map_err(|error| {
+            has_expired = codes::found_expired(&error);
+            error.to_string()
+        })?;
         // The dialed node refuses the connection if it considers this node excluded. In that case, the dialed node
         // belongs to a rival epoch or to a newer epoch.
         let turned_away = |error: &ConnectionError| {
+            if codes::says_expired(error) {
+                // The handshake has proven the peer's identity. This node needs the address for its renewal.
+                shared.seen(node, addr);
+            }
             heed(shared, node, &connection, error);
             error.to_string()
         };
@@ -106,6 +115,7 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
             tracing::debug!(peer = %node, "the node was not told about this epoch: no answer")
         }
     }
+    has_expired
 }
 
 /// Tells the member list that the peer belongs to another epoch, or that the peer considers this node excluded.

@@ -77,6 +77,9 @@ pub(crate) const EXPIRY_CHECK: Duration = Duration::from_secs(10);
 pub(crate) const WAITING_BEACONS: usize = 16;
 /// Minimum time between two replies to beacons.
 pub(crate) const BEACON_PAUSE: Duration = Duration::from_millis(100);
+/// Minimum time between two beacons to the same node with an expired certificate. Two nodes that refuse each other
+/// would otherwise exchange beacons forever.
+pub(crate) const BEACON_ECHO_PAUSE: Duration = Duration::from_secs(4);
 /// Time limit for the peer to read a response.
 pub(crate) const ANSWER_DEADLINE: Duration = Duration::from_secs(30);
 /// The longest run time of a call, regardless of the caller's deadline.

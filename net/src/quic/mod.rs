@@ -40,7 +40,6 @@ use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::id::NodeId;
 
-use self::beacon::Beacon;
 use self::client::Call;
 use self::inbound::Inbound;
 use self::pool::Pool;
@@ -223,17 +222,13 @@ impl Transport for Mesh {
 
     fn tell_epoch(&self, node: NodeId, addr: SocketAddr) {
         let shared = self.shared.clone();
-        self.shared
-            .tasks
-            .spawn("cluster epoch", async move { epochs::tell_epoch(&shared, node, addr).await });
+        self.shared.tasks.spawn("cluster epoch", async move {
+            epochs::tell_epoch(&shared, node, addr).await;
+        });
     }
 
     fn beacon(&self, targets: &[SocketAddr]) {
-        let Ok(own) = self.local_addr() else { return };
-        let (cluster, node) = (self.shared.cluster_id, self.shared.me);
-        if let Err(error) = beacon::send(Beacon { cluster, node, port: own.port() }, targets) {
-            tracing::debug!(%error, "no beacon was sent");
-        }
+        self.shared.beacon(targets);
     }
 
     fn call_uncertified(

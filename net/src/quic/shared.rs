@@ -10,6 +10,7 @@ use rustls::RootCertStore;
 use swarm_model::id::{ClusterId, NodeId};
 use tokio_util::sync::CancellationToken;
 
+use super::beacon::{self, Beacon};
 use super::endpoint::Port;
 use super::inbound::Inbound;
 use super::pool::Pool;
@@ -57,6 +58,17 @@ impl Shared {
         }
         if codes::says_stopped(error) {
             self.members.stopped(node);
+        }
+    }
+
+    /// Sends this node's beacon to `targets`.
+    pub(crate) fn beacon(&self, targets: &[SocketAddr]) {
+        let sent = self.endpoint.local_addr().and_then(|own| {
+            let (cluster, node) = (self.cluster_id, self.me);
+            beacon::send(Beacon { cluster, node, port: own.port() }, targets)
+        });
+        if let Err(error) = sent {
+            tracing::debug!(%error, "no beacon was sent");
         }
     }
 
