@@ -191,7 +191,7 @@ fn upgrade_name(data_dir: &Path) -> (String, PathBuf) {
 pub(crate) fn install_upgrade(helper: &Path, data_dir: &Path) -> Result<(), Failure> {
     let (name, path) = upgrade_name(data_dir);
     write_unit(&path, &upgrade_unit(helper, data_dir))?;
-    systemctl(&["enable", "--now", &name])
+    enable(&name)
 }
 
 /// Removes the unit of a completed upgrade. The caller may be running in this unit.
@@ -219,7 +219,7 @@ pub(crate) fn restart(data_dir: &Path) -> Result<(), Failure> {
 /// The message of systemctl. After an error, the unit is removed.
 pub(crate) fn install(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     let written = write(program, data_dir);
-    let started = written.and_then(|()| systemctl(&["enable", "--now", &unit_name(data_dir)]));
+    let started = written.and_then(|()| enable(&unit_name(data_dir)));
     if started.is_err() {
         remove(data_dir);
     }
@@ -256,13 +256,34 @@ fn write(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     write_unit(&path, &text)
 }
 
+/// Replaces a unit file atomically. systemd treats an empty file as a masked unit, so a power cut must not leave
+/// one.
 fn write_unit(path: &Path, text: &str) -> Result<(), Failure> {
+    let draft = path.with_extension("draft");
     // The unit's commands run as root, so only root may write to the file, regardless of the umask.
     let file =
-        fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o644).open(path);
-    file.and_then(|mut file| file.write_all(text.as_bytes()))
+        fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o644).open(&draft);
+    file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
+        .and_then(|()| fs::rename(&draft, path))
         .map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))?;
+    sync_units()?;
     systemctl(&["daemon-reload"])
+}
+
+/// Enables and starts a unit, so that it also starts after a power cut.
+fn enable(name: &str) -> Result<(), Failure> {
+    systemctl(&["enable", "--now", name])?;
+    sync_units()
+}
+
+/// Makes the names of the unit files durable, and the links that enable the units.
+fn sync_units() -> Result<(), Failure> {
+    let units = Path::new(UNITS);
+    let dirs = [units.join("multi-user.target.wants"), units.to_owned()];
+    dirs.iter().filter(|dir| dir.exists()).try_for_each(|dir| {
+        let synced = fs::File::open(dir).and_then(|dir| dir.sync_all());
+        synced.map_err(|error| Failure::failed(format!("cannot sync {}: {error}", dir.display())))
+    })
 }
 
 /// Whether the unit is active or being started.
