@@ -25,6 +25,7 @@ use swarm_node::recovery::recover::{self, RecoverError};
 use swarm_node::setup::error::SetupError;
 use swarm_node::setup::{self, InitOptions, JoinOptions, Prepared, running};
 use swarm_options::address::LocalAddress;
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::process::{ProcessConfig, ProcessRuntime};
 use swarm_runtime::{AdoptedState, TaskRuntime as _};
@@ -238,11 +239,7 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
 /// Stops all tasks of a data directory because the machine shuts down.
 async fn shut_down_tasks(data_dir: &Path) {
     tracing::info!("the machine is shutting down: stopping all tasks");
-    let stopped = match process_runtime(data_dir) {
-        Ok(runtime) => runtime.shut_down().await.map_err(|error| failed(&error)),
-        Err(failure) => Err(failure),
-    };
-    match stopped {
+    match stop_tasks_and_data_plane(data_dir).await {
         Ok(()) => tracing::info!("all tasks have ended"),
         Err(error) => {
             tracing::error!(%error, "cannot stop the tasks before the machine's shutdown")
@@ -256,7 +253,18 @@ async fn shut_down_tasks(data_dir: &Path) {
 /// When the node's daemon is running, or a task cannot be stopped.
 pub(crate) async fn stop_for_now(data_dir: &Path) -> Result<(), Failure> {
     check_stopped(data_dir, "its tasks").await?;
-    process_runtime(data_dir)?.shut_down().await.map_err(|error| failed(&error))
+    stop_tasks_and_data_plane(data_dir).await
+}
+
+/// The data plane ends last, because tasks may need their networks while they stop.
+async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
+    let stopped = match process_runtime(data_dir) {
+        Ok(runtime) => runtime.shut_down().await.map_err(|error| failed(&error)),
+        Err(failure) => Err(failure),
+    };
+    let dir = data_dir.to_owned();
+    Blocking::Threads.run(move || swarm_node::network::end_data_plane(&dir)).await;
+    stopped
 }
 
 /// The runtime for the tasks of a data directory whose daemon has stopped.

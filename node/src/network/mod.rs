@@ -234,6 +234,13 @@ fn launch(dir: &Path, node: NodeId, listen: SocketAddr) -> std::io::Result<()> {
     swarm_network::start(&PathBuf::from("/proc/self/exe"), dir, node, listen)
 }
 
+/// Ends the data plane of a stopped node, and leaves the networks in place. The data plane ignores SIGTERM, so a
+/// machine that shuts down would otherwise wait for it. Blocking.
+pub fn end_data_plane(data_dir: &Path) {
+    // The request fails if the node has no networks.
+    client(data_dir).ask(&Request::End, PATIENCE).ok();
+}
+
 /// Removes the networks of a node that has left its cluster. Blocking.
 pub(crate) fn clean_up(data_dir: &Path) {
     // Usually the node has no networks, so an error is ignored.
