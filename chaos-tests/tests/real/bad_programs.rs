@@ -1,5 +1,8 @@
 //! Programs that do not exist or exit at once. The task reports the reason, and the node is not affected.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use swarm_chaos::real::{Cluster, Output, Swarm, encode, spec, wait_until};
@@ -91,4 +94,28 @@ async fn an_update_that_is_rolled_back_shows_the_last_line_of_the_failed_program
     let output = Swarm::at(&dir, &update).run().await?;
     fails(&output, 1, "was rolled back")?;
     fails(&output, 1, "exit code 3: no-config (its output: `swarm service logs web.1`)")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_binary_for_another_machine_and_a_script_from_windows_are_rejected() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let mut foreign = fs::read("/bin/sleep")?;
+    // These bytes of the ELF header name the architecture, and no architecture has this number.
+    foreign[18..20].fill(0xee);
+    for (name, bytes, reason) in [
+        ("foreign", &foreign[..], "neither a program for this machine's architecture"),
+        ("windows", b"#!/bin/sh\r\nsleep 600\r\n", "save the script with Unix line ends"),
+    ] {
+        let file = cluster.scratch().join(name);
+        fs::write(&file, bytes)?;
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o755))?;
+        let create =
+            ["service", "create", "--name", name, "--mode", "global", "--runtime", "process"];
+        let file = file.to_string_lossy();
+        let output = Swarm::at(&dir, &[&create[..], &["--", &file]].concat()).run().await?;
+        fails(&output, 1, reason)?;
+        ensure!(!output.stderr.contains("every suitable node"), "a global task has one node");
+    }
+    Ok(())
 }

@@ -18,6 +18,7 @@ mod copy;
 mod descriptors;
 mod exec;
 mod exec_supervisor;
+mod file_format;
 mod files;
 mod fork;
 pub(crate) mod fuzz;

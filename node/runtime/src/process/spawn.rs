@@ -21,7 +21,7 @@ use super::children::reset_signals;
 use super::fork::{Forked, SpawnOptions, fork_into_group, join, leave, limit_open_files};
 use super::launch_record::LaunchRecord;
 use super::report::{StartError, Step};
-use super::{container_spawn, copy, isolate, network, secrets};
+use super::{container_spawn, copy, file_format, isolate, network, secrets};
 
 /// Starts the program, and returns once the program has been executed. The calling process must have one thread.
 ///
@@ -71,6 +71,9 @@ fn execute(launch: &LaunchRecord, options: SpawnOptions) -> io::Error {
     let mut command = Command::new(&launch.program);
     if let Some((name, arguments)) = launch.arguments.split_first() {
         command.arg0(name).args(arguments);
+    }
+    if let Err(error) = file_format::forbid_shell_fallback(&mut command, launch) {
+        return error;
     }
     command
         .env_clear()
