@@ -1,4 +1,4 @@
-//! Updates of a service while one of its nodes is drained.
+//! Drains during updates, and drains whose tasks cannot move.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
@@ -53,6 +53,25 @@ async fn a_drain_during_a_paused_update_starts_the_version_that_works() -> Resul
         let good = tasks.lines().filter(|task| *task == "/bin/sleep,Running,Running").count();
         let has_moved = running(&cluster).ok()?.iter().all(|(node, _)| *node == 0);
         (good == 4 && has_moved).then_some(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_says_that_the_other_nodes_lack_the_program() -> Result<()> {
+    let cluster = Cluster::start(1, 1).await?;
+    let program = cluster.scratch().join("program");
+    std::os::unix::fs::symlink("/bin/sleep", &program)?;
+    let create = format!(
+        "service create --name web --monitor 0s --replicas 2 --runtime process -- {} 600",
+        program.display()
+    );
+    run(&cluster, &create).await?.ok()?;
+    std::fs::remove_file(&program)?;
+    let drain = format!("node drain --timeout 2s {}", cluster.ids().await[1]);
+    wait_until("the drain names the missing program", LONG, async || {
+        let said = run(&cluster, &drain).await.ok()?.stderr;
+        (said.contains("cannot move yet: ") && said.contains("program not found")).then_some(())
     })
     .await
 }

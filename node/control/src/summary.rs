@@ -3,6 +3,7 @@
 //! This module uses the rules of `reconcile`, but decides nothing.
 
 use swarm_model::node_name::NodeName;
+use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task};
 use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
@@ -64,9 +65,14 @@ impl<'v> Summaries<'v> {
         let rejected = self.held_back.rejected(task);
         let given_up = matches!(outlook, Outlook::GivenUp { .. });
         let note = match (&outlook, &rejected) {
-            (_, Some(error)) if !given_up => {
-                format!("every suitable node has rejected it: {error}")
-            }
+            (_, Some(error)) if !given_up => match task.slot {
+                Slot::Node(node) => {
+                    format!("{} has rejected it: {error}", self.node_names.get(node))
+                }
+                Slot::Replica(_) | Slot::Job { .. } => {
+                    format!("every suitable node has rejected it: {error}")
+                }
+            },
             (Outlook::Waits { reason, .. } | Outlook::GivenUp { reason }, _) => reason.clone(),
             (Outlook::Open | Outlook::Done, _) => {
                 let note = self.made_room(task).or_else(|| self.held_back.why(task));

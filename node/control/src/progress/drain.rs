@@ -2,6 +2,7 @@
 
 use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
@@ -45,15 +46,20 @@ pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
 }
 
 /// Why `task` is still on its node, if the reason is known. If the task has no reason of its own, returns the
-/// reason why the task's replacement waits.
+/// reason why the task's replacement waits or was rejected.
 fn reason(view: &View, task: &Task, summaries: &mut Summaries<'_>) -> Option<Reason> {
     let summary = summaries.of(task);
-    let others = view.tasks_in(task.service, task.slot);
-    let others = others.filter(|other| other.id != task.id && !other.status.state.is_terminal());
-    let mut texts = [&summary.note].into_iter().chain(others.map(|other| &other.status.error));
+    let others = || view.tasks_in(task.service, task.slot).filter(|other| other.id != task.id);
+    let waiting = others().filter(|other| !other.status.state.is_terminal());
+    let rejected = others().filter(|other| {
+        other.status.state == ObservedState::Rejected
+            && other.meta.created_at > task.meta.created_at
+    });
+    let replacements = waiting.chain(rejected.max_by_key(|other| other.meta.created_at));
+    let mut texts = [&summary.note].into_iter().chain(replacements.map(|it| &it.status.error));
     let why = texts.find(|text| !text.is_empty())?;
     let text = format!("{} cannot move yet: {why}", summary.name);
-    Some(Reason { cause: Cause::WaitReasons, task: Some(task.id), text, last_line: None })
+    Some(Reason { cause: Cause::HeldBack, task: Some(task.id), text, last_line: None })
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub(super) fn held_back(tasks: &[TaskSummary]) -> Vec<Reason> {
     let said: BTreeSet<_> = old.map(|summary| (&summary.service_name, &summary.note)).collect();
     let said = said.into_iter().filter(|(_, note)| !note.is_empty());
     let reason = |(service, note)| Reason {
-        cause: Cause::WaitReasons,
+        cause: Cause::HeldBack,
         task: None,
         text: format!("{service}: {note}"),
         last_line: None,

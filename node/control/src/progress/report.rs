@@ -213,7 +213,7 @@ pub enum Cause {
     /// The node downloads the image.
     Pulling,
     /// The task of the previous version cannot be replaced yet.
-    WaitReasons,
+    HeldBack,
     /// An earlier update is paused.
     UpdatePaused,
     /// The canary of an update waits for a decision.
@@ -232,7 +232,7 @@ impl Cause {
             Self::Unhealthy => "unhealthy",
             Self::Hook => "hook",
             Self::Pulling => "pulling",
-            Self::WaitReasons => "held_back",
+            Self::HeldBack => "held_back",
             Self::UpdatePaused => "update_paused",
             Self::CanaryWaits => "canary_waits",
         }
