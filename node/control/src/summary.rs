@@ -66,7 +66,7 @@ impl<'v> Summaries<'v> {
         let given_up = matches!(outlook, Outlook::GivenUp { .. });
         let note = match (&outlook, &rejected) {
             (_, Some(error)) if !given_up => match task.slot {
-                Slot::Node(node) => {
+                Slot::Node(node) | Slot::JobNode { node, .. } => {
                     format!("{} has rejected it: {error}", self.node_names.get(node))
                 }
                 Slot::Replica(_) | Slot::Job { .. } => {
