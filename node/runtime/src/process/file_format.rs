@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::ffi::{CString, c_char};
 use std::fs::OpenOptions;
 use std::io::{self, Read as _};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -16,13 +17,25 @@ use super::launch_record::LaunchRecord;
 /// Number of bytes in which the kernel looks for the interpreter of a script.
 const HEAD: u64 = 256;
 
-/// The first bytes of a file; empty if the file cannot be read.
+/// The first bytes of an executable file; empty for any other file, or if the file cannot be read.
+///
+/// Root calls this function on paths that a task controls. Opening a device or reading a file of `/proc` can have
+/// effects, so the file is checked through a descriptor that does not open it.
 fn head(file: &Path) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    // The file may have been replaced by a pipe, and opening a pipe would block.
-    let opened = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(file);
-    opened.and_then(|file| file.take(HEAD).read_to_end(&mut bytes)).ok();
-    bytes
+    let read = || -> io::Result<Vec<u8>> {
+        let handle = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(file)?;
+        let metadata = handle.metadata()?;
+        let mut bytes = Vec::new();
+        if metadata.is_file() && metadata.mode() & 0o111 != 0 {
+            // Without `O_NONBLOCK`, a lease on the file would delay the call.
+            let mut options = OpenOptions::new();
+            let same = format!("/proc/self/fd/{}", handle.as_raw_fd());
+            let file = options.read(true).custom_flags(libc::O_NONBLOCK).open(same)?;
+            file.take(HEAD).read_to_end(&mut bytes)?;
+        }
+        Ok(bytes)
+    };
+    read().unwrap_or_default()
 }
 
 /// Whether `file` is a script whose interpreter cannot be found, because a carriage return follows its name.
@@ -51,7 +64,9 @@ pub(super) fn forbid_shell_fallback(
     launch: &LaunchRecord,
 ) -> io::Result<()> {
     let head = head(&launch.program);
-    if !head.starts_with(b"\x7fELF") && !head.starts_with(b"MZ") {
+    // A portable executable of Cosmopolitan is also a shell script, and relies on the fallback.
+    let is_for_windows = head.starts_with(b"MZ") && !head.starts_with(b"MZqFpD");
+    if !head.starts_with(b"\x7fELF") && !is_for_windows {
         return Ok(());
     }
     let program = CString::new(launch.program.as_os_str().as_bytes())?;
@@ -92,6 +107,10 @@ mod tests {
     #[test]
     fn a_carriage_return_only_matters_directly_after_the_interpreter() {
         let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "#!/bin/sh\r\n").unwrap();
+        assert_eq!(head(file.path()), b"", "a file that is not executable was read");
+        assert_eq!(head(Path::new("/dev/zero")), b"", "a device was read");
+        rustix::fs::chmod(file.path(), rustix::fs::Mode::RWXU).unwrap();
         for (text, is_broken) in [
             ("#!/bin/sh\r\ntrue\r\n", true),
             ("#!/usr/bin/env python3\r\n", true),

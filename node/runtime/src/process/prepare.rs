@@ -100,6 +100,11 @@ impl Finder<'_> {
             Err(Failure::NotFound { .. }) if behind_hook && name.contains('/') => {
                 Ok(self.workdir.join(name))
             }
+            Ok(file) if super::file_format::has_windows_interpreter_line(&file) => {
+                let why =
+                    "its #! line ends with CRLF: save the script with Unix line ends".to_owned();
+                Err(Failure::NotExecutable { program: file.display().to_string(), why })
+            }
             found => found,
         }
     }

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
-use super::file_format;
 use crate::Failure;
 
 /// The default `PATH` of a task.
@@ -67,9 +66,6 @@ fn reason_against(file: &Path) -> Option<Against> {
         Err(_missing) => Some(Against::Missing),
         Ok(metadata) if metadata.is_dir() => Some(Against::Unfit("it is a directory")),
         Ok(metadata) if !metadata.is_file() => Some(Against::Unfit("it is not a regular file")),
-        Ok(_file) if file_format::has_windows_interpreter_line(file) => {
-            Some(Against::Unfit("its #! line ends with CRLF: save the script with Unix line ends"))
-        }
         Ok(_file) => access(file, Access::EXEC_OK)
             .err()
             .map(|_no_mode| Against::Unfit("it has no execute permission (chmod +x)")),
