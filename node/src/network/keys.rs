@@ -37,11 +37,12 @@ const CALLS: usize = 16;
 pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     let mut members = core.gossip.members();
     let mut retry = RETRY;
+    let mut agreed = BTreeSet::new();
     loop {
         told.borrow_and_update();
         members.borrow_and_update();
         let heard = core.heard();
-        let pause = renew(core, &heard).await.unwrap_or(retry);
+        let pause = renew(core, &heard, &mut agreed).await.unwrap_or(retry);
         let news = async {
             loop {
                 tokio::select! {
@@ -63,22 +64,31 @@ pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
 
 /// Agrees on new keys with the nodes whose keys are missing or old. Returns the time until the next key is due for
 /// replacement; `None` if a node did not answer.
-async fn renew(core: &Core, heard: &BTreeSet<NodeId>) -> Option<Duration> {
+///
+/// `agreed` lists the nodes with which this daemon has agreed on keys. Keys from an earlier daemon count as old,
+/// because the peer may have replaced them meanwhile, together with a copy of this node.
+async fn renew(
+    core: &Core,
+    heard: &BTreeSet<NodeId>,
+    agreed: &mut BTreeSet<NodeId>,
+) -> Option<Duration> {
     let peers = status(core).await.unwrap_or_default().peers;
     let left = |age: Option<u64>| LIFETIME.checked_sub(Duration::from_secs(age?));
     let of_peer = peers.into_iter().map(|(node, peer)| (node, left(peer.key_age_s)));
-    let (fresh, due): (Vec<_>, Vec<_>) =
-        of_peer.partition(|(_, left)| left.is_some_and(|left| !left.is_zero()));
+    let (fresh, due): (Vec<_>, Vec<_>) = of_peer.partition(|(node, left)| {
+        agreed.contains(node) && left.is_some_and(|left| !left.is_zero())
+    });
     let due = due.into_iter().map(|(node, _)| node).filter(|node| heard.contains(node));
     let agree = async |node| match agree(core, node).await {
-        Ok(()) => true,
+        Ok(()) => Some(node),
         Err(why) => {
             tracing::debug!(peer = %node, why, "no keys for container networks yet");
-            false
+            None
         }
     };
-    let agreed = iter(due).map(agree).buffer_unordered(CALLS);
-    let have_all = agreed.fold(true, async |all, one| all && one).await;
+    let results: Vec<_> = iter(due).map(agree).buffer_unordered(CALLS).collect().await;
+    let have_all = results.iter().all(Option::is_some);
+    agreed.extend(results.into_iter().flatten());
     let next = fresh.into_iter().filter_map(|(_, left)| left).min();
     have_all.then(|| next.unwrap_or(LIFETIME))
 }
