@@ -70,9 +70,15 @@ impl Call {
         shared: &Arc<Shared>,
     ) -> Result<(Bytes, (FrameWriter, FrameReader)), CallError> {
         let link = shared.pool.link(self.to, self.method.rule().lane);
-        let mut again = true;
+        let (mut again, mut was_sent) = (true, false);
         loop {
-            let connection = self.connection(&link, shared).await?;
+            let connection = match self.connection(&link, shared).await {
+                // The error of a dial would tell the caller that the peer cannot have acted on the request.
+                Err(error) if was_sent && !error.may_have_executed() => {
+                    return Err(CallError::Closed);
+                }
+                connected => connected?,
+            };
             let attempt = attempt(&connection, self.method, self.body.clone(), self.deadline);
             let result = match timeout_at(self.deadline, attempt).await {
                 Ok(result) => result,
@@ -81,7 +87,9 @@ impl Call {
             match result {
                 Err(Fault::NotSent) if again => {}
                 // The peer has restarted and does not know this connection, so no response will ever arrive on it.
-                Err(Fault::Call(CallError::Closed)) if again && was_reset(&connection) => {}
+                Err(Fault::Call(CallError::Closed)) if again && was_reset(&connection) => {
+                    was_sent = true
+                }
                 Err(Fault::NotSent) => return Err(CallError::Closed),
                 Err(Fault::Call(error)) => return Err(error),
                 Ok(answered) => return Ok(answered),

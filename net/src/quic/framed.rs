@@ -157,7 +157,8 @@ impl FrameReader {
     /// Reads a whole response.
     pub(crate) async fn answer(&mut self) -> Result<(Status, Bytes), CallError> {
         let head = self.head::<ANSWER_HEAD>().await?.ok_or(CallError::Closed)?;
-        let (status, length) = wire::decode_answer(head)?;
+        // `CallError::TooLarge` would tell the caller that its request was never sent.
+        let (status, length) = wire::decode_answer(head).map_err(CallError::Protocol)?;
         Ok((status, self.body(length).await?))
     }
 
