@@ -59,6 +59,15 @@ async fn join(cluster: &Cluster, number: usize, token: &str, manager: usize) -> 
     Swarm::at(&own.dir, &line).run().await
 }
 
+/// Stops and removes a manager, and checks that the command advises a new CA.
+async fn remove_manager(cluster: &mut Cluster, number: usize, id: NodeId) -> Result<()> {
+    cluster.node(number).stop().await?;
+    let dir = &cluster.nodes()[0].dir;
+    let removal = Swarm::at(dir, &["node", "rm", "--force", &id.to_string()]).run().await?;
+    ensure!(removal.stderr.contains("run `swarm ca --rotate`"), "no advice: {removal:?}");
+    removal.ok().map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused() -> Result<()> {
     let mut cluster = Cluster::start(4, 1).await?;
@@ -75,11 +84,7 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused()
     cluster.converged(0, "web", SOON).await?;
     let (before, token) = (tasks(&cluster).await?, cluster.token(Role::Worker).await?);
     let dir = cluster.nodes()[0].dir.clone();
-    cluster.node(removed).stop().await?;
-    let removal =
-        Swarm::at(&dir, &["node", "rm", "--force", &ids[removed].to_string()]).run().await?;
-    ensure!(removal.stderr.contains("run `swarm ca --rotate`"), "no advice: {removal:?}");
-    removal.ok()?;
+    remove_manager(&mut cluster, removed, ids[removed]).await?;
     let new = NodeId::from_raw(7);
     ensure!(
         is_let_in(&cluster, 0, &stolen, new).await?,

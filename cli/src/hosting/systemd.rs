@@ -244,6 +244,11 @@ pub(crate) fn renew(program: &Path, data_dir: &Path) -> Result<String, Failure> 
 /// packaged unit is used instead, because the package keeps that unit up to date.
 fn write(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     let (path, text) = (unit_path(data_dir), unit(program, data_dir));
+    if path.is_symlink() {
+        let message =
+            format!("{} is masked or links to another file: remove the link first", path.display());
+        return Err(Failure::failed(message));
+    }
     if fs::read_to_string(packaged(data_dir)).is_ok_and(|packaged| packaged == text) {
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -302,6 +307,7 @@ pub(crate) fn remove(data_dir: &Path) {
     // problem.
     let _disabled = systemctl(&["disable", "--now", &unit_name(data_dir)]);
     let _removed = fs::remove_file(&path);
+    let _synced = sync_units();
     let _reloaded = systemctl(&["daemon-reload"]);
 }
 

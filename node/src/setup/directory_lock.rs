@@ -169,7 +169,8 @@ fn clear_but(dir: &Path, kept: &[&str]) -> io::Result<()> {
             fs::remove_file(entry.path())?;
         }
     }
-    Ok(())
+    // Otherwise a power cut could bring the node and its keys back.
+    fs::File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

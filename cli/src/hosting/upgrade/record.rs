@@ -86,6 +86,11 @@ impl Record {
             .and_then(|text| swarm_file::write(&path, &text))
             .map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))
     }
+
+    /// Removes the record, if that is possible.
+    pub(crate) fn remove(data_dir: &Path) {
+        swarm_file::remove(&data_dir.join(RECORD)).ok();
+    }
 }
 
 /// A lock that lets one process at a time upgrade the node of a data directory. The kernel releases the lock when

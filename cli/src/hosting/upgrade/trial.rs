@@ -82,7 +82,19 @@ pub(super) fn begin(asked: Request) -> Result<(), Failure> {
         return Err(failure);
     }
     drop(lock);
-    start(&record, &asked.data_dir)
+    start(&record, &asked.data_dir).inspect_err(|_failure| withdraw(&files, &asked.data_dir))
+}
+
+/// Undoes the preparation of an upgrade whose process did not start. Its record would otherwise block later
+/// upgrades. Errors are ignored, because the caller reports why the process did not start.
+fn withdraw(files: &Programs, data_dir: &Path) {
+    // If another process holds the lock or has advanced the record, the upgrade did start.
+    let Ok(Some(_lock)) = Lock::take(data_dir) else { return };
+    if matches!(Record::load(data_dir), Ok(Some(Record { step: Step::Replace, .. }))) {
+        systemd::remove_upgrade(data_dir);
+        Record::remove(data_dir);
+        files.abandon().ok();
+    }
 }
 
 fn busy() -> Failure {
