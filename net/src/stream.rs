@@ -241,7 +241,7 @@ mod tests {
         let (mut sender, _receiver) = left.split();
         sender.send(Bytes::from_static(b"one")).await.expect("open");
         let closed = sender.closed();
-        assert!(sender.closed().now_or_never().is_none(), "it is read");
+        assert!(sender.closed().now_or_never().is_none(), "the receiver still exists");
         assert_eq!(right.recv().await, Ok(Some(Bytes::from_static(b"one"))));
         drop(right);
         closed.await;

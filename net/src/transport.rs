@@ -39,7 +39,8 @@ pub enum Caller {
 pub struct Peer {
     /// From its certificate.
     pub node_id: NodeId,
-    /// The peer's role according to the member list, or according to the certificate if the peer is not listed.
+    /// The peer's role according to the member list, or according to the certificate while that list is empty. An
+    /// unlisted peer counts as a worker.
     pub role: Role,
     /// The role in the peer's certificate, which may be older or newer than the role in the member list.
     pub certified: Role,
@@ -64,7 +65,8 @@ pub enum Membership {
     /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen
     /// key. The caller has no rights.
     Unconfirmed,
-    /// The local replica is still empty, so the role in the peer's certificate applies.
+    /// The local replica is still empty. The role in the peer's certificate applies, but the peer may not call
+    /// methods that are only for managers.
     Unknown,
 }
 
@@ -86,7 +88,7 @@ pub trait Members: Send + Sync + 'static {
 
     /// Reports that a peer presented a certificate for `node`, but with a key that differs from the recorded key.
     fn impostor(&self, node: NodeId) {
-        tracing::warn!(peer = %node, "a certificate issued for this node has a different key");
+        tracing::warn!(peer = %node, "the peer's certificate does not have the recorded key");
     }
 
     /// The epoch that this node belongs to; `None` if it does not know its epoch. Nodes with different epochs
@@ -120,7 +122,7 @@ pub trait Members: Send + Sync + 'static {
 
     /// Reports that `node` ended a connection because its daemon is stopping. The daemon may be back soon.
     fn stopped(&self, node: NodeId) {
-        tracing::debug!(peer = %node, "a node stops");
+        tracing::debug!(peer = %node, "a node is stopping");
     }
 }
 

@@ -132,7 +132,7 @@ async fn read(
     Ok(Request { method, head, caller, body })
 }
 
-/// The refusal for a malformed frame.
+/// The refusal for a malformed or oversized frame, or `None` if the caller is gone.
 fn refuse_frame(error: CallError) -> Option<Refusal> {
     let message = match &error {
         CallError::Protocol(fault) => fault.to_string(),

@@ -41,7 +41,7 @@ impl quinn::TimeSource for WallClock {
     }
 }
 
-/// The configurations of both sides for one identity.
+/// The server and client configurations for one identity.
 pub(crate) struct Credentials {
     pub(crate) accept: quinn::ServerConfig,
     /// The CAs whose certificates this node accepts.

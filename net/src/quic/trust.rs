@@ -56,7 +56,8 @@ fn is_of_another_ca<T>(result: &Result<T, TlsError>) -> bool {
     matches!(result, Err(TlsError::InvalidCertificate(UnknownIssuer | BadSignature)))
 }
 
-/// A rustls verifier for one side of a handshake, called with the time from [`judged_at`].
+/// Wraps the rustls verifier for one side of a handshake. Calls it with the time from [`judged_at`], and checks
+/// the certificate's key against the member list.
 struct Trust<V: ?Sized> {
     members: Arc<dyn Members>,
     verifier: Arc<V>,
@@ -133,7 +134,7 @@ pub(super) fn of_clients(
     Ok(Arc::new(Trust::<dyn ClientCertVerifier> { members, verifier }))
 }
 
-/// Both rustls traits delegate signature checks to the inner verifier.
+/// Implements the signature checks of both rustls traits by delegating to the inner verifier.
 macro_rules! signatures_by_verifier {
     () => {
         fn verify_tls12_signature(

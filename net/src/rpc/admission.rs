@@ -35,7 +35,7 @@ impl CallerStatus {
     }
 }
 
-/// The current status of `node`, whose certificate has this role and key.
+/// The current status of `node`, whose certificate has the role `certified` and the key `key`.
 ///
 /// # Errors
 /// When the node was removed from the cluster, or another key is recorded for it.

@@ -16,7 +16,7 @@ pub enum Lane {
     Gossip,
     /// Whole images, which must not delay other traffic.
     Bulk,
-    /// TCP connections of tasks, which may stall for any time.
+    /// TCP connections of tasks, which may stall indefinitely.
     Proxy,
 }
 
@@ -157,8 +157,8 @@ methods! {
     /// The caller has lost its replica. The callee removes the caller from the consensus group, so that the caller
     /// can start again as a learner.
     Readmit = 28, Rpc Unary Member;
-    /// The caller sends its incarnation. The callee looks up the other incarnations that it knows of the caller's
-    /// node, and returns the newest.
+    /// The caller sends its incarnation. The callee returns the newest other incarnation of the caller's node that
+    /// it knows.
     Incarnation = 29, Rpc Unary Certified;
     /// The time on the callee.
     Clock = 30, Rpc Unary Member;
@@ -247,7 +247,7 @@ mod tests {
             let is_certified = rule.callers == Callers::Certified;
             let serves_catching_up =
                 matches!(rule.lane, Lane::Raft | Lane::Gossip) || *method == Method::Incarnation;
-            // This method sends the cluster's records, which only members may see.
+            // `RaftTail` sends the cluster's records, which only members may see.
             let expected = serves_catching_up && *method != Method::RaftTail;
             assert_eq!(is_certified, expected, "{method:?}");
         }

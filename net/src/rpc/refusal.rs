@@ -10,7 +10,7 @@ use swarm_model::epoch::Epoch;
 pub enum RefusalCode {
     /// The caller's role may not make this call.
     NotAllowed,
-    /// The caller was removed from the cluster, according to the callee. The detail has the epoch of the removal.
+    /// The caller was removed from the cluster, according to the callee. The detail holds the callee's epoch.
     Removed,
     /// The callee does not know the method, or does not offer it on this lane or in this shape.
     UnknownMethod,
@@ -76,8 +76,8 @@ impl Refusal {
         Self::new(RefusalCode::Removed, message).with_detail(detail.unwrap_or_default())
     }
 
-    /// If the refusal says that the caller was removed, returns the epoch of the removal. The epoch matters
-    /// because a removal in another epoch does not remove a node from its own epoch.
+    /// If the refusal says that the caller was removed, returns the callee's epoch. A removal applies only to a
+    /// node in that same epoch.
     pub fn removed_in(&self) -> Option<Epoch> {
         let detail = || <[u8; 16]>::try_from(&*self.detail).ok();
         (self.code == RefusalCode::Removed).then(detail).flatten().map(Epoch::from_bytes)

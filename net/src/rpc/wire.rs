@@ -10,11 +10,11 @@ use crate::frame::{FrameError, MAX_FRAME};
 /// The version of the headers; bodies have their own version.
 const VERSION: u8 = 1;
 
-/// Bytes of a request's header.
+/// The size of a request's header, in bytes.
 pub(crate) const REQUEST_HEAD: usize = 10;
-/// Bytes of an answer's header.
+/// The size of an answer's header, in bytes.
 pub(crate) const ANSWER_HEAD: usize = 5;
-/// Bytes of a message's header.
+/// The size of a message's header, in bytes.
 pub(crate) const MESSAGE_HEAD: usize = 4;
 
 /// The header of a request. The method is still a number, since this build may not know it.

@@ -91,7 +91,7 @@ impl Inner {
         let (found, slot) =
             state.at(addr).ok_or_else(|| unreachable(format!("nobody listens at {addr}")))?;
         if found != to {
-            return Err(unreachable(format!("at {addr} is node {found}")));
+            return Err(unreachable(format!("{addr} belongs to node {found}")));
         }
         if let Some((node, at)) = self.expired(&state, me, to, slot) {
             return Err(unreachable(format!("the certificate of node {node} expired {at}")));
@@ -215,7 +215,7 @@ impl Inner {
         let serve = slot.handler.call(Caller::Node(from), ask.method, ask.body);
         let served = async move {
             timeout(ask.deadline, serve).await.unwrap_or_else(|_elapsed| {
-                Err(Refusal::new(RefusalCode::TimedOut, "not answered in the caller's time"))
+                Err(Refusal::new(RefusalCode::TimedOut, "not answered by the caller's deadline"))
             })
         };
         self.fabric.tasks().spawn("sim call", async move {

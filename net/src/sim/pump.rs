@@ -37,7 +37,7 @@ pub(super) async fn pump(
     match ended {
         Some(Ok(())) => {}
         Some(Err(error)) => {
-            // Like a QUIC reset, an error does not wait for unread messages.
+            // As after a QUIC reset, the messages that are still in transit are lost.
             drop(sink.send(Err(error)).await);
         }
         None => {
@@ -96,7 +96,7 @@ async fn arrive(
     }
 }
 
-/// The sender has finished, or its connection has closed.
+/// Delivers the end of the stream. Fails if the messages ended because the connection closed.
 async fn finish(path: &Path) -> Result<(), CallError> {
     if path.closed.is_cancelled() { Err(CallError::Closed) } else { path.carry().await }
 }

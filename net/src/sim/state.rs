@@ -131,7 +131,7 @@ impl State {
         (!is_valid).then_some(shown.expires_at)
     }
 
-    /// The certificate of a node (DER), or nothing if it has none.
+    /// The certificate of a node (DER); empty if the node has none.
     pub(crate) fn shown(&self, id: NodeId) -> Vec<u8> {
         self.certificates
             .get(&id)

@@ -102,7 +102,7 @@ fn two(seed: u64) -> Two {
     let a = network.node(A, Role::Worker, list.clone(), echo.clone());
     let b = network.node(B, Role::Manager, list.clone(), echo.clone());
     for (from, to) in [(&a, B), (&b, A)] {
-        from.set_address(to, network.address(to).expect("it was added"));
+        from.set_address(to, network.address(to).expect("the node exists"));
     }
     Two { network, a, b, echo, list }
 }
@@ -115,7 +115,7 @@ async fn suite_pair() -> Pair {
     let echo = Arc::new(Echo(tell));
     let caller = network.node(A, Role::Manager, Arc::new(caller_members.clone()), echo.clone());
     let callee = network.node(B, Role::Manager, Arc::new(members.clone()), echo);
-    caller.set_address(B, network.address(B).expect("it was added"));
+    caller.set_address(B, network.address(B).expect("the node exists"));
     let (caller_id, callee_id, _keep) = (A, B, Box::new(network));
     Pair { caller, caller_id, callee, callee_id, caller_members, members, datagrams, _keep }
 }
@@ -193,7 +193,7 @@ async fn a_certificate_expires_by_the_clock_of_the_node_that_checks_it() {
     certify(A, 20, 5);
     assert_eq!(call(&a, B).await, Ok(body()));
     network.set_known(B, Method::NodeStatus, false);
-    let refused = call(&a, B).await.expect_err("its program is older");
+    let refused = call(&a, B).await.expect_err("B does not know the method");
     let unknown = RefusalCode::UnknownMethod;
     assert!(matches!(refused, CallError::Refused(Refusal { code, .. }) if code == unknown));
 }
@@ -259,7 +259,7 @@ async fn a_killed_node_is_silent_until_its_restart_resets_its_connections() {
     assert_eq!(stream.recv().await, Err(CallError::Closed));
     assert!(matches!(call(&restarted, A).await, Err(CallError::UnknownAddress { .. })));
     assert_eq!(call(&a, B).await, Ok(body()));
-    assert_eq!(call(&restarted, A).await, Ok(body()), "its address is known from its call");
+    assert_eq!(call(&restarted, A).await, Ok(body()), "B learned A's address from A's call");
 }
 
 #[tokio::test(start_paused = true)]
@@ -287,7 +287,7 @@ async fn disconnecting_closes_streams_at_both_ends() {
 async fn a_node_that_moved_is_found_at_its_new_address_only() {
     let Two { network, a, .. } = two(1);
     assert_eq!(call(&a, B).await, Ok(body()));
-    let addr = network.readdress(B).expect("it was added");
+    let addr = network.readdress(B).expect("the node exists");
     assert!(matches!(call(&a, B).await, Err(CallError::Unreachable { .. })));
     a.set_address(B, addr);
     assert_eq!(call(&a, B).await, Ok(body()));
@@ -296,7 +296,7 @@ async fn a_node_that_moved_is_found_at_its_new_address_only() {
 #[tokio::test(start_paused = true)]
 async fn node_that_moved_is_found_at_the_address_of_its_calls() {
     let Two { network, a, b, .. } = two(1);
-    network.readdress(B).expect("it was added");
+    network.readdress(B).expect("the node exists");
     assert!(matches!(call(&a, B).await, Err(CallError::Unreachable { .. })));
     assert_eq!(call(&b, A).await, Ok(body()));
     assert_eq!(call(&a, B).await, Ok(body()));

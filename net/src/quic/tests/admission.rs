@@ -66,7 +66,7 @@ async fn certificate_alone_gives_the_rights_of_a_member_and_not_of_a_manager() {
         caller.mesh.set_address(callee.id, callee.addr);
         let call = |method| caller.mesh.call(callee.id, method, BODY, LONG);
         assert_eq!(call(Method::Propose).await, Ok(BODY));
-        let refused = call(Method::ManagerKeys).await.expect_err("it may have been removed");
+        let refused = call(Method::ManagerKeys).await.expect_err("the caller's role is unknown");
         let CallError::Refused(refusal) = refused else { panic!("{refused}") };
         assert_eq!(refusal.code, RefusalCode::Unavailable, "{refusal}");
     }
@@ -82,7 +82,7 @@ async fn a_node_that_is_not_listed_takes_part_in_the_consensus_only() {
     let call = |method| caller.mesh.call(callee.id, method, BODY, LONG);
     assert_eq!(call(Method::RaftVote).await, Ok(BODY));
     for method in [Method::ManagerKeys, Method::Propose, Method::ImageFind] {
-        let refused = call(method).await.expect_err("it has no rights");
+        let refused = call(method).await.expect_err("an unlisted node may only call Raft");
         let CallError::Refused(refusal) = refused else { panic!("{refused}") };
         assert_eq!(refusal.code, RefusalCode::Unavailable, "{refusal}");
     }
@@ -165,7 +165,7 @@ async fn a_manager_answers_only_in_its_own_name() {
     left.members.set(other, Membership::Member(Role::Manager));
     let ask = |to| left.mesh.call_uncertified(to, Method::RenewExpired, BODY, LONG);
     left.mesh.set_address(other, right.addr);
-    let error = ask(other).await.expect_err("node 2 has the address");
+    let error = ask(other).await.expect_err("the address belongs to node 2, not node 3");
     assert!(matches!(error, Error::OtherNode { addr } if addr == right.addr), "{error}");
     assert_eq!(ask(right.id).await.expect("a manager"), BODY);
 }
@@ -258,7 +258,7 @@ async fn a_renewed_certificate_is_shown_before_the_old_one_expires() {
     callee.clock.set(NOW.after(DAY + Duration::from_secs(60)));
     expiry::sweep(&callee.mesh.shared);
     assert_eq!(call().await, Ok(BODY));
-    assert!(connection.close_reason().is_none(), "the connection is still open");
+    assert!(connection.close_reason().is_none(), "the connection was closed");
 }
 
 #[tokio::test]

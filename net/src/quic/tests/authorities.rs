@@ -24,7 +24,7 @@ fn renewed(identity: &Identity, ca: &Root) -> Identity {
     identity.renewed(certificate).expect("a newer CA")
 }
 
-/// The CAs of a cluster that has replaced `former`.
+/// The CAs of a cluster that has replaced the CA `former` with `present`.
 fn authorities(trusted: &[&Root], former: &Root, present: &Root) -> Authorities {
     Authorities {
         trusted: trusted.iter().map(|ca| ca.cert_der().to_vec()).collect(),
@@ -60,14 +60,14 @@ async fn both_cas_are_trusted_until_the_former_one_is_retired() {
     assert_eq!(
         (there().await, back().await),
         (Ok(BODY), Ok(BODY)),
-        "the connections of members stay"
+        "existing connections between members stay open"
     );
     one.mesh.reconnect();
     for refused in [there().await, back().await] {
         assert!(matches!(refused, Err(CallError::Unreachable { .. })), "{refused:?}");
     }
     let answer = two.mesh.call_uncertified(one.id, Method::RenewExpired, BODY, LONG).await;
-    assert_eq!(answer.expect("the manager is the one that it knows"), BODY);
+    assert_eq!(answer.expect("the manager has the recorded key"), BODY);
     two.mesh.set_identity(&renewed(&late, &new)).expect("usable");
     assert_eq!((there().await, back().await), (Ok(BODY), Ok(BODY)));
 }
@@ -89,7 +89,7 @@ async fn a_handshake_that_ends_after_the_ca_was_retired_gives_no_lasting_connect
     let fresh = Credentials::new(&own, &shared.clock, &members).expect("usable");
     *shared.credentials.write().expect("not poisoned") = fresh;
     expiry::sweep(shared);
-    assert!(session.recv().await.is_err(), "the stream went on");
+    assert!(session.recv().await.is_err(), "the stream did not end");
 }
 
 #[tokio::test]
@@ -106,7 +106,7 @@ async fn a_node_that_missed_two_replacements_still_finds_the_managers() {
     two.members.pin(one.id, own.public_key());
     two.mesh.set_address(one.id, one.addr);
     let answer = two.mesh.call_uncertified(one.id, Method::RenewExpired, BODY, LONG).await;
-    assert_eq!(answer.expect("both bridges lead to it"), BODY);
+    assert_eq!(answer.expect("two bridges link the first CA to the third"), BODY);
 }
 
 #[tokio::test]
@@ -119,9 +119,9 @@ async fn a_token_from_before_the_replacement_is_not_sent() {
         let clock = Arc::new(ManualClock::at(NOW));
         join_call(&[manager.addr], ca.digest(), BODY, LONG, clock).await
     };
-    let refused = join(&old).await.expect_err("it was replaced");
+    let refused = join(&old).await.expect_err("the CA was replaced");
     assert!(matches!(refused, Error::CaReplaced { addr } if addr == manager.addr), "{refused}");
-    assert_eq!(join(&new).await.expect("the present one"), BODY);
+    assert_eq!(join(&new).await.expect("the current CA is accepted"), BODY);
     let refused = join(&root(1)).await.expect_err("another cluster");
     assert!(matches!(refused, Error::WrongCluster { .. }), "{refused}");
 }

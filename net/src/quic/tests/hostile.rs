@@ -15,7 +15,7 @@ use crate::quic::tls;
 use crate::rpc::{Lane, Method, Refusal, RefusalCode};
 use crate::transport::{Membership, Transport};
 
-/// A connection of a real member that sends raw bytes.
+/// A connection with the certificate of a real member, on which a test can send raw bytes.
 pub(super) async fn raw(from: &Node, to: &Node, lane: Lane) -> Connection {
     from.mesh.call(to.id, Method::Propose, Bytes::new(), LONG).await.expect("answered");
     let link = from.mesh.shared.pool.link(to.id, lane);
@@ -70,7 +70,7 @@ async fn a_manager_that_is_demoted_while_it_sends_a_request_is_refused() {
     to.write_all(&[7]).await.expect("open");
     to.finish().expect("open");
     let answer = timeout(LONG, from.read_to_end(1 << 20)).await.expect("in time").expect("answer");
-    assert_eq!(answer[0], 1, "it got the keys");
+    assert_eq!(answer[0], 1, "the demoted manager received the keys");
     let refusal: Refusal = frame::decode(&answer[5..]).expect("a refusal");
     assert_eq!(refusal.code, RefusalCode::NotAllowed, "{refusal}");
 }
@@ -118,7 +118,7 @@ async fn a_member_without_certificate_is_not_let_in_and_a_stranger_gets_few_stre
         held.push(stream);
     }
     let more = timeout(Duration::from_millis(100), stranger.open_bi()).await;
-    assert!(more.is_err(), "a stranger got a stream too many");
+    assert!(more.is_err(), "a stranger opened more streams than the limit allows");
 }
 
 #[tokio::test]
@@ -160,7 +160,7 @@ async fn a_flood_of_strangers_locks_no_member_out() {
             open.swap_remove(index);
         }
     };
-    timeout(LONG, settled).await.expect("more strangers than the limit stay");
+    timeout(LONG, settled).await.expect("strangers beyond the limit are disconnected");
 }
 
 #[tokio::test]

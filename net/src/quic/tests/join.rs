@@ -1,4 +1,4 @@
-//! Nodes without an identity: the pinned CA, and each error of joining.
+//! Joining nodes, which have no identity yet: the pinned CA, and each way in which a join can fail.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ async fn a_stranger_reaches_a_manager_of_the_pinned_cluster_and_no_more() {
     let root = root(1);
     let manager = node(&identity(&root, 1, Role::Manager), any_port());
     let answer = join(&[manager.addr], root.digest(), b"role").await.expect("answered");
-    assert_eq!(frame::decode(&answer), Ok(None::<Role>), "it is anonymous");
+    assert_eq!(frame::decode(&answer), Ok(None::<Role>), "the caller is anonymous");
     let refused = join(&[manager.addr], root.digest(), b"refuse").await.expect_err("refused");
     assert!(matches!(&refused, Error::Refused(why) if why.message.contains("not Join")));
 }

@@ -1,4 +1,5 @@
-//! The mesh over real sockets on loopback addresses: the common suite, and features that only QUIC has.
+//! Tests of the mesh over real sockets on loopback addresses: the conformance suite, and features that only QUIC
+//! has.
 
 mod admission;
 mod authorities;

@@ -181,7 +181,7 @@ async fn round_trips_are_measured_again_after_a_suspension() {
     let is_wrong = || left.mesh.round_trip(right.id) > Some(Duration::from_millis(500));
     assert!(
         is_wrong(),
-        "connections are not disturbed by a suspension: there is no need to replace them"
+        "the suspension did not distort the round-trip time, so reconnecting would be unnecessary"
     );
     left.mesh.reconnect();
     call().await.expect("answered");
@@ -204,7 +204,7 @@ async fn a_closed_mesh_tells_its_peers_and_frees_its_port() {
     let mut stream = left.mesh.open(right.id, Method::Session, BODY, LONG).await.expect("admitted");
     assert_eq!(stream.recv().await, Ok(Some(BODY)));
     right.mesh.close().await;
-    let cut = timeout(Duration::from_secs(4), stream.recv()).await.expect("told at once");
+    let cut = timeout(Duration::from_secs(4), stream.recv()).await.expect("notified at once");
     assert_eq!(cut, Err(CallError::Closed));
     let late = left.mesh.call(right.id, Method::Propose, BODY, Duration::from_millis(300)).await;
     assert!(late.is_err(), "{late:?}");

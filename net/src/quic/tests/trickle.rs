@@ -30,17 +30,17 @@ struct Loris {
 
 impl Loris {
     async fn begin(connection: &Connection, begin: &[u8]) -> Self {
-        let (mut to, from) = connection.open_bi().await.expect("streams are left");
+        let (mut to, from) = connection.open_bi().await.expect("below the stream limit");
         to.write_all(begin).await.expect("open");
         Self { to, from }
     }
 
-    /// Sends one more byte, unless the other end has closed the stream.
+    /// Sends one more byte. Returns false if the other end has closed the stream.
     async fn drip(&mut self) -> bool {
         match self.to.write_all(&[0]).await {
             Ok(()) => true,
             Err(WriteError::Stopped(_)) => false,
-            Err(error) => panic!("not only the stream was closed: {error}"),
+            Err(error) => panic!("the whole connection failed, not only the stream: {error}"),
         }
     }
 }

@@ -14,7 +14,7 @@ use super::objects::Object;
 pub(crate) struct Addresses(Vec<Object>);
 
 impl Addresses {
-    /// Reads the networks, unless none of the templates uses one.
+    /// Reads the networks if at least one of the templates uses a network.
     ///
     /// # Errors
     /// When the node refuses.

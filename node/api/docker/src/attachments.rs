@@ -53,7 +53,7 @@ pub(crate) fn virtual_ips(view: &View, service: &Service) -> Vec<VirtualIp> {
     all.map(|(network, address)| VirtualIp { network, address }).collect()
 }
 
-/// Shows the attachments of the tasks of one view. Each network is translated once.
+/// Converts the network attachments of one view's tasks to Docker's form. Each network is converted once.
 #[derive(Debug)]
 pub(crate) struct Attachments<'v> {
     view: &'v View,

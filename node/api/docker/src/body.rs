@@ -19,7 +19,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The reasons why fields have no effect, by the suffix of the field's path.
 const REASONS: [(&str, &str); 8] = [
     ("Platforms", "the cluster determines which nodes can run an image"),
-    ("NamedResourceSpec", "resources are reserved by their number, with DiscreteResourceSpec"),
+    ("NamedResourceSpec", "resources are reserved by count, with DiscreteResourceSpec"),
     ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),
     ("DriverOpts", "networks have no options, and are always encrypted"),
     ("LinkLocalIPs", "containers share no link, so they cannot reach such addresses"),

@@ -9,7 +9,7 @@ use swarm_node::api::types::ErrorBody;
 pub(crate) struct Error {
     pub(crate) status: StatusCode,
     pub(crate) message: String,
-    /// The error code of the native API; empty if the request did not reach the native API.
+    /// The error code of the native API; empty if this crate created the error.
     pub(crate) code: String,
 }
 

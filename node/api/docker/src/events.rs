@@ -231,7 +231,7 @@ mod tests {
         });
         let event: EventEntry = serde_json::from_value(event).expect("is an event");
         assert_eq!(translate(&event, "b"), []);
-        let [start, die] = &translate(&event, "a")[..] else { panic!("two events") };
+        let [start, die] = &translate(&event, "a")[..] else { panic!("expected two events") };
         assert!(
             start.matches("event", "start")
                 && start.matches("container", "web")

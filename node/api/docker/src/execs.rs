@@ -61,7 +61,8 @@ impl Exec {
 pub(crate) struct Execs(Arc<Mutex<VecDeque<(String, Exec)>>>);
 
 impl Execs {
-    /// Adds an instance, and returns its id. A full table evicts the oldest instance that is not running.
+    /// Adds an instance, and returns its id. A full table evicts the oldest instance that is not running, or the
+    /// oldest of all if every instance is running.
     pub(crate) fn add(&self, exec: Exec) -> String {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= EXECS_MAX {

@@ -76,7 +76,8 @@ async fn filtered(
         if before.iter().any(|time| created >= *time) || since.iter().any(|time| created <= *time) {
             continue;
         }
-        // An image may have been removed, or have no variant for this node.
+        // The lookup fails if the image was just removed, or has no variant for this node. The image then counts
+        // as having no labels.
         let labels = find(node, &image.id).await.map(|it| it.config.labels).unwrap_or_default();
         if filters.admits_labels(&labels) {
             found.push((image, labels));
@@ -88,7 +89,7 @@ async fn filtered(
 /// Lists images.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
-    // Versions before 1.41 have a parameter for the name.
+    // Clients before API 1.41 send the image name in the parameter `filter`.
     if let Some(name) = call.query.text("filter") {
         filters.add("reference", name);
     }

@@ -19,7 +19,7 @@ impl Query {
         Self(pairs.map(pair).collect())
     }
 
-    /// A parameter; an empty one counts as missing.
+    /// The last value of a parameter; an empty value counts as missing.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let given = self.0.iter().rev().find(|(own, _)| own == name);
         given.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())

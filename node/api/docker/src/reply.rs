@@ -29,7 +29,7 @@ pub(crate) fn with_body(status: StatusCode, kind: &'static str, body: impl Into<
 /// A JSON document.
 ///
 /// # Errors
-/// Never fails in practice, because all values have a JSON form.
+/// Never fails in practice, because all response types can be serialized.
 pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Reply, Error> {
     let body = serde_json::to_vec(value).map_err(|error| Error::internal(error.to_string()))?;
     Ok(with_body(status, "application/json", body))

@@ -84,7 +84,7 @@ fn lock(answers: &Mutex<ResponseCache>) -> MutexGuard<'_, ResponseCache> {
 /// on the path and the query of `call`, on `view` and on `volatile`.
 ///
 /// # Errors
-/// Those of `translate`.
+/// The error of `translate`.
 pub(crate) fn reuse<T: Serialize>(
     call: &Call,
     view: &Arc<View>,

@@ -171,8 +171,8 @@ fn is_exposed(spec: &service::ServiceSpec) -> bool {
         && !template.ports.iter().any(|port| port.is_ingress())
 }
 
-/// If a service sets network parameters but has no network, attaches the service to a network. Otherwise, the
-/// service would share its node's network. Returns a warning if the service was attached.
+/// If a service sets a `net.*` sysctl but has no network, attaches the service to the default network. Otherwise,
+/// the service would share its node's network. Returns a warning if the service was attached.
 async fn isolate(node: &Node, spec: &mut ServiceSpec) -> Result<Option<String>, Error> {
     let template = &mut spec.task_template;
     let has_network = !spec.networks.is_empty()

@@ -169,7 +169,8 @@ pub(crate) struct InputRelay {
 }
 
 impl InputRelay {
-    /// Forwards input until the client half-closes the connection. Returns whether the client has detached.
+    /// Forwards input and terminal sizes until the client detaches, the session fails, or both sources have ended.
+    /// Returns whether the client has detached.
     async fn forward(mut self, mut from: impl AsyncRead + Unpin, streams: Streams) -> bool {
         let (mut buffer, mut is_open, mut has_left) = (vec![0; DATA_MAX], streams.stdin, false);
         let mut keys = if streams.has_terminal { self.keys } else { DetachKeys::default() };

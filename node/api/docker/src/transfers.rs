@@ -26,7 +26,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     if !call.query.text("platform").is_none_or(is_own) {
         return Err(Error::unsupported(
             "another platform",
-            ": a node has the images for its own processor",
+            ": a node stores images for its own architecture",
         ));
     }
     match (call.query.text("fromImage"), call.query.text("fromSrc")) {

@@ -57,7 +57,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_client_reads_the_head_without_the_output() {
-        let (mut server, mut client) = UnixStream::pair().expect("has descriptors");
+        let (mut server, mut client) = UnixStream::pair().expect("a socket pair");
         server.write_all(b"head").await.expect("is open");
         let mut writer = Writer { to: server.into_split().1, has_begun: false };
         let read = async {

@@ -16,7 +16,7 @@ use crate::selector::selects;
 
 const CLAIM: &str = "PersistentVolumeClaim";
 
-/// The volume of a claim, unless the claim is bound to a PersistentVolume.
+/// The native volume for a claim; empty if the claim is bound to a PersistentVolume.
 pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> {
     let modes = root.get("spec.accessModes");
     if modes.texts().iter().any(|mode| mode.ends_with("Many")) {

@@ -107,12 +107,12 @@ impl<'a> Cursor<'a> {
         self.text().filter(|text| !text.is_empty())
     }
 
-    /// The texts of a list.
+    /// The items of a list, as strings.
     pub(crate) fn texts(&self) -> Vec<&'a str> {
         self.items().iter().map(Self::str).collect()
     }
 
-    /// The texts of an object, by name.
+    /// The fields of an object as strings, by name.
     pub(crate) fn map(&self) -> BTreeMap<String, String> {
         self.fields().into_iter().map(|(name, at)| (name.to_owned(), at.str().to_owned())).collect()
     }
@@ -132,7 +132,7 @@ impl<'a> Cursor<'a> {
         u32::try_from(self.int()?).ok()
     }
 
-    /// A number of seconds, in milliseconds.
+    /// Reads a number of seconds, and converts it to milliseconds.
     pub(crate) fn millis(&self) -> Option<u64> {
         self.count().map(|seconds| u64::from(seconds) * 1000)
     }

@@ -12,7 +12,7 @@ pub(crate) fn owner(root: &Cursor<'_>) -> Option<Key> {
     Some(Key { kind: kind.to_owned(), namespace: key.namespace.clone(), name })
 }
 
-/// Warns about each owner reference, except for a Job's reference to its CronJob.
+/// Warns if the object has owner references, unless it is a Job whose only owner is a CronJob.
 pub(crate) fn check(root: &Cursor<'_>) {
     let references = root.get("metadata.ownerReferences");
     if !references.is_empty() && owner(root).is_none() {

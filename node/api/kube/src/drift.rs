@@ -88,7 +88,7 @@ fn set(object: &mut Json, field: &str, value: Json) {
     }
 }
 
-/// In Kubernetes, `$$` stands for `$`.
+/// Doubles each `$` if `text` contains `$$`, which Kubernetes would otherwise read as a single `$`.
 fn escaped(text: &str) -> String {
     if text.contains("$$") { text.replace('$', "$$") } else { text.to_owned() }
 }

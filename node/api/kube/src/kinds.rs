@@ -8,7 +8,7 @@ use crate::table::Effect::{self, Differs, Ignored, Refused};
 #[derive(Debug)]
 pub(crate) struct Kind {
     pub(crate) name: &'static str,
-    /// The API versions; the preferred one first.
+    /// The API versions, separated by spaces; the preferred one comes first.
     pub(crate) versions: &'static str,
     pub(crate) effect: Effect,
 }
@@ -69,7 +69,7 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("ValidatingWebhookConfiguration", ADMISSION, NO_EXTENSIONS),
 ];
 
-/// The kinds that can be applied, each with one of its API versions; the preferred version comes first.
+/// Each kind that can be applied, once for each of its API versions; the preferred version comes first.
 pub fn recorded_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
     let kinds = KINDS.iter().filter(|kind| !matches!(kind.effect, Refused(_)));
     kinds.flat_map(|kind| kind.versions.split(' ').map(|version| (kind.name, version)))

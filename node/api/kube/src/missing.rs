@@ -14,8 +14,8 @@ use crate::object_index::ObjectIndex;
 use crate::state::State;
 use crate::{record, workload};
 
-/// The objects that a recorded workload lacks, like `needs ConfigMap/settings`. `objects` are the objects in
-/// [`State`].
+/// A message for each object that a recorded workload lacks, like `needs ConfigMap/settings`. `objects` are the
+/// objects in [`State`].
 pub fn missing(recorded: &Json, objects: &[ObjectSpec]) -> BTreeSet<String> {
     let may_be_needed = |config: &&ConfigSpec| {
         let title = config.labels.get(RECORD_LABEL).map_or("", String::as_str);

@@ -31,7 +31,7 @@ pub(crate) struct ObjectIndex<'a> {
 }
 
 impl<'a> ObjectIndex<'a> {
-    /// If several objects have the same key, the last one wins.
+    /// Builds the index. If several objects have the same key, the last one wins.
     pub(crate) fn new(objects: &[&'a Object], state: &'a State) -> Self {
         let objects = objects.iter().map(|object| (&object.key, *object)).collect();
         Self { objects, state, findings: RefCell::default() }

@@ -90,7 +90,7 @@ async fn store(node: &Node, before: &Cluster, spec: &ClusterSpec) -> Result<(), 
     node.post::<Written>("/v1/cluster/update", &query, spec).await.map(drop)
 }
 
-/// Applies the settings to a cluster of one node. Nothing is removed.
+/// `docker swarm init`: applies the settings to the existing cluster of one node. Nothing is removed.
 async fn init(call: &mut Call) -> Result<Reply, Error> {
     let Parsed { value: request, warnings } = call.body::<Init>().await?;
     let node = &call.node;

@@ -106,7 +106,7 @@ impl Init {
         let port = for_frames(own).port();
         if ![0, port].contains(&self.data_path_port) {
             let hint =
-                format!(": networks use UDP port {port}, which follows from the cluster port");
+                format!(": networks use UDP port {port}, which is derived from the cluster port");
             return Err(Error::unsupported("another DataPathPort", &hint));
         }
         let same = [String::new(), own.to_string(), own.ip().to_string()];

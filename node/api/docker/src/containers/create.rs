@@ -39,8 +39,8 @@ pub(super) fn name_conflict(name: &str) -> impl Fn(Error) -> Error {
     }
 }
 
-/// Changes the status for a missing container or network. Clients would read a 404 as "image not found", and pull
-/// the image.
+/// Turns the 404 for a missing container or network into a 400. Clients would read a 404 as "image not found", and
+/// pull the image.
 fn missing_reference(error: Error) -> Error {
     if error.is_not_found() { Error::invalid(error.message) } else { error }
 }
@@ -59,7 +59,7 @@ fn check_platform(wanted: Option<&str>, platforms: &[String], image: &str) -> Re
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "the image {image} does not match the platform {wanted}: this node has it for {used}"
+        "the image {image} does not match the platform {wanted}: on this node it is for {used}"
     )))
 }
 

@@ -23,7 +23,7 @@ use crate::spec;
 /// Go's zero time, which means "not set".
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-/// The ports in Docker's form. `any` stands for all addresses.
+/// The port bindings in Docker's form. `any` is the text that is shown for the unspecified address.
 fn bindings(
     entry: &ContainerEntry,
     ports: &[Port],

@@ -128,7 +128,7 @@ pub(super) fn ports(
             Ok(IpAddr::V4(address)) => Some(address),
             Ok(IpAddr::V6(_)) => {
                 warnings.push(format!(
-                    "port {port} is not published at {host_ip}: a port cannot be bound to one IPv6 address"
+                    "port {port} is not published at {host_ip}: a port cannot be bound to a given IPv6 address"
                 ));
                 continue;
             }
@@ -136,7 +136,7 @@ pub(super) fn ports(
         };
         let (target, protocol) = port.split_once('/').unwrap_or_default();
         let number = |text: &str| {
-            text.parse().map_err(|_text| refused(&format!("\"{text}\" is not one port number")))
+            text.parse().map_err(|_text| refused(&format!("\"{text}\" is not a single port number")))
         };
         let port = Port {
             protocol: protocol.parse().map_err(|_word| refused("the protocols are tcp and udp"))?,

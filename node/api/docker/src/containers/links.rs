@@ -62,7 +62,7 @@ pub(super) async fn resolve(
         }
         if !is_reached {
             warnings.push(format!(
-                "the link {text} leads nowhere until both containers are in one network"
+                "the link {text} does not work until both containers share a network"
             ));
         }
         links.insert(alias.to_owned(), link);

@@ -44,12 +44,12 @@ pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
     }
 }
 
-/// A container is stored as a job. Each entry has the name of a job's field, and the text that replaces this name
-/// in error messages.
+/// Replacements for error messages about the job behind a container: the prefix that names a field of the job, and
+/// the text that replaces this prefix.
 const FIELDS: [(&str, &str); 4] = [
     ("TaskTemplate.Resources.Limits.MemoryBytes: ", "the memory limit "),
     ("TaskTemplate.Resources.Limits.CPUMilli: ", "the CPU limit "),
-    ("TaskTemplate.Resources.Limits.Pids: ", "the limit of processes "),
+    ("TaskTemplate.Resources.Limits.Pids: ", "the process limit "),
     ("Networks: ", ""),
 ];
 

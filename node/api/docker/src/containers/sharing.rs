@@ -82,7 +82,7 @@ pub(super) async fn inherit(
                 }
                 MountSource::Volume(_) => {
                     warnings.push(format!(
-                        "the volume {target} of {text} is not shared: it ends with its task"
+                        "the volume {target} of {text} is not shared: it is removed with its task"
                     ));
                     continue;
                 }

@@ -34,7 +34,7 @@ pub(crate) fn state(entry: &ContainerEntry) -> &'static str {
     }
 }
 
-/// The health of a running container with a check.
+/// The health of a container; `None` unless it is running and has a health check.
 pub(super) fn health(entry: &ContainerEntry) -> Option<&'static str> {
     let health = entry.status.as_ref()?.health.as_ref();
     match health.filter(|_health| entry.state == ContainerState::Running)?.status {

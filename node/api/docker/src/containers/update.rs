@@ -106,7 +106,7 @@ async fn apply_limits(node: &Node, container: &str, old: Box<TaskTemplate>) -> R
     let path = route(container, "limit");
     let Err(refusal) = node.post::<bool>(&path, &[], &()).await else { return Ok(()) };
     let mut draft = Draft::of(node, container).await?;
-    // Changing this counter would restart the container.
+    // Keep the current `force_update`, because changing it would restart the container.
     let force_update = draft.spec.task_template.force_update;
     draft.spec.task_template = TaskTemplate { force_update, ..*old };
     draft.store(node).await?;
@@ -160,7 +160,8 @@ async fn link(
     Ok(())
 }
 
-/// Stores the chosen MAC address of a container that has just joined or left a network.
+/// Stores the requested MAC address of a container that has just joined or left a network. Fails if the container
+/// then has both a fixed MAC address and a network with IPv6.
 async fn choose_mac(node: &Node, draft: &mut Draft, wanted: &Endpoint) -> Result<(), Error> {
     let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime else {
         return Ok(());
@@ -176,7 +177,7 @@ async fn choose_mac(node: &Node, draft: &mut Draft, wanted: &Endpoint) -> Result
         if all.iter().any(|it| it.ipv6_subnet.is_some() && is_joined(it)) {
             let reason = static_addresses::MAC_WITH_IPV6;
             return Err(Error::conflict(format!(
-                "the container chooses its MAC address, but {reason}"
+                "the container has a fixed MAC address, but {reason}"
             )));
         }
     }

@@ -183,8 +183,8 @@ async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Writte
                 "the address pool of the swarm has no free subnet: choose one with --subnet",
             )
         })?;
-        // If the same subnet is chosen again, that subnet is still free. The last attempt must then have failed
-        // for another reason than a taken subnet, so retrying is pointless.
+        // If the same subnet is chosen again, it is still free. So the last attempt did not fail because the
+        // subnet was taken, and retrying is pointless.
         if let Some((tried, error)) = failed.take()
             && (tried == subnet || attempts.next().is_none())
         {

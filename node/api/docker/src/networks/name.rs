@@ -25,7 +25,7 @@ pub(crate) fn shown(name: &str) -> String {
     name.replace(SPACE, " ")
 }
 
-/// The path of a network in the native API, by a client's name or id.
+/// The native API path of the network that a client refers to by name or id.
 pub(crate) fn path(reference: &str) -> String {
     node::path("networks", &native(reference))
 }
@@ -36,7 +36,7 @@ pub(super) fn of(network: &Object) -> String {
     own.map_or_else(|| shown(network.name()), str::to_owned)
 }
 
-/// Reads a network by a client's name or id.
+/// Reads the network that a client refers to by name or id.
 ///
 /// # Errors
 /// When the network does not exist, or the node refuses.

@@ -39,7 +39,7 @@ impl Declared {
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
-    /// Whether the network outlives the swarm.
+    /// Whether the scope is `local`. Such a network survives `docker swarm leave`.
     pub(crate) fn is_local(&self) -> bool {
         self.local
     }

@@ -144,7 +144,8 @@ fn change_program(
     Ok(())
 }
 
-/// Variables by their names. Templates are expanded.
+/// Parses `NAME=VALUE` entries into variables by name. Templates in the values are checked here, and expanded when
+/// a task starts.
 fn environment(
     wanted: &[String],
     warnings: &mut Vec<String>,
@@ -174,7 +175,7 @@ fn file(file: &File, name: &str) -> Result<FileSettings, Error> {
     let id = |text: &str| match text {
         "" | "0" => Ok(None),
         text => text.parse().map(Some).map_err(|_text| {
-            Error::invalid(format!("{name}: \"{text}\" is not the number of a user or group"))
+            Error::invalid(format!("{name}: \"{text}\" is not a numeric user or group id"))
         }),
     };
     let target = non_empty(&file.name).unwrap_or_else(|| name.to_owned());

@@ -134,7 +134,7 @@ fn own_services() -> Vec<service::ServiceSpec> {
 fn a_spec_that_is_sent_back_changes_nothing() {
     for before in own_services() {
         let shown = ServiceSpec::of(&before);
-        let text = serde_json::to_string(&shown).expect("has a form");
+        let text = serde_json::to_string(&shown).expect("serializes");
         for version in [NEWEST, Version(1, 41), Version(1, 24)] {
             let after = sent(&before, &text, version).expect("is valid");
             assert_eq!(after, (before.clone(), vec![]), "{text}");
@@ -144,7 +144,7 @@ fn a_spec_that_is_sent_back_changes_nothing() {
 
 /// The body of an update: the current spec with `edits` applied.
 fn edited(before: &service::ServiceSpec, edits: &[(&str, serde_json::Value)]) -> String {
-    let mut shown = serde_json::to_value(ServiceSpec::of(before)).expect("has a form");
+    let mut shown = serde_json::to_value(ServiceSpec::of(before)).expect("serializes");
     for (path, value) in edits {
         *shown.pointer_mut(path).expect(path) = value.clone();
     }
@@ -174,7 +174,7 @@ fn an_early_client_does_not_reset_what_it_does_not_know() {
     if let RuntimeSpec::Container(container) = &mut before.task_template.runtime {
         container.new_privileges = false;
     }
-    let mut shown = serde_json::to_value(ServiceSpec::of(&before)).expect("has a form");
+    let mut shown = serde_json::to_value(ServiceSpec::of(&before)).expect("serializes");
     let container = shown.pointer_mut("/TaskTemplate/ContainerSpec").expect("is there");
     container["Privileges"] = serde_json::Value::Null;
     let after = |version| sent(&before, &shown.to_string(), version).map(|(spec, _)| spec);

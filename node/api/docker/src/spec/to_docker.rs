@@ -85,7 +85,7 @@ fn mode(mode: ServiceMode) -> Mode {
     }
 }
 
-/// Ports have the same form in both APIs.
+/// Docker's form of published ports. The fields have the same meaning in both APIs.
 pub(crate) fn endpoint_ports(ports: &[port::Port]) -> Vec<Port> {
     let shown = |port: &port::Port| Port {
         name: String::new(),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarm_model::config::Data;
 
-/// Docker leaves zero values out, and some clients compare whole objects.
+/// Whether a field is omitted from responses. Docker omits zero values, and some clients compare whole objects.
 fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -33,7 +33,7 @@ pub(crate) struct ServiceSpec {
     pub(crate) endpoint_spec: EndpointSpec,
 }
 
-/// The number of tasks. One of the fields is set.
+/// The mode of a service, which determines the number of its tasks. One of the fields is set.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Mode {

@@ -32,7 +32,7 @@ impl<'a> Pod<'a> {
             .iter()
             .filter(|it| !is_first && !it.is_empty())
         {
-            field.warn("has no effect: only that of the pod's first container counts");
+            field.warn("has no effect: it applies only to the pod's first container");
         }
         let start = if is_first { String::new() } else { companion::directory(name.str()) };
         let env = self.env(at, &start);
