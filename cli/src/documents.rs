@@ -29,7 +29,7 @@ fn words(text: &str) -> Vec<String> {
     words
 }
 
-/// The mistake in a command; `None` if the command exists and has all options.
+/// The mistake in a command; `None` if the command and all its options exist.
 fn mistake(root: &clap::Command, words: &[String]) -> Option<String> {
     let mut command = root;
     let mut arguments = 0;

@@ -31,7 +31,7 @@ impl Global {
     /// The data directory as an absolute path.
     ///
     /// # Errors
-    /// When the directory was not given and there is no home directory.
+    /// When the given path is empty or not a directory, or when no path was given and there is no home directory.
     pub(crate) fn data_dir(&self) -> Result<PathBuf, Failure> {
         let dir = match self.given_dir() {
             Some(dir) if dir.as_os_str().is_empty() => {
@@ -62,7 +62,7 @@ impl Global {
     /// The address of the node that the command talks to.
     ///
     /// # Errors
-    /// When `--host` is invalid.
+    /// When `--host` is invalid. Without `--host`, the same as for [`Self::data_dir`].
     pub(crate) fn endpoint(&self) -> Result<Endpoint, Failure> {
         match self.host.as_deref() {
             Some(host) if !host.is_empty() => Endpoint::parse(host),
@@ -73,7 +73,7 @@ impl Global {
     /// A client of the node that the command talks to.
     ///
     /// # Errors
-    /// When `--host` is invalid.
+    /// The same as for [`Self::endpoint`].
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.endpoint().map(Client::new)
     }
@@ -83,7 +83,7 @@ impl Global {
         self.host.as_deref().is_some_and(|host| !host.is_empty())
     }
 
-    /// The command `swarm` followed by the options that select the same node. It is used in hints.
+    /// The command `swarm`, followed by `--data-dir` if a data directory was given. It is used in hints.
     pub(crate) fn invocation(&self) -> String {
         let quoted = |path: &Path| format!("swarm --data-dir {}", path.display());
         self.given_dir().map_or_else(|| "swarm".to_owned(), quoted)

@@ -113,5 +113,5 @@ fn the_reference_matches_the_help_texts() {
         return;
     }
     let differs = made.lines().zip(reference.lines()).find(|(made, there)| made != there);
-    assert!(made == reference, "docs/cli.md is older than --help: run {HOW}\n{differs:?}");
+    assert!(made == reference, "docs/cli.md differs from --help: run {HOW}\n{differs:?}");
 }

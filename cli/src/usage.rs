@@ -29,7 +29,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "swarm",
         &["build", "commit", "buildx"],
-        "build the image elsewhere, then use `swarm image load`",
+        "`swarm image build -t NAME .` builds an image from a Dockerfile",
     ),
     ("swarm", &["login", "logout"], "`swarm registry login` logs all nodes in"),
     (
@@ -83,7 +83,7 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
         &["-p", "--password"],
         "--password-stdin reads the password from stdin",
     ),
-    ("swarm service", &["--isolation", "--credential-spec"], "leave it out: it is about Windows"),
+    ("swarm service", &["--isolation", "--credential-spec"], "leave it out: it is only for Windows"),
 ];
 
 /// Adds the usage line and advice to `error`, which was caused by the command line `words`.

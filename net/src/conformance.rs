@@ -78,7 +78,7 @@ impl List {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(LONG, look).await.expect("it hears of the other epoch")
+        timeout(LONG, look).await.expect("a node of another epoch is encountered")
     }
 }
 
@@ -150,7 +150,7 @@ impl Handler for Echo {
     }
 
     fn datagram(&self, from: Peer, payload: Bytes) {
-        self.0.try_send((from, payload)).expect("the test reads on");
+        self.0.try_send((from, payload)).expect("the test's channel is open and has room");
     }
 }
 
@@ -176,7 +176,7 @@ pub(crate) async fn answers(pair: Pair) {
     assert_eq!(pair.call(Method::RaftVote, b"").await.as_deref(), Ok(&b""[..]));
     let large = Bytes::from(vec![7; Method::Propose.longest_request()]);
     let answer = pair.caller.call(pair.callee_id, Method::Propose, large.clone(), LONG).await;
-    assert!(answer == Ok(large), "a message of the full size went wrong");
+    assert!(answer == Ok(large), "a message of the maximum size was not echoed");
     assert!(pair.caller.round_trip(pair.callee_id).is_some());
 }
 
@@ -199,7 +199,7 @@ pub(crate) async fn hanging(pair: Pair) {
     };
     let began = Instant::now();
     let ((), late) = tokio::select! {
-        _ = long => unreachable!("it hangs"),
+        _ = long => unreachable!("the call with the long deadline ended first"),
         done = async { tokio::join!(others, short) } => done,
     };
     // Either side may notice first that the deadline has passed.
@@ -220,7 +220,7 @@ pub(crate) async fn large_messages(pair: Pair) {
     assert_eq!(answer, expected);
     let mut stream = pair.open().await;
     assert!(matches!(stream.send(large).await, Err(CallError::TooLarge { .. })));
-    stream.send(Bytes::from_static(b"on")).await.expect("the stream lives");
+    stream.send(Bytes::from_static(b"on")).await.expect("the stream stays open");
     assert_eq!(stream.recv().await, Ok(Some(Bytes::from_static(b"on"))));
 }
 
@@ -314,7 +314,7 @@ pub(crate) async fn epochs(pair: Pair) {
     let met = pair.members.foreign().await;
     assert_eq!((met.node, met.epoch, met.role), (pair.caller_id, last, Role::Manager));
     pair.members.set_epoch(last);
-    pair.call(Method::Propose, b"x").await.expect("one epoch");
+    pair.call(Method::Propose, b"x").await.expect("both nodes have the same epoch");
 }
 
 pub(crate) async fn left_out(pair: Pair) {
@@ -322,7 +322,7 @@ pub(crate) async fn left_out(pair: Pair) {
     pair.caller_members.set_epoch(newer);
     pair.caller_members.set(pair.callee_id, Membership::Removed);
     pair.members.set_epoch(Epoch::FIRST);
-    let addr = pair.caller.address(pair.callee_id).expect("it was told");
+    let addr = pair.caller.address(pair.callee_id).expect("the address is known");
     pair.caller.tell_epoch(pair.callee_id, addr);
     let met = pair.members.foreign().await;
     assert_eq!((met.node, met.epoch, met.left_out), (pair.caller_id, newer, true));
@@ -334,7 +334,7 @@ pub(crate) async fn rivals(pair: Pair) {
     pair.caller_members.set(pair.callee_id, Membership::Removed);
     pair.members.set_epoch(theirs);
     pair.members.set(pair.caller_id, Membership::Removed);
-    let addr = pair.caller.address(pair.callee_id).expect("it was told");
+    let addr = pair.caller.address(pair.callee_id).expect("the address is known");
     pair.caller.tell_epoch(pair.callee_id, addr);
     let met = pair.caller_members.foreign().await;
     assert_eq!((met.node, met.epoch, met.left_out), (pair.callee_id, theirs, true));
@@ -359,7 +359,7 @@ pub(crate) async fn removed_founder(pair: Pair) {
     pair.caller_members.set_epoch(Epoch::FIRST.next(7));
     pair.members.set_epoch(Epoch::FIRST);
     pair.members.set(pair.caller_id, Membership::Removed);
-    let addr = pair.caller.address(pair.callee_id).expect("it was told");
+    let addr = pair.caller.address(pair.callee_id).expect("the address is known");
     pair.caller.tell_epoch(pair.callee_id, addr);
     let met = pair.caller_members.foreign().await;
     assert_eq!((met.node, met.epoch, met.left_out), (pair.callee_id, Epoch::FIRST, true));

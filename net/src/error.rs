@@ -33,20 +33,21 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// A certificate, key or signing request is invalid. A retry would fail too.
+    /// A certificate, key, signing request or sealed value is invalid, or cannot be created. A retry would fail
+    /// too.
     #[error("the {what} is not usable: {reason}")]
     Certificate {
         /// The kind of object.
         what: &'static str,
-        /// Why.
+        /// Why the object is not usable.
         reason: String,
     },
-    /// A file cannot be read or written.
+    /// A file cannot be read or written, or its contents are damaged.
     #[error("{} cannot be {action}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// The attempted action.
+        /// The attempted action, as it appears in the message: `read`, `written` or `used`.
         action: &'static str,
         /// The system's error.
         #[source]

@@ -26,7 +26,7 @@ pub enum FrameError {
     /// The message is empty: even the version is missing.
     #[error("the message is empty")]
     Empty,
-    /// The sender uses another version.
+    /// The message has a version that this build does not know.
     #[error("message format {found} is not supported: this node reads formats {FIRST} to {FORMAT}")]
     Version {
         /// The version in the message.
@@ -60,7 +60,7 @@ pub fn encode<T: Serialize + ?Sized>(message: &T) -> Bytes {
     bytes.expect("plain data encodes into memory").into()
 }
 
-/// The format of a message.
+/// The format of a message; `None` if the message is empty or its version is unknown.
 pub fn format(bytes: &[u8]) -> Option<Format> {
     Format::of_version(*bytes.first()?, FIRST)
 }
@@ -68,7 +68,7 @@ pub fn format(bytes: &[u8]) -> Option<Format> {
 /// Decodes the output of [`encode`].
 ///
 /// # Errors
-/// When `bytes` is too long, has another version, is malformed, or has trailing bytes.
+/// When `bytes` is empty or too long, has an unknown version, is malformed, or has trailing bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FrameError> {
     if bytes.len() > MAX_FRAME {
         return Err(FrameError::TooLarge { size: bytes.len() });

@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn impossible_addresses_are_refused() {
-        let refuse = |text: &str| decide(None, Some(&local(text).expect("reads")), None, &usual());
+        let refuse = |text: &str| decide(None, Some(&local(text).expect("is valid")), None, &usual());
         assert!(refuse("eth9").expect_err("unknown").message.contains("eth0"));
         assert!(refuse("0.0.0.0").is_err());
         assert!(decide(None, None, None, &machine(&[("lo", "127.0.0.1")])).is_err());

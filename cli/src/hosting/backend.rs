@@ -174,7 +174,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Fails if the daemon of a data directory is running.
+/// Fails if the daemon of a data directory is running. `then` completes the hint "stop it first, then …".
 async fn check_stopped(data_dir: &Path, then: &str) -> Result<(), Failure> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
     if client.get::<serde_json::Value>("/v1/ping", &[]).await.is_ok() {
@@ -301,10 +301,11 @@ pub(crate) async fn remove_stopped(
     Ok(config.node_id)
 }
 
-/// Stops all tasks of a data directory whose daemon has stopped, using the task records in that directory.
+/// Stops and removes all tasks of a data directory whose daemon has stopped, using the task records in that
+/// directory.
 ///
 /// # Errors
-/// When the tasks cannot be found.
+/// When the task records cannot be read, or a task cannot be stopped or removed.
 pub(crate) async fn stop_tasks(data_dir: &Path) -> Result<(), Failure> {
     let runtime = process_runtime(data_dir)?;
     let adopted = runtime.adopt().await.map_err(|error| failed(&error))?;

@@ -94,7 +94,7 @@ mod tests {
         cut(&path, 900, 30).expect("is short enough");
         assert_eq!(read(), text);
         cut(&path, 899, 30).expect("is cut");
-        daemon.write_all(b"line 200\n").expect("goes on");
+        daemon.write_all(b"line 200\n").expect("can still append");
         assert_eq!(read(), "line 197\nline 198\nline 199\nline 200\n");
     }
 

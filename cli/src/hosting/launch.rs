@@ -15,9 +15,9 @@ use super::{daemon_log, systemd};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 
-/// Time for a daemon to start serving.
+/// Time limit for a daemon to start serving.
 const SERVE_WITHIN: Duration = Duration::from_secs(30);
-/// Time for a daemon to stop.
+/// Time for a daemon to stop before it is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Pause between two checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(5);

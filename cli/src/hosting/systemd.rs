@@ -25,7 +25,8 @@ pub(crate) fn is_in_charge() -> bool {
         && std::env::var_os(SWITCH).is_none_or(|value| value != "0")
 }
 
-/// The advice to print for a new node that runs without a unit; `None` if the user has disabled units.
+/// The advice to print for a new node that runs without a unit; `None` if new nodes become units, or if the user
+/// has disabled units.
 pub(crate) fn advice_without_unit() -> Option<&'static str> {
     let is_chosen = std::env::var_os(SWITCH).is_some_and(|value| value == "0");
     (!is_in_charge() && !is_chosen).then_some(
@@ -277,7 +278,7 @@ pub(crate) fn remove(data_dir: &Path) {
     if !has_unit {
         return;
     }
-    // Errors are ignored here, because the node has already been removed. The next `systemctl` call reports any
+    // Errors are ignored here, because the node is being removed anyway. The next `systemctl` call reports any
     // problem.
     let _disabled = systemctl(&["disable", "--now", &unit_name(data_dir)]);
     let _removed = fs::remove_file(&path);

@@ -23,7 +23,8 @@ const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 /// Maximum number of mistakes that are shown.
 const MISTAKES_MAX: usize = 100;
 
-/// The file at `path`, or the files of the directory in the order of their names.
+/// The file at `path`, or the manifest files of the directory in the order of their names. Hidden files are
+/// skipped.
 ///
 /// # Errors
 /// When a directory cannot be read.
@@ -53,8 +54,8 @@ pub(crate) fn files(path: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Fai
 /// The objects in the texts of files.
 ///
 /// # Errors
-/// The first mistake of each file. A file without objects is an error. If `namespace` is given, an object in
-/// another namespace is also an error.
+/// The first mistake of each file. It is an error if none of the files has an object. If `namespace` is given, an
+/// object in another namespace is also an error.
 pub(crate) fn objects(
     texts: &[(PathBuf, String)],
     namespace: Option<&str>,

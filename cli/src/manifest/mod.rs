@@ -66,7 +66,7 @@ struct SecretEntry {
     labels: BTreeMap<String, String>,
     /// A path relative to the folder of the manifest.
     file: Option<PathBuf>,
-    /// This field is parsed only so that it can be refused with a hint.
+    /// `content` and `data` are parsed only so that they can be refused with a hint.
     content: Option<IgnoredAny>,
     data: Option<IgnoredAny>,
 }
@@ -267,7 +267,7 @@ impl SecretEntry {
     /// The secret with its content.
     ///
     /// # Errors
-    /// When no file is given, or it cannot be read.
+    /// When the content is given in the manifest itself, no file is given, or the file cannot be read.
     fn read(self, folder: &Path) -> Result<SecretSpec, String> {
         let Self { name, labels, file, content, data } = self;
         if content.is_some() || data.is_some() {

@@ -73,7 +73,7 @@ fn refused(text: &str, extension: &str, said: &[&str]) {
 
 #[test]
 fn the_three_formats_have_the_same_meaning() {
-    let json = parsed(JSON, "json").expect("is right");
+    let json = parsed(JSON, "json").expect("is valid");
     assert_eq!((json.configs.len(), json.services.len()), (1, 1));
     assert_eq!(json.configs[0].data.as_slice(), b"tea: 3\n");
     let spec = &json.services[0];
@@ -83,7 +83,7 @@ fn the_three_formats_have_the_same_meaning() {
     assert_eq!(parsed(YAML, "yaml"), Ok(json.clone()));
     assert_eq!(parsed(TOML, "TOML"), Ok(json.clone()));
     for text in [JSON, YAML, TOML] {
-        let guessed = parse(text, None, Path::new("")).expect("the format shows");
+        let guessed = parse(text, None, Path::new("")).expect("the format is recognised");
         assert_eq!(guessed, json);
     }
 }
@@ -223,10 +223,10 @@ fn files_of_configs_are_relative_to_the_manifest() {
     write("app.conf", b"\xff\x00raw").expect("written");
     write("shop.yaml", b"\xef\xbb\xbfConfigs:\r\n- Name: a\r\n  File: app.conf\r\n")
         .expect("written");
-    let declared = read(&dir.path().join("shop.yaml")).expect("is right");
+    let declared = read(&dir.path().join("shop.yaml")).expect("is valid");
     assert_eq!(declared.configs[0].data.as_slice(), b"\xff\x00raw");
     write("shop.yaml", b"Configs:\n- Name: a\n- Name: b\n  File: none").expect("written");
-    let missing = read(&dir.path().join("shop.yaml")).expect_err("needs one");
+    let missing = read(&dir.path().join("shop.yaml")).expect_err("config a has no content");
     assert!(missing.message.contains("shop.yaml, line 2: config a needs one of"), "{missing}");
     write("shop.yaml", b"Configs:\n- {Name: b, File: none}").expect("written");
     let missing = read(&dir.path().join("shop.yaml")).expect_err("is not there");
@@ -239,10 +239,10 @@ fn the_content_of_a_secret_is_in_a_separate_file() {
     std::fs::write(dir.path().join("db.txt"), "swordfish").expect("written");
     let text = "Secrets:\n- {Name: db, Labels: {team: a}, File: db.txt}";
     let declared = parse(text, None, dir.path()).map_err(|fault| fault.reason);
-    let declared = declared.expect("is right");
+    let declared = declared.expect("is valid");
     assert_eq!(declared.secrets[0].data.as_slice(), b"swordfish");
     let compose = "secrets:\n  db:\n    labels: {team: a}\n    file: ./db.txt\nvolumes: {data: }";
-    let same = parse(compose, None, dir.path()).map_err(|fault| fault.reason).expect("is right");
+    let same = parse(compose, None, dir.path()).map_err(|fault| fault.reason).expect("is valid");
     assert_eq!((&same.secrets, same.volumes[0].name.as_str()), (&declared.secrets, "data"));
     for (entry, said) in [
         ("{Name: db}", "line 2: secret db needs a File"),
@@ -260,7 +260,7 @@ fn a_reference_to_a_config_or_secret_may_be_its_name_alone() {
     let text = YAML
         .replace("{name: shop.conf, target: etc/shop, mode: 0400}", "shop.conf")
         .replace("          configs:", "          secrets: [db]\n          configs:");
-    let read = parsed(&text, "yaml").expect("is right");
+    let read = parsed(&text, "yaml").expect("is valid");
     let program = read.services[0].task_template.runtime.program();
     assert_eq!(program.configs[0].name, "shop.conf");
     assert_eq!((program.secrets[0].name.as_str(), program.secrets[0].target.as_str()), ("db", ""));

@@ -1,4 +1,5 @@
-//! Recognises common slips in files that people write by hand, and says how to correct them. Pure.
+//! Recognises common typos in files that people write by hand, and says how to correct them. The functions are
+//! pure.
 
 use std::path::Path;
 
@@ -10,12 +11,12 @@ const OCTAL_MODES: [&str; 19] = [
     "750", "755", "770", "775", "777", "1777",
 ];
 
-/// Adds a hint to the syntax error `fault`, if its line in `text` has a common slip.
+/// Adds a hint to the syntax error `fault`, if its line in `text` has a common typo.
 pub(super) fn with_hint(text: &str, mut fault: Fault) -> Fault {
     let lines: Vec<&str> = text.lines().collect();
     let line = |number: usize| number.checked_sub(1).and_then(|at| lines.get(at)).copied();
     let here = line(fault.line).unwrap_or_default();
-    // A parser may report the line before or after the slip.
+    // A parser may report the line before or after the typo.
     let before = line(fault.line.saturating_sub(1)).unwrap_or_default();
     let after = line(fault.line + 1).unwrap_or_default();
     let packed: String = [before, here].concat().split_whitespace().collect();
@@ -57,7 +58,7 @@ pub(super) fn refuse_decimal_modes(node: &Node) -> Result<(), Fault> {
         Value::Fields(fields) => fields.iter().try_for_each(|field| {
             let is = |name| field.name.eq_ignore_ascii_case(name);
             match &field.node.value {
-                // Their keys are chosen by the user.
+                // The user chooses the keys of `Env` and of labels, so a key `Mode` is not a file mode there.
                 _ if is("Env") || field.name.to_lowercase().ends_with("labels") => Ok(()),
                 Value::Word(mode) if is("Mode") && OCTAL_MODES.contains(&mode.as_str()) => {
                     let reason =

@@ -87,7 +87,7 @@ mod tests {
         let safe = "a\\u{1b}[2Jb\\u{9b}c\\rd\\n\\tgrößer \\u{202e}gnp.exe 漢字 👩\u{200d}🚀";
         assert_eq!(one_line(text), safe);
         assert_eq!(lines("a\n\tb\rc"), "a\n\tb\\rc");
-        assert_eq!(one_line(r"C:\new"), r"C:\new", "a backslash is no escape");
+        assert_eq!(one_line(r"C:\new"), r"C:\new", "a backslash is not escaped");
     }
 
     #[test]

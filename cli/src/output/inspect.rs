@@ -13,7 +13,7 @@ use crate::exit::Failure;
 /// The options of all `inspect` commands.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct InspectOptions {
-    /// json (one object a line) or a template like '{{.Spec.Name}}'
+    /// json (one object per line) or a template like '{{.Spec.Name}}'
     #[arg(short, long, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
     /// Show a readable outline instead of JSON

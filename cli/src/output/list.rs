@@ -11,7 +11,7 @@ use crate::exit::Failure;
 
 /// Length of ids in tables, in characters.
 const SHORT_ID: usize = 12;
-/// Maximum length of errors in tables, in characters.
+/// Maximum length of errors and other long texts in tables, in characters.
 const SHORT_TEXT: usize = 70;
 /// Maximum length of commands in tables, in characters. Other columns need the space.
 const SHORT_COMMAND: usize = 30;
@@ -32,7 +32,7 @@ pub(crate) struct ListOptions {
 /// Options for the format of rows.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ShowOptions {
-    /// table, json (one object a line) or a template like '{{.ID}} {{.Name}}'
+    /// table, json (one object per line) or a template like '{{.ID}} {{.Name}}'
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
     /// Show only the column that identifies the rows, usually the id

@@ -1,4 +1,4 @@
-//! The output of commands. Only this module writes to stdout and stderr.
+//! The output of commands. Commands print their results and messages only through this module.
 
 pub(crate) mod escape;
 pub(crate) mod format;
@@ -90,7 +90,7 @@ fn coloured(text: &str, code: &str) -> String {
     if plain || !is_watched() { text.to_owned() } else { format!("\u{1b}[{code}m{text}\u{1b}[0m") }
 }
 
-/// Records the output of [`note`] for tests.
+/// Records the notes, warnings and errors for tests.
 #[cfg(test)]
 pub(crate) mod notes {
     use std::cell::RefCell;

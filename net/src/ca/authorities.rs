@@ -74,10 +74,10 @@ impl Authorities {
                 TRUSTED => all.trusted.push(der),
                 BRIDGE => all.bridges.push(der),
                 REPLACED => all.replaced = Some(der),
-                other => return Err(Error::certificate(WHAT, format!("it has a {other:?}"))),
+                other => return Err(Error::certificate(WHAT, format!("unexpected PEM block {other:?}"))),
             }
         }
-        // An empty file is never written.
+        // An empty file is never written, so a file without a trusted CA is damaged.
         if all.trusted.is_empty() {
             return Err(Error::certificate(WHAT, "it has no authority"));
         }
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn authorities_survive_their_file() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        assert_eq!(Authorities::load(dir.path()).expect("none"), Authorities::default());
+        assert_eq!(Authorities::load(dir.path()).expect("no file"), Authorities::default());
         let first = Root::create(ClusterId::from_raw(5), Default::default()).expect("created");
         let second = first.successor(Default::default()).expect("created");
         let [old, new] = [&first, &second].map(|root| root.cert_der().to_vec());

@@ -35,7 +35,7 @@ mod tests {
             let error = read(path, |_text| Ok(())).and(read(path, |_text| -> Result<(), Error> {
                 Err(Error::certificate("key", "it is truncated"))
             }));
-            error.expect_err("of no use")
+            error.expect_err("the file is unusable")
         };
         let missing = refused(Path::new("/nonexistent/identity.pem"));
         assert_eq!(missing.to_string(), "/nonexistent/identity.pem cannot be read");
@@ -43,7 +43,7 @@ mod tests {
         let path = dir.path().join("identity.pem");
         replace(&path, "x").expect("written");
         let Error::File { source, action: "used", .. } = refused(&path) else {
-            unreachable!("it was read")
+            unreachable!("the file is readable, so only parsing can fail")
         };
         assert!(source.to_string().contains("truncated; restore it"), "{source}");
     }

@@ -149,7 +149,8 @@ impl Identity {
         &self.ca
     }
 
-    /// Writes the identity into `dir` atomically, with mode 0600. Blocks on the disk.
+    /// Writes the identity into `dir` atomically, with mode 0600. The cluster's CAs, if any, go into a separate
+    /// file. Blocks on the disk.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -230,7 +231,7 @@ mod tests {
             (root.cert_der().len(), node.cert_der().len(), node.key().pkcs8().len())
         };
         let lengths: std::collections::BTreeSet<_> = (0..200).map(length).collect();
-        assert_eq!(lengths.len(), 1, "a simulation would not replay: {lengths:?}");
+        assert_eq!(lengths.len(), 1, "lengths vary, which breaks replays of simulations: {lengths:?}");
     }
 
     #[test]
@@ -335,7 +336,7 @@ mod tests {
         assert!(issue(b"hello").is_err());
         let last = request.len() - 1;
         request[last] ^= 1;
-        assert!(issue(&request).is_err(), "the signature does not hold");
+        assert!(issue(&request).is_err(), "the signature is invalid");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The cluster's certificate authority: created at `swarm init`, held by managers only.
 //!
-//! The CA signs every request; the caller decides which node may get which certificate.
+//! The CA signs every valid request; the caller decides which node may get which certificate.
 
 use std::fmt;
 use std::path::Path;
@@ -338,7 +338,7 @@ mod tests {
             root.issue(&request, node, Role::Worker, NOW, CLOCK_SKEW).expect("issued")
         };
         let certificate = issue(&root);
-        assert_eq!(root.holder(&certificate, &request).expect("its own"), node);
+        assert_eq!(root.holder(&certificate, &request).expect("the keys match"), node);
         let why = |certificate: &[u8], request: &[u8]| {
             root.holder(certificate, request).expect_err("no proof").to_string()
         };

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use super::certificate::role_word;
 use crate::Error;
 
-/// 32 secret bytes. The debug form does not show them, and their memory is wiped.
+/// 32 secret bytes. The debug form does not show them, and their memory is wiped on drop.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterSecret(Zeroizing<[u8; 32]>);
 
@@ -82,7 +82,7 @@ mod tests {
         assert_ne!(worker, secret.token_secret(Role::Manager, 0));
         assert_ne!(worker, secret.token_secret(Role::Worker, 1));
         assert_ne!(worker, ClusterSecret::from_bytes([8; 32]).token_secret(Role::Worker, 0));
-        assert_eq!(worker[..4], PINNED, "a changed derivation would void every token");
+        assert_eq!(worker[..4], PINNED, "a changed derivation invalidates all tokens");
     }
 
     const PINNED: [u8; 4] = [71, 75, 205, 121];
@@ -96,7 +96,7 @@ mod tests {
         assert_ne!(worker, drawn(Role::Worker, 1, 6));
         assert_ne!(worker, drawn(Role::Worker, 2, 5));
         assert_ne!(worker, drawn(Role::Manager, 1, 5));
-        assert_eq!(worker[..4], PINNED_DRAWN, "a changed derivation would void every token");
+        assert_eq!(worker[..4], PINNED_DRAWN, "a changed derivation invalidates all tokens");
     }
 
     const PINNED_DRAWN: [u8; 4] = [100, 130, 5, 22];

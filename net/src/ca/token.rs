@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn each_kind_of_damage_to_a_token_has_its_own_message() {
         let good = JoinToken::new([1; 32], [2; 16]).to_string();
-        let message = |text: &str| text.parse::<JoinToken>().expect_err("spoiled").to_string();
+        let message = |text: &str| text.parse::<JoinToken>().expect_err("damaged").to_string();
         assert!(message("hello").contains("begin with SWMTKN-1-"));
         assert!(message(&good[..40]).contains("cut off"));
         assert!(message(&good.replace("SWMTKN-1-", "SWMTKN-1-x")).contains("third part"));

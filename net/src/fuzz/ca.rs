@@ -72,7 +72,7 @@ fn issue(bytes: &[u8]) -> bool {
     assert_eq!(
         (read.node_id, read.role),
         (node, Role::Worker),
-        "the request does not decide the id and the role"
+        "the issuer, not the request, must decide the id and the role"
     );
     true
 }

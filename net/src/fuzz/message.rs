@@ -5,11 +5,12 @@ use serde::de::DeserializeOwned;
 
 use crate::frame;
 
-/// Reads a frame. Encoding the result again must give the same bytes.
+/// Decodes a frame, and checks that the encoding of the value stays the same after another round trip. Returns
+/// whether the frame was valid.
 pub fn message<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
     let Ok(value) = frame::decode::<T>(bytes) else { return false };
     let written = frame::encode(&value);
     let again: T = frame::decode(&written).expect("was just written");
-    assert_eq!(frame::encode(&again), written, "a message is not stable");
+    assert_eq!(frame::encode(&again), written, "the encoding changed in a round trip");
     true
 }

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-/// Gossip's timings. All timings are lower bounds: a slow link or a CPU-starved node lengthens them.
+/// Gossip's timings. The timings of probes and suspicions are lower bounds: a slow link or a CPU-starved node
+/// lengthens them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GossipConfig {
     /// Interval between probes; each goes to one random peer.

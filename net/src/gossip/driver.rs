@@ -131,7 +131,7 @@ impl Gossip {
             .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))
     }
 
-    /// Publishes `value` under `key` in this node's own map; peers receive it within moments.
+    /// Publishes `value` under `key` in this node's own map. The value is sent within [`GossipConfig::batch`].
     ///
     /// # Errors
     /// When the map would exceed its size limit; nothing changed.
@@ -142,7 +142,7 @@ impl Gossip {
     /// Removes `key` from this node's own map.
     pub fn retract(&self, key: StatusKey) {
         let retracted = self.shared.with(|core, now| core.write(now, key, None));
-        debug_assert!(retracted.is_ok(), "removing never takes room");
+        debug_assert!(retracted.is_ok(), "removing a key cannot exceed the size limit");
     }
 
     /// The liveness of the other nodes; always the newest view.

@@ -75,7 +75,7 @@ mod tests {
             for (other_index, other) in lives.iter().enumerate() {
                 assert_eq!(life.wins(other), index > other_index);
             }
-            assert!(life.renew().expect("far from the end").wins(life));
+            assert!(life.renew().expect("the bump does not overflow").wins(life));
         }
         assert_eq!(id(1, u32::MAX).renew(), None);
     }

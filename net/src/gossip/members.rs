@@ -50,7 +50,8 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Adds a node that is in the member list but has not sent anything yet.
+    /// Adds a node that is in the member list but has not sent anything yet. Returns false if the node is already
+    /// known, or was removed.
     pub(crate) fn expect(&mut self, node: NodeId, addr: SocketAddr, now: Instant) -> bool {
         if self.view.contains_key(&node) || self.forgotten.contains(&node) {
             return false;

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::health::{LocalHealth, Sign};
 use super::identity::Identity;
 
-/// If other nodes still hear from a suspect, the suspect's time to refute the suspicion is extended by this
-/// factor.
+/// If this node still receives packets from a suspect, the suspect's time to refute the suspicion is extended by
+/// this factor.
 const DOUBT: u32 = 3;
 
 /// One probe round: a ping to the target and, if the target does not answer, requests to other nodes (helpers) to
@@ -66,7 +66,8 @@ pub(crate) struct Suspicion {
 
 impl Suspicion {
     /// The time at which the suspect is declared down. This is after `patience`, or later if this node is
-    /// unhealthy or other nodes have heard from the suspect.
+    /// unhealthy or has heard from the suspect since the suspicion began. `heard` is the time of the suspect's
+    /// last message to this node.
     pub(crate) fn believed_at(
         &self,
         patience: Duration,

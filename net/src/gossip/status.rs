@@ -100,7 +100,7 @@ impl StatusMap {
     }
 
     fn own(&mut self) -> &mut Ledger {
-        self.ledgers.get_mut(&self.me).expect("made in new, never removed")
+        self.ledgers.get_mut(&self.me).expect("this node's own map always exists")
     }
 
     fn touch(&mut self, node: NodeId) {
@@ -123,7 +123,7 @@ impl StatusMap {
 
     /// This node's own version, for peers to compare with.
     pub(crate) fn own_head(&self) -> Head {
-        self.head(self.me).expect("made in new, never removed")
+        self.head(self.me).expect("this node's own map always exists")
     }
 
     pub(crate) fn head(&self, node: NodeId) -> Option<Head> {

@@ -240,7 +240,7 @@ fn a_reported_death_only_makes_a_node_suspected() {
     // running.
     let mut world = up(4, 1);
     let heard = world.step(node(1), |core, now| core.handle_sync(now, node(0), &hearsay));
-    heard.expect("sound");
+    heard.expect("is well-formed");
     assert_eq!(world.liveness(1, 2), Some(Liveness::Suspect));
     world.run(5 * SECOND);
     assert!(world.all_alive());
@@ -295,7 +295,7 @@ fn an_idle_cluster_sends_a_few_datagrams_a_second() {
         world.run(100 * SECOND);
         let per_node_second = |count: u64| count as f64 / (size as f64 * 100.0);
         let (sent, bytes) = (per_node_second(world.sent), per_node_second(world.sent_bytes));
-        println!("{size} nodes: {sent:.1} datagrams, {bytes:.0} bytes a second and node");
+        println!("{size} nodes: each sends {sent:.1} datagrams, {bytes:.0} bytes per second");
         assert!(sent < 4.5, "{sent}");
         assert!(bytes < 600.0, "{bytes}");
         assert!(per_node_second(world.syncs) < 0.13);

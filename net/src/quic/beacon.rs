@@ -129,7 +129,7 @@ pub(crate) const BEACON: Target = Target::new(
     "net.beacon",
     |bytes| {
         let Some(beacon) = Beacon::decode(bytes) else { return false };
-        assert_eq!(beacon.encode(), bytes, "a beacon is not stable");
+        assert_eq!(beacon.encode(), bytes, "the beacon changed in a round trip");
         true
     },
     || vec![sample().encode()],
@@ -154,6 +154,6 @@ mod tests {
         assert_eq!(Beacon::decode(&golden), Some(sample()));
         assert_eq!(Beacon::decode(&golden[1..]), None);
         assert_eq!(Beacon::decode(&[&golden[..], &[0]].concat()), None, "longer than a beacon");
-        assert_eq!(golden[0] & 0xc0, 0, "it could be a QUIC packet");
+        assert_eq!(golden[0] & 0xc0, 0, "a beacon must not look like a QUIC packet");
     }
 }

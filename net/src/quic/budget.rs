@@ -72,7 +72,7 @@ mod tests {
         let held: Vec<_> = (0..limits::MEMBER_BYTES / MAX_FRAME)
             .map(|_| budget.take(MAX_FRAME).now_or_never().expect("fits").expect("counts"))
             .collect();
-        assert!(budget.take(limits::FREE_BYTES + 1).now_or_never().is_none(), "one too many");
+        assert!(budget.take(limits::FREE_BYTES + 1).now_or_never().is_none(), "over budget");
         assert!(budget.take(limits::FREE_BYTES).now_or_never().is_some_and(|free| free.is_none()));
         drop(held);
         assert!(budget.take(MAX_FRAME).now_or_never().is_some());

@@ -52,7 +52,7 @@ impl Call {
         Ok(MessageStream::new(sender, receiver))
     }
 
-    /// Checks limits before anything is sent.
+    /// Checks the kind of the call and the size of the request before anything is sent.
     fn check(&self, kind: Kind) -> Result<(), CallError> {
         if self.method.rule().kind != kind {
             let message = format!("{:?} is not a {kind:?} call", self.method);
@@ -81,6 +81,7 @@ impl Call {
             match result {
                 Err(Fault::NotSent) if again => {}
                 // The peer has restarted and does not know this connection, so no response will ever arrive on it.
+                // The request is sent once more, on a new connection.
                 Err(Fault::Call(CallError::Closed)) if again && was_reset(&connection) => {}
                 Err(Fault::NotSent) => return Err(CallError::Closed),
                 Err(Fault::Call(error)) => return Err(error),

@@ -70,7 +70,7 @@ impl Link {
         }
     }
 
-    /// Starts a dial, unless one is running or there is a connection.
+    /// Starts a dial, unless one is running, there is a connection, or the back-off has not ended.
     ///
     /// # Errors
     /// When a dial is pointless: no address, the node was removed, or the mesh is closing.

@@ -28,7 +28,7 @@ pub(super) fn removal(shared: &Shared) -> Vec<u8> {
 /// Compares epochs with the dialed node, and closes the connection if the epochs differ.
 ///
 /// # Errors
-/// The error names both epochs.
+/// When the epochs differ. The error names both epochs.
 pub(super) fn compare(
     shared: &Shared,
     node: NodeId,
@@ -101,7 +101,7 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
     };
     match timeout(limits::DIAL_DEADLINE, comparing).await {
         Ok(Ok(())) => tracing::debug!(peer = %node, "epochs compared"),
-        Ok(Err(reason)) => tracing::debug!(peer = %node, reason, "epochs compared"),
+        Ok(Err(reason)) => tracing::debug!(peer = %node, reason, "epochs differ, or the dial failed"),
         Err(_elapsed) => {
             tracing::debug!(peer = %node, "the node was not told about this epoch: no answer")
         }

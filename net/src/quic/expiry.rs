@@ -14,7 +14,7 @@ use super::{codes, limits, trust};
 use crate::ca::certificate::NodeCertificate;
 use crate::rpc::admission::{is_impostor, other_key};
 
-/// The closing message for the peer.
+/// The closing message for a peer whose certificate has expired.
 pub(crate) const REASON: &[u8] = b"the certificate has expired: it must be renewed";
 
 /// Periodically closes connections whose peer's certificate has become invalid, until the mesh closes.

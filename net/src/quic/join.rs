@@ -1,5 +1,5 @@
-//! The only call that a node without a valid certificate may make. The call goes to a manager. The node knows the
-//! cluster's CA from its join token or from its old certificate.
+//! The calls that a node without a valid certificate may make. They use the join lane and go to a manager. The
+//! node knows the cluster's CA from its join token or from its old certificate.
 //!
 //! Nothing is sent before the peer has presented a manager certificate signed by that CA.
 
@@ -36,8 +36,8 @@ const NAME: &str = "join.swarm";
 ///
 /// # Errors
 /// When there is a problem with the addresses, the cluster or the clocks, or when the cluster refuses the request.
-/// A temporary refusal (not the leader, not now) is returned only if no other address gave a better result. Only
-/// [`Error::NoAnswer`] leaves open whether the request was executed.
+/// A temporary refusal (not the leader, not now) is returned at once if it names the leader, and otherwise only if
+/// no other address gave a better result. Only [`Error::NoAnswer`] leaves open whether the request was executed.
 pub async fn join_call(
     addrs: &[SocketAddr],
     ca_digest: [u8; 32],
@@ -137,9 +137,10 @@ async fn ask_each(
 enum Attempt {
     /// The next address may succeed.
     Next(String),
-    /// The address belongs to the wrong node, or the request cannot be granted now.
+    /// A temporary refusal: the manager is not the leader, or cannot grant the request now.
     Refused(Refusal),
-    /// Every other address would fail, too.
+    /// No further address is tried: the failure is permanent, the peer is not trusted, or the request may have
+    /// been executed.
     Final(Error),
 }
 

@@ -15,7 +15,7 @@ pub(crate) const CONNECTION_WINDOW: u32 = 4 << 20;
 const SEND_WINDOW: u64 = 4 << 20;
 /// Concurrent streams of a peer that is not admitted yet or has no certificate (join lane).
 pub(crate) const STRANGER_STREAMS: u32 = 4;
-/// Concurrent streams of a member on the raft and gossip lanes.
+/// Concurrent streams of a member on the raft, gossip and bulk lanes.
 const MEMBER_STREAMS: u32 = 32;
 /// Concurrent streams of a member on the rpc lane. Each waiting API client of the member uses one stream.
 const RPC_STREAMS: u32 = 1024;
@@ -69,7 +69,8 @@ pub(crate) const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 /// Time limit for receiving a stream message, measured from its first byte. [`SLOWEST`] adds time for long
 /// messages.
 pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(20);
-/// The lowest allowed transfer rate for a long message, in bytes per second. It is half the rate of a bad link.
+/// The lowest allowed transfer rate for a long message, in bytes per second. It is half the rate that is expected
+/// of a bad link.
 pub(crate) const SLOWEST: u32 = 32 << 10;
 /// Interval at which the certificates of live connections are checked.
 pub(crate) const EXPIRY_CHECK: Duration = Duration::from_secs(10);

@@ -54,7 +54,7 @@ pub(super) struct UpdateOptions {
     /// Pause between two replacements [default: 0s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     update_delay: Option<Duration>,
-    /// Time that a new task has to run; a task that exits sooner has failed [default: 5s]
+    /// How long a new task must keep running; a task that exits sooner has failed [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     update_monitor: Option<Duration>,
     /// What to do if too many tasks fail: pause, continue, rollback [default: rollback]
@@ -67,7 +67,7 @@ pub(super) struct UpdateOptions {
     /// auto]
     #[arg(long, value_name = "ORDER", value_parser = parse_order)]
     update_order: Option<GivenOrder>,
-    /// Time in which a new task has to start running; after it, the task has failed [default: 5m]
+    /// Time limit for a new task to start running; a task that takes longer has failed [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     update_start_timeout: Option<Duration>,
     /// Update only N tasks, or N%; `swarm service promote` updates the remaining tasks; 0 is no canary [default:
@@ -187,9 +187,9 @@ mod tests {
     fn orders_and_actions_are_words() {
         assert_eq!(parse_order("auto"), Ok(GivenOrder(None)));
         assert_eq!(parse_order("stop-first"), Ok(GivenOrder(Some(Order::StopFirst))));
-        assert!(parse_order("random").expect_err("is none").contains("start-first"));
+        assert!(parse_order("random").expect_err("not an order").contains("start-first"));
         assert_eq!(rollback_action("pause"), Ok(FailureAction::Pause));
-        let refused = rollback_action("rollback").expect_err("never");
+        let refused = rollback_action("rollback").expect_err("not an action for rollbacks");
         assert!(refused.contains("never rolled back"), "{refused}");
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct WaitOptions {
     #[arg(default_value = "false", default_missing_value = "true", action = ArgAction::Set)]
     #[arg(hide_default_value = true, hide_possible_values = true)]
     pub(crate) detach: bool,
-    /// Time that every task has to run before the command succeeds
+    /// How long every task must keep running before the command succeeds
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "1s")]
     pub(crate) monitor: Duration,
     /// Time limit of the wait; after it, the command exits with 124 and the change continues

@@ -27,8 +27,9 @@ pub(crate) struct Awaited {
     pub(crate) needs: Vec<String>,
 }
 
-/// Waits until all `services` run. Ctrl-C stops only this command. If a service fails, the command stops waiting
-/// for that service's dependents, and a warning names the updates that stay in effect.
+/// Waits until all `services` run. Ctrl-C stops only this command. If a service fails and has no running task, the
+/// command stops waiting for that service's dependents. After any failure, a warning names the updates that stay
+/// in effect.
 ///
 /// # Errors
 /// The first failure, together with the messages of the other failures.

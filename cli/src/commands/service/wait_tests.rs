@@ -91,7 +91,7 @@ async fn a_daemon_that_cannot_report_progress_is_named_as_the_cause() {
         _ if request.starts_with("POST ") => written(11),
         _ => service("Update", "Completed", ""),
     });
-    let failure = node.run(UPDATE).await.expect_err("nobody knows");
+    let failure = node.run(UPDATE).await.expect_err("the progress is unknown");
     assert_eq!(failure.exit, Exit::Failed);
     assert!(failure.message.contains("daemon of this node is older"), "{failure}");
     assert!(failure.message.contains("service ps"), "{failure}");

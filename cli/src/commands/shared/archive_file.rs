@@ -135,7 +135,7 @@ mod tests {
         }
         let cut = write(Some(&file), async |to| {
             says(to, "half").await?;
-            assert_eq!(names(home.path()).len(), 3, "beside the old one");
+            assert_eq!(names(home.path()).len(), 3, "a temporary file is next to the old file");
             Err(Failure::failed("lost"))
         });
         assert_eq!(cut.await.expect_err("fails").message, "lost");

@@ -91,7 +91,7 @@ mod tests {
             let guards: Vec<_> = guards.collect();
             let (first, more) = guards.split_first().expect(line);
             assert_eq!(*first, Some("7"), "{line}");
-            assert!(more.iter().all(|guard| *guard == Some("11")), "{line}: its own change");
+            assert!(more.iter().all(|guard| *guard == Some("11")), "{line}: later changes send 11");
             let wrong = line.replace('7', "soon");
             assert!(Cli::try_parse_from(format!("swarm {wrong}").split(' ')).is_err(), "{wrong}");
         }

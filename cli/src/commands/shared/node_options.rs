@@ -32,7 +32,7 @@ pub(crate) struct NodeOptions {
     pub(crate) foreground: bool,
 }
 
-/// Options for the resources that a node offers besides CPU and memory, and for its engine labels.
+/// Options for a node's name, its engine labels, and the resources that it offers besides CPU and memory.
 #[derive(Debug, Args)]
 pub(crate) struct OfferOptions {
     /// Name of the node instead of the machine's host name

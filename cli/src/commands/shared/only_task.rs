@@ -86,7 +86,7 @@ mod tests {
             request if request.starts_with("GET /v1/tasks?") => tasks.clone(),
             _ => json!({"Message": "it was asked", "Code": "conflict"}),
         });
-        let failure = node.run("exec web ls").await.expect_err("it is no real node");
+        let failure = node.run("exec web ls").await.expect_err("the fake node refuses exec");
         (failure, node.changes())
     }
 

@@ -281,7 +281,7 @@ mod tests {
         let history = Some("\\_ web.1".to_owned());
         assert_eq!(rows[0].name, "web.1");
         assert_eq!(rows[0].state, "Pending");
-        assert_eq!(shown[1], (history.clone(), ""), "asked to end: no error");
+        assert_eq!(shown[1], (history.clone(), ""), "a task that was shut down shows no error");
         assert_eq!(shown[2], (history, "exit code 3"));
         assert_eq!(rows[3].name, "web.2");
         let options =
@@ -294,7 +294,7 @@ mod tests {
         let mut entry = task(1, 1, 1, "Running", "Running");
         assert_eq!(columns(&rows(vec![entry.clone()])).len(), 7);
         let port = json!({"TargetPort": 80, "PublishedPort": 30_007});
-        entry.task.status.ports = vec![serde_json::from_value(port).expect("is one")];
+        entry.task.status.ports = vec![serde_json::from_value(port).expect("is a port")];
         let shown = rows(vec![entry.clone()]);
         assert_eq!((shown[0].ports.as_str(), columns(&shown)[6].0), ("*:30007->80/tcp", "Ports"));
         entry.task.status.state = ObservedState::Failed;
@@ -328,7 +328,7 @@ mod tests {
         entry.task.status.state = ObservedState::Failed;
         entry.task.status.error = "unhealthy: exit code 1 (3 times in a row)".to_owned();
         assert_eq!(error_text(&entry), entry.task.status.error);
-        assert_eq!(detail_text(&entry), "", "it is over");
+        assert_eq!(detail_text(&entry), "", "an ended task shows no probe results");
     }
 
     #[test]

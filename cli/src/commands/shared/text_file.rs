@@ -16,7 +16,8 @@ const BYTES_MAX: u64 = 64 << 20;
 /// The text of a file in any supported encoding; `-` means stdin.
 ///
 /// # Errors
-/// The message names the file, and the line that is not text.
+/// When the file cannot be read, is too large, or is not text. The message names the file, and the line that
+/// cannot be decoded.
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     decode(path, &bytes(path)?)
 }
@@ -24,7 +25,7 @@ pub(crate) fn read(path: &Path) -> Result<String, Failure> {
 /// Decodes the bytes of a file.
 ///
 /// # Errors
-/// The same as for [`read`].
+/// When the bytes are not text. The message names the file and the line.
 pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, Failure> {
     let at = |reason| Failure::usage(format!("{}, {reason}", path.display()));
     encoding::text(bytes).map_err(at)

@@ -25,7 +25,7 @@ impl Config {
     /// Prints the file.
     ///
     /// # Errors
-    /// All mistakes in the files, with their lines.
+    /// When the files have mistakes. The message lists all mistakes with their lines.
     pub(super) fn run(self) -> Result<(), Failure> {
         exact(self.sources.merged(!self.skip_interpolation)?.trim_end())
     }

@@ -38,7 +38,7 @@ pub(crate) struct Deploy {
     change: ChangeOptions,
 }
 
-// What is deployed.
+// The options that describe what is deployed.
 #[derive(Debug, Args)]
 #[command(arg(with_registry_auth()))]
 pub(crate) struct DeployOptions {

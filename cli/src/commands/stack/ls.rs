@@ -40,7 +40,7 @@ impl Row for StackRow {
 }
 
 impl Ls {
-    /// Lists the stacks by name.
+    /// Lists the stacks, sorted by name.
     ///
     /// # Errors
     /// When no node answers.

@@ -22,7 +22,7 @@ pub(crate) struct Services {
 }
 
 impl Services {
-    /// Lists the services by name.
+    /// Lists the services, sorted by name.
     ///
     /// # Errors
     /// When there is no such stack, no node answers, or a filter is unknown.

@@ -12,7 +12,8 @@ use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::output;
 
-/// The default files, which are read if the user names no file. Each is paired with its override file.
+/// The files that are looked for if the user names no file; the first one that exists is read. Each is paired with
+/// its override file.
 const DEFAULTS: [(&str, &str); 4] = [
     ("compose.yaml", "compose.override.yaml"),
     ("compose.yml", "compose.override.yml"),
@@ -66,7 +67,7 @@ impl Sources {
     /// The content of the files. Prints warnings about keys without effect.
     ///
     /// # Errors
-    /// All mistakes in the files, with their lines.
+    /// When the files have mistakes. The message lists all mistakes with their lines.
     pub(super) fn objects(&self, stack: &Name) -> Result<Content, Failure> {
         let translated = self.read(stack, |request| compose::translate(request, &Machine))?;
         warn(&translated.warnings);

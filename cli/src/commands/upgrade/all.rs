@@ -46,7 +46,8 @@ impl<'a> Rollout<'a> {
     /// Reads the programs.
     ///
     /// # Errors
-    /// When a program cannot be read, or has a format that no node can run.
+    /// When a program cannot be read or has a format that no node can run, or when two programs have the same
+    /// architecture.
     pub(super) fn new(
         client: &'a Client,
         binaries: &[PathBuf],
@@ -59,8 +60,8 @@ impl<'a> Rollout<'a> {
     /// Upgrades all nodes that are ready.
     ///
     /// # Errors
-    /// The message names the node that failed, the reason, and the nodes that have not been upgraded. The failed
-    /// node runs its old program.
+    /// When the upgrade of a node fails. The message names that node, the reason, and the nodes that were not
+    /// tried. A node that refused the new program or did not rejoin with it runs its old program.
     pub(super) async fn run(mut self) -> Result<(), Failure> {
         let nodes = self.nodes().await?;
         check_versions(&nodes)?;
@@ -110,7 +111,7 @@ impl<'a> Rollout<'a> {
         self.patiently(async || self.client.get("/v1/nodes", &[]).await).await
     }
 
-    /// Repeats a request until a node answers.
+    /// Repeats a request until a node answers, for at most `self.within`.
     async fn patiently<T>(&self, ask: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
         let end = Instant::now() + self.within;
         loop {
@@ -152,7 +153,7 @@ impl<'a> Rollout<'a> {
                 Err(Failure::failed(format!("{reason}. Version {version} runs again")))
             }
             None | Some(UpgradeState::Running { .. }) => {
-                Err(Failure::failed("it has not ended yet"))
+                Err(Failure::failed("its upgrade has not ended yet"))
             }
         }
     }
@@ -346,7 +347,7 @@ mod tests {
             check_versions(&[ready(1), node(9, Role::Worker, false, Reachability::Down)]),
             Ok(())
         );
-        let refused = check_versions(&[ready(1), ready(9)]).expect_err("one is old");
+        let refused = check_versions(&[ready(1), ready(9)]).expect_err("one node is too old");
         assert!(refused.message.contains("from another node: n9. Run"), "{refused}");
     }
 }

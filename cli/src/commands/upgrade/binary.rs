@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn one_program_for_each_architecture_is_enough() {
         let own = PathBuf::from("/proc/self/exe");
-        let refused = Binary::read_all(&[own.clone(), own]).expect_err("twice the same");
+        let refused = Binary::read_all(&[own.clone(), own]).expect_err("same architecture");
         assert!(refused.message.contains("the same architecture"), "{refused}");
     }
 

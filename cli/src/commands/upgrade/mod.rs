@@ -51,7 +51,7 @@ pub(crate) struct Upgrade {
     /// Upgrade all nodes of the cluster; run this on a manager
     #[arg(long)]
     all: bool,
-    /// Time that each node has to rejoin its cluster
+    /// Time limit for each node to rejoin its cluster
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "60s")]
     timeout: Duration,
     /// Complete an interrupted upgrade: keep the new program if the node rejoins, otherwise restore the old
@@ -70,7 +70,8 @@ impl Upgrade {
     /// Upgrades this machine's node, or all nodes.
     ///
     /// # Errors
-    /// The reason for the failure. After a failure, the node runs the old program.
+    /// When the upgrade is refused, is rolled back, or does not end in time. In the first two cases, the node runs
+    /// the old program.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         if self.all {
             let client = global.client()?;

@@ -79,7 +79,7 @@ impl Row for VolumeRow {
     }
 }
 
-/// All volumes, by name.
+/// The volumes that match `filters`, sorted by name.
 ///
 /// # Errors
 /// When no node answers or a filter is unknown.
@@ -94,7 +94,7 @@ pub(super) async fn all(
 }
 
 impl Ls {
-    /// Lists the volumes, by name.
+    /// Lists the volumes, sorted by name.
     ///
     /// # Errors
     /// When no node answers or a filter is unknown.

@@ -24,8 +24,8 @@ const RENEW_WITHIN: Duration = Duration::from_secs(10);
 /// Pause between two checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
-/// Whether an upgrade can restart this daemon. A restart is possible only if systemd or `swarm init` started the
-/// daemon.
+/// Whether an upgrade can restart this daemon. A restart is possible only if systemd started the daemon, or a
+/// command like `swarm init` started it in the background.
 pub(super) fn is_ours(data_dir: &Path, pid: u32) -> bool {
     systemd::has_unit(data_dir) || in_background(data_dir).iter().any(|it| is(*it, pid))
 }
@@ -100,7 +100,8 @@ fn running(data_dir: &Path) -> Vec<Pid> {
     all
 }
 
-/// The daemons that `init`, `join` or an upgrade started, whether or not they serve requests.
+/// The daemons that a command like `init` or an upgrade started in the background, whether or not they serve
+/// requests.
 fn in_background(data_dir: &Path) -> Vec<Pid> {
     let processes = fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
     let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());

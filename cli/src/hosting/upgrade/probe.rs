@@ -20,7 +20,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// was replaced.
 ///
 /// # Errors
-/// When the program cannot be determined, or the daemon could not be restarted.
+/// When the program cannot be determined, or neither systemd nor a command like `swarm init` started the daemon.
 pub(super) fn program(daemon: u32, data_dir: &Path) -> Result<(PathBuf, PathBuf), Failure> {
     let running = PathBuf::from(format!("/proc/{daemon}/exe"));
     let found = fs::read_link(&running).map_err(|error| {
@@ -65,7 +65,7 @@ pub(super) async fn version(binary: &Path) -> Result<String, Failure> {
     let said = String::from_utf8_lossy(&output.stdout);
     match said.trim().strip_prefix("swarm ") {
         Some(version) if output.status.success() => Ok(version.to_owned()),
-        _ => Err(refused(format!("--version ends with {}", output.status))),
+        _ => Err(refused(format!("--version prints no swarm version ({})", output.status))),
     }
 }
 

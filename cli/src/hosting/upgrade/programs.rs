@@ -22,8 +22,8 @@ pub(crate) struct Programs {
     older: PathBuf,
     /// The new program, until it replaces the current program.
     pub(crate) new: PathBuf,
-    /// A copy of the program that performs the upgrade. The copy is needed only if that program is neither the old
-    /// nor the new program.
+    /// A copy of the program that performs the upgrade. The copy is made only if that program is not the one that
+    /// the daemon runs.
     pub(crate) helper: PathBuf,
     /// A program that is being received from a manager.
     pub(crate) received: PathBuf,
@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(mode & 0o777, MODE);
         machine.programs.restore().unwrap();
         machine.check("one", "one");
-        assert!(is_same(&machine.programs.program, &machine.programs.old), "a copy needs space");
+        assert!(is_same(&machine.programs.program, &machine.programs.old), "linked, not copied");
         assert!(!machine.programs.new.exists());
     }
 

@@ -48,7 +48,7 @@ pub(crate) fn check_idle(data_dir: &Path, invocation: &str) -> Result<(), Failur
 /// upgrade if another node asked for it.
 ///
 /// # Errors
-/// The reason why the upgrade cannot start. In that case, nothing has changed.
+/// The reason why the upgrade cannot start. In that case, the node's program is unchanged.
 pub(crate) async fn start(
     data_dir: &Path,
     binary: &Path,

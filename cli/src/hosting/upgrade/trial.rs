@@ -51,7 +51,8 @@ pub(super) struct Request {
 /// Prepares an upgrade and starts the process that performs it.
 ///
 /// # Errors
-/// When a file cannot be written, or another upgrade is in progress. A failure leaves the node unchanged.
+/// When a file cannot be written, another upgrade is in progress, or the process cannot be started. A failure
+/// leaves the node's program unchanged. If only the start of the process failed, the upgrade stays recorded.
 pub(super) fn begin(asked: Request) -> Result<(), Failure> {
     let Some(lock) = Lock::take(&asked.data_dir)? else { return Err(busy()) };
     let files = Programs::of(&asked.program);

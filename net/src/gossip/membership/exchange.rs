@@ -161,9 +161,9 @@ mod tests {
         tell(&mut swim, 2, next..next + 20);
         let record = Record::new(&identity(next), 0, State::Alive);
         swim.merge(Instant::now(), NodeId::from_raw(2), &[record]);
-        assert_eq!(count(&swim), full, "hearsay was taken");
+        assert_eq!(count(&swim), full, "a full list accepted nodes that a peer reported");
         tell(&mut swim, 3, next..next + 20);
         assert_eq!(count(&swim), full + 1);
-        assert!(swim.known(NodeId::from_raw(3)).is_some(), "it spoke for itself");
+        assert!(swim.known(NodeId::from_raw(3)).is_some(), "a direct sender is always added");
     }
 }

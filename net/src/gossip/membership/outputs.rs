@@ -30,7 +30,7 @@ impl Swim {
         // die at that moment, no update ever arrives. Passing an empty list of updates is enough to resume
         // probing.
         let resumed = self.foca.apply_many(std::iter::empty(), false, &mut self.runtime);
-        debug_assert!(resumed.is_ok(), "nothing was applied");
+        debug_assert!(resumed.is_ok(), "an empty list of updates cannot fail");
         while let Some((to, packet)) = self.runtime.to_send() {
             self.watch_outgoing(&to, &packet);
             self.mail.push((to.node, Mail::Swim(packet)));

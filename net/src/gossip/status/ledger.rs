@@ -110,12 +110,12 @@ impl Ledger {
         self.version
     }
 
-    /// The total size of the map's values.
+    /// The total size of the map's values, including keys and overhead.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// True if the map has no entries.
+    /// True if the map has no values. Tombstones do not count.
     pub(crate) fn is_empty(&self) -> bool {
         self.bytes == 0
     }
@@ -204,7 +204,7 @@ impl Ledger {
         let start = |base| Delta { base, version: base, entries: Vec::new(), ..whole.clone() };
         let mut pieces = vec![start(whole.base)];
         for entry in &whole.entries {
-            let last = pieces.last_mut().expect("starts with one");
+            let last = pieces.last_mut().expect("is never empty");
             let fits =
                 |delta: &Delta| delta.cost() + cost(entry.value.as_ref()).max(ENTRY_BYTES) <= piece;
             let into = if fits(last) {
@@ -221,7 +221,7 @@ impl Ledger {
         }
         // Not every version has an entry, because a later write to a key replaces the earlier entry. The last
         // piece must still cover all versions up to the newest version.
-        pieces.last_mut().expect("starts with one").version = whole.version;
+        pieces.last_mut().expect("is never empty").version = whole.version;
         for delta in &mut pieces {
             delta.floor = delta.floor.min(delta.version);
         }
@@ -250,7 +250,8 @@ impl Ledger {
         Applied::Fresh
     }
 
-    /// False if the delta is invalid; the ledger must then be discarded.
+    /// Merges the delta's entries into this map. False if the delta is inconsistent or the map becomes too large;
+    /// the ledger must then be discarded.
     fn merge(&mut self, delta: &Delta) -> bool {
         if !delta.is_consistent() {
             return false;

@@ -98,7 +98,7 @@ impl Heads {
             for head in map.digest().into_iter().filter(|head| head.node != node(holder)) {
                 let now = (head.life, head.version);
                 let before = self.0.insert((holder, head.node), now);
-                assert!(before.is_none_or(|before| before <= now), "{holder} went back: {head:?}");
+                assert!(before.is_none_or(|before| before <= now), "{holder} regressed: {head:?}");
             }
         }
     }
@@ -296,5 +296,5 @@ fn invented_nodes_do_not_fill_the_memory() {
         let deltas = liar.deltas_for(&[], usize::MAX);
         taken += deltas.iter().filter(|delta| map.apply(delta) == Applied::Fresh).count();
     }
-    assert!((400..600).contains(&taken), "{taken} copies of 63 KiB were taken");
+    assert!((400..600).contains(&taken), "{taken} copies of 63 KiB were accepted");
 }

@@ -123,7 +123,7 @@ impl World {
     /// The packets in the socket of a frozen process.
     pub(super) fn waiting(&self, index: usize) -> Vec<Packet> {
         let waiting = self.nodes[&node(index)].frozen.iter().flatten();
-        waiting.map(|(_, payload)| frame::decode(payload).expect("sound")).collect()
+        waiting.map(|(_, payload)| frame::decode(payload).expect("valid")).collect()
     }
 
     /// Resumes a frozen process. Its overdue timers fire before the process reads its socket.
@@ -231,9 +231,9 @@ impl World {
         for _ in 0..8 {
             let body = frame::encode(&request);
             let answer =
-                self.step(to, |core, now| core.handle_sync(now, from, &body)).expect("sound");
+                self.step(to, |core, now| core.handle_sync(now, from, &body)).expect("valid");
             let next =
-                self.step(from, |core, now| core.sync_answer(now, to, &answer)).expect("sound");
+                self.step(from, |core, now| core.sync_answer(now, to, &answer)).expect("valid");
             match next {
                 Some(more) => request = more,
                 None => return,
@@ -245,7 +245,7 @@ impl World {
         self.run_until(time, |_| false);
     }
 
-    /// Runs until `done`, or until `time` has passed; returns how long it took.
+    /// Runs until `done`, or until `time` has passed; returns the simulated time that has passed.
     pub(super) fn run_until(&mut self, time: Duration, done: impl Fn(&Self) -> bool) -> Duration {
         let (began, end) = (self.now, self.now + time);
         while !done(self) {
@@ -269,7 +269,7 @@ impl World {
     }
 
     fn deliver(&mut self) {
-        let (_, (from, to, payload)) = self.flying.pop_first().expect("one arrives");
+        let (_, (from, to, payload)) = self.flying.pop_first().expect("a packet is due");
         match self.nodes.get_mut(&to) {
             Some(Node { frozen: Some(waiting), .. }) => waiting.push((from, payload)),
             Some(_) => self.step(to, |core, now| core.handle_datagram(now, from, &payload)),
