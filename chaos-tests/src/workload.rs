@@ -129,7 +129,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes to one register until the outcome of a write is unknown.
+    /// Writes increasing numbers to one register, until the outcome of a write is unknown or the load is stopped.
     async fn raise(&mut self, register: &Register) -> Result<()> {
         let mut next = 0;
         while !self.stop.is_cancelled() {

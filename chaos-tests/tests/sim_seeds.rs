@@ -44,10 +44,10 @@ fn random_faults_break_no_invariant() {
     let seeds: u64 = asked.unwrap_or(USUAL);
     let (held, text) = fuzz(&["--seeds", &seeds.to_string()]);
     println!("{text}");
-    assert!(held, "a seed failed; replay it as said above");
+    assert!(held, "a seed failed; the output above shows how to replay it");
     for (what, least) in LEAST_PER_SEED {
         let count = counted(&text, what);
-        assert!(count >= least * seeds, "{count} times \"{what}\" are too few to prove anything");
+        assert!(count >= least * seeds, "\"{what}\" happened only {count} times: the run proves nothing");
     }
     for what in HAPPENED.iter().filter(|_| seeds >= USUAL) {
         assert!(counted(&text, what) > 0, "\"{what}\" never happened: the run proves nothing");

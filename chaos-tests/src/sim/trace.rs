@@ -10,7 +10,7 @@ pub struct Trace {
     hash: Hash,
 }
 
-/// The FNV-1a hash with 64 bits.
+/// A 64-bit FNV-1a hash.
 #[derive(Debug, Clone, Copy)]
 pub struct Hash(u64);
 

@@ -26,7 +26,7 @@ use super::ledger::{Ledger, VALUE, Value, shown};
 use super::world::World;
 use crate::history::{Kind, Record};
 
-/// Maximum number of objects of a client at the same time.
+/// Maximum number of objects that a client owns at a time.
 const OBJECTS_MAX: usize = 4;
 /// Maximum number of services among a client's objects.
 const SERVICES_MAX: usize = 2;
@@ -83,7 +83,8 @@ pub enum Settled {
     GaveUp,
 }
 
-/// A service with `replicas` replicas and the label `value`. A different `program` changes the task template.
+/// A service with `replicas` replicas, and with `value` in a label. A different `program` changes the task
+/// template.
 pub fn service_spec(name: &str, replicas: u32, value: u64, program: u64) -> ServiceSpec {
     let process =
         Program { command: vec!["serve".to_owned(), program.to_string()], ..Program::default() };
@@ -256,7 +257,7 @@ impl Client {
                 Some((at, done))
             }
             Settled::Rejected(why) => {
-                self.world.violate(&format!("D: a lone writer's {name} was refused: {why}"));
+                self.world.violate(&format!("D: the only writer of {name} was refused: {why}"));
                 None
             }
             Settled::GaveUp => {

@@ -162,7 +162,7 @@ impl World {
         current.chain(&inner.buried).any(|runtime| runtime.was_well(task))
     }
 
-    /// Records that the tables of a machine were replaced.
+    /// Records that the tables in a machine's store were replaced.
     pub(super) fn replaced(&self, number: u32) {
         self.lock().replaced.insert(number);
     }

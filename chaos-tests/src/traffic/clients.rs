@@ -26,7 +26,7 @@ pub(crate) struct Answer {
 
 fn parse(line: &str) -> Result<Answer> {
     let [slot, client, age] = line.split_whitespace().collect::<Vec<_>>()[..] else {
-        bail!("the answer is {line:?}")
+        bail!("unexpected answer: {line:?}")
     };
     Ok(Answer {
         slot: slot.parse()?,
@@ -63,7 +63,7 @@ pub(crate) fn look_up(name: &str) -> Result<Ipv4Addr> {
     let mut answer = [0; 512];
     let length = socket.recv(&mut answer)?;
     ensure!(answer[7] > 0, "{name} has no address");
-    Ok(Ipv4Addr::from(*answer[..length].last_chunk::<4>().context("the answer is short")?))
+    Ok(Ipv4Addr::from(*answer[..length].last_chunk::<4>().context("the answer is too short")?))
 }
 
 /// A connection that stays open.

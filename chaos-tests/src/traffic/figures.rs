@@ -73,7 +73,7 @@ pub(crate) async fn machine_dies(shop: &mut Shop, machine: usize) -> Result<Dura
     sleep(AFTERWARDS).await;
     let tally = clients.stop()?;
     let last = tally.failed.last().map(|(at, _)| at.saturating_sub(death));
-    let last = last.ok_or_else(|| anyhow::anyhow!("no request has led to the machine"))?;
+    let last = last.ok_or_else(|| anyhow::anyhow!("no request failed, so none went to the machine"))?;
     shop.plug(machine, "up")?;
     shop.restart(machine).await?;
     shop.cluster.settled().await?;

@@ -1,4 +1,4 @@
-//! Network namespaces in which threads of this program work.
+//! Runs threads of this program in network namespaces.
 
 use std::fs::File;
 use std::os::fd::AsFd as _;

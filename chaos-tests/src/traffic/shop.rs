@@ -114,7 +114,7 @@ impl Shop {
     pub(crate) async fn serves(&self) -> Result<()> {
         for machine in 0..MACHINES {
             let ways =
-                wait_until("web has a name", PATIENCE, async || self.ways(machine).ok()).await?;
+                wait_until("the name web resolves", PATIENCE, async || self.ways(machine).ok()).await?;
             for (namespace, to) in ways {
                 let mut missing: Vec<u32> = (1..=REPLICAS).collect();
                 let all = wait_until("all tasks answer", PATIENCE, async || {
@@ -123,7 +123,7 @@ impl Shop {
                     missing.is_empty().then_some(())
                 });
                 let all = all.await;
-                all.with_context(|| format!("machine {machine}, {to}: slots {missing:?}"))?;
+                all.with_context(|| format!("machine {machine}, {to}: silent slots {missing:?}"))?;
             }
         }
         Ok(())

@@ -11,7 +11,7 @@ const CASES: u64 = 400;
 
 #[test]
 fn no_changed_sample_causes_a_panic_or_takes_too_much_memory() {
-    assert!(measure(|| vec![1u8; 9]).1 >= 9, "the allocator does not count");
+    assert!(measure(|| vec![1u8; 9]).1 >= 9, "the allocator does not measure allocations");
     let mut findings = Vec::new();
     for target in targets() {
         assert!(!(target.samples)().is_empty(), "{} has no samples", target.name);
@@ -26,23 +26,23 @@ fn no_changed_sample_causes_a_panic_or_takes_too_much_memory() {
 fn every_decoder_accepts_one_of_its_samples() {
     for target in targets() {
         let taken = (target.samples)().iter().filter(|input| (target.feed)(input)).count();
-        assert!(taken > 0, "{} takes none of its samples", target.name);
+        assert!(taken > 0, "{} accepts none of its samples", target.name);
     }
 }
 
 #[test]
 fn inputs_that_once_broke_a_decoder_no_longer_do() {
-    let names = corpus::names().expect("the folder is there");
+    let names = corpus::names().expect("the corpus folder exists");
     assert!(names.len() >= 4, "inputs are missing: {names:?}");
     for name in names {
         let all = targets();
         let target = all.iter().find(|target| target.name == name);
-        let target = target.unwrap_or_else(|| panic!("{name}.hex is of no target"));
+        let target = target.unwrap_or_else(|| panic!("{name}.hex belongs to no target"));
         let inputs = corpus::found(&name);
         assert!(!inputs.is_empty(), "{name}.hex is empty");
         for input in inputs {
             let fed = feed(target, &input);
-            assert!(fed.is_ok(), "{}: {fed:?} of {input:02x?}", target.name);
+            assert!(fed.is_ok(), "{}: {fed:?} for the input {input:02x?}", target.name);
         }
     }
 }

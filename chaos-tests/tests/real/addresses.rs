@@ -10,7 +10,7 @@ use swarm_node::api::types::{NodeEntry, Written};
 
 use crate::support::{LONG, SOON, skip};
 
-/// Waits until node 0 knows of `number` ready nodes, all of them in `net`.
+/// Waits until node 0 sees exactly `number` ready nodes whose addresses start with `net`.
 async fn found(cluster: &Cluster, number: usize, net: &str) -> Result<()> {
     let mut last = Vec::new();
     let found = wait_until("the nodes find each other", LONG, async || {

@@ -26,7 +26,7 @@ async fn killed_daemon_finds_its_tasks_again_with_the_same_processes() -> Result
     let mut after = programs(&cluster, "web")?;
     before.sort_unstable_by_key(|it| it.pid);
     after.sort_unstable_by_key(|it| it.pid);
-    assert_eq!(before, after, "adopted, not doubled or restarted");
+    assert_eq!(before, after, "tasks were duplicated or restarted instead of adopted");
     // Adopted tasks can still be stopped.
     cluster.client(0).delete("/v1/services/web").await?;
     removed_services_are_gone(&cluster, "web").await

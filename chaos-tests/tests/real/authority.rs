@@ -51,7 +51,7 @@ async fn tasks(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(tasks.into_iter().map(|entry| entry.task.id.to_string()).collect())
 }
 
-/// Runs `swarm join` on a machine of its own, through the node at `manager`.
+/// Runs `swarm join` on the machine `number`, with the address of the node `manager`.
 async fn join(cluster: &Cluster, number: usize, token: &str, manager: usize) -> Result<Output> {
     let (own, manager) = (&cluster.nodes()[number], cluster.nodes()[manager].addr.to_string());
     let addr = own.addr.to_string();
@@ -120,7 +120,7 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused()
     for node in [0, 1, absent[0], absent[1]] {
         for id in [new, ids[removed], ids[1]] {
             let is_in = is_let_in(&cluster, node, &stolen, id).await?;
-            ensure!(!is_in, "{id} gets into node {node} with the old key");
+            ensure!(!is_in, "node {node} accepts {id} with a certificate of the old CA");
         }
     }
     wait_until("the manager that was off has the new key", SOON, async || {

@@ -28,10 +28,10 @@ async fn nothing_is_left(site: &Site) -> Result<()> {
 async fn endless(site: &Site) -> Result<Child> {
     let mut child = site.command("FROM base:1\nRUN echo begun; sleep 86400", &[])?.start()?;
     let mut lines = BufReader::new(child.stderr.as_mut().context("no stderr")?).lines();
-    while timeout(LONG, lines.next_line()).await??.context("it has ended")? != "[2] | begun" {}
+    while timeout(LONG, lines.next_line()).await??.context("the build ended")? != "[2] | begun" {}
     ensure!(
         !processes::of_node(&site.dir.join("builds"))?.is_empty(),
-        "its processes are not found"
+        "no process of the build was found"
     );
     Ok(child)
 }

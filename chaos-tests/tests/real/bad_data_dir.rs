@@ -26,7 +26,7 @@ async fn start(dir: &Path) -> Result<swarm_chaos::real::Output> {
     Swarm::at(dir, &["daemon"]).run().await
 }
 
-/// The files of the log, sorted by size.
+/// The files of the log, largest first.
 fn log_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
@@ -99,6 +99,6 @@ async fn tables_or_identity_of_another_cluster_are_refused() -> Result<()> {
     let output = start(dir).await?;
     ensure!(output.code == 1 && !output.stderr.is_empty(), "{output:?}");
     ensure!(output.stderr.contains("another"), "{}", output.stderr);
-    ensure!(fs::read(dir.join("identity.pem"))? != own, "the tables of both nodes are the same");
+    ensure!(fs::read(dir.join("identity.pem"))? != own, "both nodes have the same identity");
     Ok(())
 }

@@ -50,7 +50,7 @@ impl Drop for Small<'_> {
     }
 }
 
-/// Fills the disk of `dir` with a file, as another program might do. Returns the file.
+/// Fills the disk of `dir` with a file, as another program might do. Returns the file's path.
 fn fill(dir: &Path) -> Result<PathBuf> {
     let filler = dir.join("filler");
     let full = Command::new("dd")

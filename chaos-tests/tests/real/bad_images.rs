@@ -71,7 +71,7 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
     ensure!(!mounts.contains(&*dir.to_string_lossy()), "{mounts}");
     ensure!(
         run(&["image", "ls", "-q"]).await?.lines().count() == 1,
-        "an incomplete image has a name"
+        "an incomplete image is listed"
     );
     node.kill()
 }

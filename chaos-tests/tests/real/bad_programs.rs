@@ -42,7 +42,7 @@ async fn program_that_fails_at_once_shows_its_exit_code() -> Result<()> {
     fate(&["/bin/sh", "-c", "exit 3"], ObservedState::Failed, "3").await
 }
 
-/// Runs `service create` with these options and a program.
+/// Runs `service create` for the service `bad`, with these options and this program.
 async fn create(cluster: &Cluster, options: &str, program: &str) -> Result<Output> {
     let line = format!("service create --name bad {options} --runtime process -- {program}");
     let words: Vec<_> = line.split_whitespace().collect();

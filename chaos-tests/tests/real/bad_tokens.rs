@@ -41,7 +41,7 @@ async fn invalid_tokens_are_refused_and_no_files_are_left() -> Result<()> {
 
     let mut client = cluster.client(0);
     let nodes: Vec<Value> = alive(&mut client, "/v1/nodes").await?;
-    ensure!(nodes.len() == 1, "a node without token is listed");
+    ensure!(nodes.len() == 1, "a node joined without a valid token");
     client.post::<Value>("/v1/tokens/worker/rotate", &Value::Null).await.context("rotate")?;
     fails(&join(&token, &manager).await?, 1, "token")?;
     let token = cluster.token(Role::Worker).await?;

@@ -16,7 +16,7 @@ use crate::support::{LONG, fails, skip};
 
 pub(crate) const NEEDS: &str = "builds need root, and their image /bin/busybox";
 
-/// The first node of a cluster that has the image `base:1`, and a build context.
+/// The data directory of a cluster's first node, and a build context. The node has the image `base:1`.
 pub(crate) struct Site {
     pub(crate) dir: PathBuf,
     pub(crate) context: PathBuf,

@@ -65,7 +65,7 @@ async fn is_restored(has: Keys) -> Result<()> {
     let place = cluster.add_place()?;
     let (addr, new) = (place.addr.to_string(), place.dir.clone());
     let restore = ["backup", "restore", "--listen-addr", &addr, "--advertise-addr", &addr, &name];
-    // The leader has no certificate of the new CA yet.
+    // The restore is refused while the leader runs, even though the leader has no certificate from the new CA yet.
     fails(&Swarm::at(&new, &restore).run().await?, 4, "with its leader at")?;
     cluster.node(0).lose_machine()?;
     cluster.node(2).spawn(&[&restore[..], &["--foreground"]].concat())?;

@@ -11,7 +11,7 @@ use swarm_node::api::types::Info;
 
 use crate::support::{SOON, fails};
 
-/// Three data directories. Dropping the value kills their nodes.
+/// A temporary directory for the data directories of nodes. Dropping the value kills these nodes.
 struct Nodes {
     scratch: tempfile::TempDir,
 }
@@ -35,7 +35,7 @@ async fn swarm(dir: &Path, line: &str) -> Result<String> {
     Swarm::at(dir, &words).run().await?.ok().with_context(|| format!("swarm {line}"))
 }
 
-/// All nodes have the same host name, so they are distinguished by their zones.
+/// The `zone` label of each node, by node id.
 async fn zones(dir: &Path) -> Result<BTreeMap<String, String>> {
     let ids = swarm(dir, "node ls -q").await?;
     let mut zones = BTreeMap::new();
@@ -85,7 +85,7 @@ async fn a_user_starts_a_cluster_that_survives_the_loss_of_its_leader() -> Resul
     ensure!(shown.matches("Running").count() >= 6, "service ps shows {shown}");
     let shown = swarm(&c, "service ls").await?;
     ensure!(shown.contains("6/6"), "service ls shows {shown}");
-    wait_until("lines of all tasks", SOON, async || {
+    wait_until("the logs have lines of all tasks", SOON, async || {
         let lines = swarm(&c, "service logs web").await.ok()?;
         (1..=6).all(|slot| lines.contains(&format!("web.{slot}"))).then_some(())
     })
@@ -157,7 +157,7 @@ async fn stop(dir: &Path) -> Result<()> {
     processes::signal(i32::try_from(pid)?, Signal::TERM)?;
     let program = format!("/proc/{pid}/exe");
     let ended = async || std::fs::read_link(&program).is_err().then_some(());
-    wait_until("the end of the daemon", SOON, ended).await
+    wait_until("the daemon exits", SOON, ended).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,5 @@
-//! Configs of running services: a service keeps its version of a config until the service is updated, even after a
-//! rollback.
+//! Configs of running services: a service keeps its version of a config until the service is updated, and a
+//! rollback restores the earlier version.
 
 use anyhow::{Result, ensure};
 use rustix::process::Signal;

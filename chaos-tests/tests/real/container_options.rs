@@ -8,7 +8,7 @@ use swarm_chaos::real::{Cluster, Output, Registry, Swarm, busybox, wait_until};
 use crate::images::can_run;
 use crate::support::{SOON, skip};
 
-/// Creates a service without waiting longer than its tasks need to start or stop.
+/// The command that creates a service, without a monitoring period or a stop grace period.
 const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
 /// Each case has three parts: the options, a command to run in the container, and the expected words. The command

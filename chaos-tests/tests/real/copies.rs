@@ -16,7 +16,8 @@ use crate::support::{SOON, fails, skip};
 /// More data than all buffers between both ends can hold.
 const MUCH: usize = 24 << 20;
 
-/// Two managers with a task each, and the working directories of the tasks.
+/// Starts two managers with a task each. Returns the cluster, the data directory of the first node, and the
+/// working directories of the tasks.
 async fn running() -> Result<(Cluster, PathBuf, Vec<PathBuf>)> {
     let cluster = Cluster::start(2, 0).await?;
     let web = spec::service("web", 2, &spec::STAYS)?;
@@ -65,7 +66,7 @@ async fn a_directory_is_copied_into_a_task_on_any_node_and_back() -> Result<()> 
         let said = cp(&asked, "-", "web.2:/").run_with(&archive.as_bytes()[..cut]).await?;
         fails(&said, 1, "the archive cannot be read")?;
     }
-    // The copy of a symbolic link is named after the argument, regardless of the link's target.
+    // The copy of a symbolic link's target gets the name of the link.
     symlink("tree", here.join("current"))?;
     cp(&asked, here.join("current"), "web.1:").run().await?.ok()?;
     assert_eq!(fs::read_to_string(homes[0].join("current/one"))?, "1");
@@ -125,7 +126,7 @@ async fn a_killed_copy_leaves_no_partial_file() -> Result<()> {
     fs::write(here.join("tree/b"), vec![b'n'; MUCH])?;
     cp(&asked, here.join("tree"), "web.1:tree").run().await?.ok()?;
     let archive = cp(&asked, "web.1:tree/.", "-").run().await?.ok()?;
-    assert!(archive.len() > MUCH, "{} bytes came", archive.len());
+    assert!(archive.len() > MUCH, "the archive has only {} bytes", archive.len());
     for (slot, home) in homes.iter().enumerate() {
         let inside = home.join("inside");
         fs::create_dir(&inside)?;

@@ -71,7 +71,7 @@ async fn a_service_starts_once_the_one_it_depends_on_is_healthy_and_outlives_it(
     );
 
     fs::write(&well, "")?;
-    wait_until("the update goes on", SOON, async || {
+    wait_until("the update completes", SOON, async || {
         let said = swarm(&cluster, "service inspect web --format {{.UpdateStatus.State}}").await;
         (said.ok()?.ok().ok()?.trim() == "completed").then_some(())
     })

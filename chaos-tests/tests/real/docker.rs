@@ -75,7 +75,7 @@ impl Docker {
     pub(crate) async fn try_run(&self, line: &str) -> Result<Output> {
         let mut command = self.command(line);
         let output = timeout(PATIENCE, command.output()).await;
-        let output = output.with_context(|| format!("docker {line}: no end"))??;
+        let output = output.with_context(|| format!("docker {line} timed out"))??;
         Ok(Output {
             code: output.status.code().unwrap_or(-1),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -140,7 +140,7 @@ async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
     })
     .await?;
     docker.shows("service logs --raw web", &["ready red"; 3]).await?;
-    ensure!(docker.run("service logs web").await?.contains("| ready red"), "with the task's name");
+    ensure!(docker.run("service logs web").await?.contains("| ready red"), "lines lack the task's name");
 
     let containers = docker.run("ps --format {{.Names}}").await?;
     let container =
@@ -186,7 +186,7 @@ async fn dockers_client_deploys_and_removes_a_stack() -> Result<()> {
     let tasks = "stack ps shop -q";
     let before = docker.run(tasks).await?;
     docker.run(&deploy).await?;
-    ensure!(docker.run(tasks).await? == before, "the same file changes nothing");
+    ensure!(docker.run(tasks).await? == before, "deploying the same file replaced tasks");
     let key = run(&dir, "exec shop_web.1 busybox cat /run/secrets/key /page").await?;
     ensure!(key == "swordfishhello", "{key}");
     docker.run("stack rm shop").await?;
@@ -243,7 +243,7 @@ async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
     ensure!(message.contains("update out of sequence"), "{body}");
     cluster.converged(0, "web", SOON).await?;
     let (_, tasks, _) = send(Method::GET, "/tasks", &Value::Null).await?;
-    let tasks = tasks.as_array().context("a list")?;
+    let tasks = tasks.as_array().context("the answer is not a list")?;
     ensure!(tasks.iter().all(|task| task["Status"]["State"] == "running"), "{tasks:?}");
     ensure!(tasks.len() == 2, "{tasks:?}");
     Ok(())

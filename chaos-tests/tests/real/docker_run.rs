@@ -19,7 +19,7 @@ const PROGRAM: &str = "trap 'exit 7' TERM; echo x >>/starts; echo start $(busybo
     while :; do sleep 0.1; done";
 const STATE: &str = "inspect --format {{.State.Status}}:{{.State.ExitCode}}";
 
-/// One node with the image `app:1`; `None` if this machine cannot run it.
+/// Starts one node with the image `app:1`. Returns `None` if this machine lacks something that [`NEEDS`] lists.
 async fn node() -> Result<Option<(Cluster, Docker)>> {
     if !can_run() || !Docker::exists() || !Path::new("/dev/net/tun").exists() {
         return Ok(None);

@@ -11,7 +11,7 @@ use crate::support::fails;
 async fn findings(dir: &std::path::Path) -> Result<Vec<Finding>> {
     let output = Swarm::at(dir, &["doctor", "--format", "json"]).run().await?;
     let lines = output.stdout.lines();
-    lines.map(|line| serde_json::from_str(line).context("a finding a line")).collect()
+    lines.map(|line| serde_json::from_str(line).context("a line is not a finding")).collect()
 }
 
 fn of<'a>(findings: &'a [Finding], check: &str) -> Result<&'a Finding> {
@@ -58,7 +58,7 @@ async fn doctor_works_without_a_node_and_contacts_no_other_machine() -> Result<(
     for check in machine.into_iter().chain(["disk kept", "disk room", "disk sync", "port"]) {
         of(&before, check)?;
     }
-    ensure!(!dir.exists(), "doctor made {}", dir.display());
+    ensure!(!dir.exists(), "doctor created {}", dir.display());
     let host = ["doctor", "--host", "unix:///nowhere/swarm.sock"];
     fails(&Swarm::at(&dir, &host).run().await?, 2, "this machine")
 }

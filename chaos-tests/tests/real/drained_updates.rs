@@ -29,7 +29,7 @@ async fn an_update_is_rolled_back_at_once_if_its_only_node_is_drained() -> Resul
     run(&cluster, create).await?.ok()?;
     let before = running(&cluster)?;
     drain_worker(&cluster).await?;
-    // The start timeout is five minutes, and the command has much less time to exit.
+    // The command must fail long before the start timeout of five minutes.
     fails(&run(&cluster, "service update --force web").await?, 1, "no suitable node")?;
     let state =
         run(&cluster, "service inspect --format {{.UpdateStatus.State}} web").await?.ok()?;

@@ -29,7 +29,7 @@ async fn a_leader_stops_if_a_later_process_of_its_node_appears() -> Result<()> {
     let leader = cluster.leader().await?;
     let dir = cluster.nodes()[leader].dir.clone();
     let copy = cluster.add_place()?.dir.clone();
-    // The daemon is stopped briefly during the copy, so that the copy is like a disk snapshot. The pause is too
+    // The daemon is frozen briefly during the copy, so that the copy is like a disk snapshot. The pause is too
     // short for the other nodes to notice.
     cluster.nodes()[leader].freeze()?;
     let copied = copy_dir(&dir, &copy);
@@ -77,7 +77,7 @@ async fn gives_way(cluster: &mut Cluster, earlier: usize, load: Run) -> Result<(
         .await?;
     let log = cluster.nodes()[earlier].log_end();
     ensure!(log.contains("another process runs as this node"), "the log has no reason: {log}");
-    ensure!(dir.join("quarantine.json").exists(), "the earlier process would start again");
+    ensure!(dir.join("quarantine.json").exists(), "the earlier process is not quarantined");
     cluster.take(earlier).lose_machine()?;
     cluster.settled().await?;
     load.goes_on(10).await?;

@@ -30,7 +30,8 @@ const ROUNDS: u32 = 1000;
 const MARK: &str = "sleep 43211";
 const FAMILY: &str = "setsid sleep 43211 & echo begun; sleep 43211";
 
-/// A cluster with a task on each node (`web.1`, `web.2`, …), and the directories of the nodes.
+/// A cluster with a task on each node (`web.1`, `web.2`, …), and the data directory of each task's node, in slot
+/// order.
 async fn running(managers: usize, workers: usize) -> Result<(Cluster, Vec<PathBuf>)> {
     let cluster = Cluster::start(managers, workers).await?;
     let count = managers + workers;
@@ -170,13 +171,13 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
         let flood = vec![b'x'; 8 << 20];
         drop(tokio::time::timeout(Duration::from_secs(1), stdin.write_all(&flood)).await);
         client.kill().await?;
-        gone("the client was killed", dir).await?;
+        gone("the processes end with the client", dir).await?;
     }
     // The node that forwards the request is killed.
     let asking = number(&dirs[2], &cluster)?;
     let mut client = family(&dirs[2], "web.1").await?;
     cluster.node(asking).kill()?;
-    gone("the asking node was killed", &dirs[0]).await?;
+    gone("the processes end with the forwarding node", &dirs[0]).await?;
     let code = client.wait().await?.code();
     ensure!(code == Some(5), "the client ended with {code:?}");
     cluster.node(asking).restart()?;
@@ -187,7 +188,7 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
     let client = family(&dirs[0], "web.1").await?;
     let before = task(&cluster, "web.2").await?;
     cluster.node(home).kill()?;
-    gone("the task's daemon was killed", &dirs[0]).await?;
+    gone("the processes end with the task's daemon", &dirs[0]).await?;
     drop(client);
     cluster.node(home).restart()?;
     cluster.node(home).serving().await?;
@@ -201,7 +202,7 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
     let said = String::from_utf8_lossy(&end.stderr).into_owned();
     ensure!(end.status.code() == Some(137), "the client ended with {:?}: {said}", end.status);
     ensure!(said.contains("the task has ended"), "the client printed {said}");
-    gone("the task has ended", &dirs[1]).await
+    gone("the processes end with the task", &dirs[1]).await
 }
 
 /// A pseudo-terminal: the user's end and the command's end.

@@ -33,10 +33,10 @@ async fn the_first_steps_in_the_readme_work() -> Result<()> {
 }
 
 async fn first_steps(cluster: &Cluster, places: &[(PathBuf, SocketAddr)]) -> Result<()> {
-    let [(first, addr), (second, _), (third, _)] = places else { anyhow::bail!("three places") };
+    let [(first, addr), (second, _), (third, _)] = places else { anyhow::bail!("expected three machines") };
     let readme = page("README.md")?.replace("sudo ", "");
     let steps = commands(&readme, "Make a cluster of three machines")?;
-    let [init, join, ls] = &steps[..] else { anyhow::bail!("other commands: {steps:?}") };
+    let [init, join, ls] = &steps[..] else { anyhow::bail!("unexpected commands: {steps:?}") };
     let said = run(first, &format!("{init} --advertise-addr {addr} --listen-addr {addr}")).await?;
     let (_, shown) = said.split_once("To add a manager").context("no command for managers")?;
     let shown = shown.lines().map(str::trim).find(|line| line.starts_with("swarm join"));
@@ -56,7 +56,7 @@ async fn first_steps(cluster: &Cluster, places: &[(PathBuf, SocketAddr)]) -> Res
     }
     let steps = commands(&readme, "Run a service")?;
     let [create, ps, logs, update, scale, rm] = &steps[..] else {
-        anyhow::bail!("other commands: {steps:?}")
+        anyhow::bail!("unexpected commands: {steps:?}")
     };
     // The image that stands in for nginx has no default command.
     run(second, &format!("{create} /bin/app")).await?;

@@ -80,7 +80,7 @@ async fn control_characters_of_other_users_do_not_reach_the_terminal() -> Result
     Ok(())
 }
 
-/// Runs the daemon on a machine whose host name and accounts are in an old encoding.
+/// A wrapper command that runs the daemon with a Latin-1 host name, and with the file `passwd` as `/etc/passwd`.
 fn in_latin_1(passwd: &str) -> Vec<String> {
     let script = format!(
         "printf 'caf\\351' >/proc/sys/kernel/hostname && \
@@ -124,7 +124,7 @@ async fn a_machine_with_text_in_an_old_encoding_runs_and_stops_programs() -> Res
     run(&[&create[..], &["latin", "--", "/bin/sh", "-c", &script]].concat()).await?;
     ensure!(
         run(&["exec", "half", "id", "-u"]).await?.trim() == "71",
-        "the task runs as another user"
+        "the task does not run as the user web"
     );
     ensure!(run(&["node", "ls"]).await?.contains("caf\u{fffd}"), "the host name is not shown");
     let shown = run(&["top"]).await?;

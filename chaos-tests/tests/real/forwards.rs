@@ -41,7 +41,7 @@ async fn running(spec: ServiceSpec) -> Result<(Cluster, PathBuf)> {
 async fn forward(asked: &Path, to: &str) -> Result<(Child, String)> {
     let mut child = Swarm::at(asked, &["forward", to, "0:7070"]).start()?;
     let mut line = String::new();
-    BufReader::new(child.stdout.as_mut().context("a pipe")?).read_line(&mut line).await?;
+    BufReader::new(child.stdout.as_mut().context("no stdout")?).read_line(&mut line).await?;
     let at =
         line.split_whitespace().nth(1).with_context(|| format!("the command printed {line:?}"))?;
     Ok((child, at.to_owned()))
@@ -49,7 +49,7 @@ async fn forward(asked: &Path, to: &str) -> Result<(Child, String)> {
 
 /// Connects to `at` repeatedly until a task answers. Returns the connection and the task's slot.
 async fn connect(at: &str) -> Result<(TcpStream, char)> {
-    wait_until("a task says who it is", SOON, async || {
+    wait_until("a task sends its slot number", SOON, async || {
         let mut connection = TcpStream::connect(at).await.ok()?;
         let slot = connection.read_u8().await.ok()?;
         Some((connection, char::from(slot)))
@@ -76,19 +76,19 @@ async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<
         sent?;
         read?;
         // Output that the task sends after it has read EOF must also arrive.
-        ensure!(back.len() == much.len() + 1 && back.ends_with(b"x."), "{} came", back.len());
+        ensure!(back.len() == much.len() + 1 && back.ends_with(b"x."), "got {} bytes", back.len());
     }
     ensure!(slots.contains(&'1') && slots.contains(&'2'), "only {slots:?} were reached");
-    let port = at.rsplit_once(':').context("a port")?.1;
+    let port = at.rsplit_once(':').context("the address has no port")?.1;
     let taken = Swarm::at(&asked, &["forward", "echo", &format!("{port}:7070")]).run().await?;
     fails(&taken, 4, "cannot listen on 127.0.0.1:")?;
     // Ctrl-C ends the command and its connections.
     let (mut open, _slot) = connect(&at).await?;
     let pid = i32::try_from(command.id().context("the command has ended")?)?;
-    kill_process(Pid::from_raw(pid).context("a process")?, Signal::INT)?;
+    kill_process(Pid::from_raw(pid).context("invalid process id")?, Signal::INT)?;
     tokio::time::timeout(SOON, command.wait()).await.context("Ctrl-C has no effect")??;
     ensure!(matches!(open.read(&mut [0; 9]).await, Ok(0) | Err(_)), "the connection is still open");
-    ensure!(TcpStream::connect(&at).await.is_err(), "somebody listens on {at}");
+    ensure!(TcpStream::connect(&at).await.is_err(), "{at} still accepts connections");
     Ok(())
 }
 
@@ -99,7 +99,7 @@ async fn connections_end_with_their_task_and_new_ones_reach_another() -> Result<
     let (mut open, slot) = connect(&at).await?;
     let task: Task = cluster.client(0).get(&format!("/v1/tasks/echo.{slot}")).await?;
     let pid = i32::try_from(task.status.pid.context("the task has no process")?)?;
-    kill_process(Pid::from_raw(pid).context("a process")?, Signal::KILL)?;
+    kill_process(Pid::from_raw(pid).context("invalid process id")?, Signal::KILL)?;
     let mut rest = Vec::new();
     drop(
         tokio::time::timeout(SOON, open.read_to_end(&mut rest))
@@ -142,27 +142,27 @@ async fn a_port_without_a_listener_is_reported() -> Result<()> {
     connect(&own).await?;
     let mut child = Swarm::at(&asked, &["forward", "echo.1", "0:7071"]).start()?;
     let mut line = String::new();
-    BufReader::new(child.stdout.as_mut().context("a pipe")?).read_line(&mut line).await?;
-    let at = line.split_whitespace().nth(1).context("an address")?;
+    BufReader::new(child.stdout.as_mut().context("no stdout")?).read_line(&mut line).await?;
+    let at = line.split_whitespace().nth(1).context("no address was printed")?;
     let mut connection = TcpStream::connect(at).await?;
-    ensure!(matches!(connection.read(&mut [0; 9]).await, Ok(0) | Err(_)), "somebody answers");
+    ensure!(matches!(connection.read(&mut [0; 9]).await, Ok(0) | Err(_)), "got an answer");
     let mut said = String::new();
-    BufReader::new(child.stderr.as_mut().context("a pipe")?).read_line(&mut said).await?;
+    BufReader::new(child.stderr.as_mut().context("no stderr")?).read_line(&mut said).await?;
     ensure!(said.contains("does not listen on port 7071"), "the command printed {said}");
     // Ports of other programs on the same machine are not reachable through the task.
     let other = TcpListener::bind("127.0.0.1:0").await?;
     let port = other.local_addr()?.port();
     let mut child = Swarm::at(&asked, &["forward", "echo.1", &format!("0:{port}")]).start()?;
     let mut line = String::new();
-    BufReader::new(child.stdout.as_mut().context("a pipe")?).read_line(&mut line).await?;
-    let at = line.split_whitespace().nth(1).context("an address")?;
+    BufReader::new(child.stdout.as_mut().context("no stdout")?).read_line(&mut line).await?;
+    let at = line.split_whitespace().nth(1).context("no address was printed")?;
     let mut connection = TcpStream::connect(at).await?;
     ensure!(
         matches!(connection.read(&mut [0; 9]).await, Ok(0) | Err(_)),
         "the port of another program was reached"
     );
     let mut said = String::new();
-    BufReader::new(child.stderr.as_mut().context("a pipe")?).read_line(&mut said).await?;
+    BufReader::new(child.stderr.as_mut().context("no stderr")?).read_line(&mut said).await?;
     let refusal = format!("does not listen on port {port}, only on 7070");
     ensure!(said.contains(&refusal), "the command printed {said}");
     fails(&Swarm::at(&asked, &["forward", "nothing", "0:1"]).run().await?, 3, "nothing")

@@ -49,9 +49,10 @@ const SERVER: &str = r#"use IO::Socket::INET; $SIG{PIPE} = "IGNORE"; my ($at, $w
 /// Number of tests that use [`SERVER`].
 const SERVERS: u32 = 3;
 
-/// A port of 127.0.0.1 for this test only. It is below the kernel's ephemeral port range.
+/// A port of 127.0.0.1 for the test with this number, which must be less than [`SERVERS`]. The port is below the
+/// kernel's ephemeral port range.
 fn own_port(test: u32) -> Result<u16> {
-    ensure!(test < SERVERS, "the number belongs to the tests of another process");
+    ensure!(test < SERVERS, "the test number is too high: increase SERVERS");
     Ok(u16::try_from(10_000 + std::process::id() % 5000 * SERVERS + test)?)
 }
 
@@ -82,7 +83,7 @@ async fn a_task_counts_as_running_once_healthy_and_is_replaced_when_unhealthy() 
     ensure!(waits.task.status.state == ObservedState::Starting, "{:?}", waits.task.status);
     fs::write(&well, "")?;
     let first = sees(&cluster, "the task runs", runs).await?.task;
-    let health = first.status.health.as_ref().context("the task has no health probe")?;
+    let health = first.status.health.as_ref().context("the task has no health status")?;
     ensure!((health.status, health.ready) == (HealthState::Healthy, true), "{health:?}");
     fs::remove_file(&well)?;
     let unhealthy = |it: &TaskEntry| it.task.status.error.starts_with("unhealthy: GET /heal");
@@ -201,7 +202,7 @@ fn hangs_when(file: &Path, seconds: &str) -> Check {
 
 /// A sleep duration that no other process on this machine uses. Each test has its own number.
 fn own_seconds(test: u32) -> String {
-    assert!(test < TESTS, "the number belongs to the tests of another process");
+    assert!(test < TESTS, "the test number is too high: increase TESTS");
     format!("{}", 4_000_000_000 - TESTS * std::process::id() - test)
 }
 
@@ -329,7 +330,7 @@ async fn a_user_sees_why_a_task_does_not_run_yet() -> Result<()> {
     let explained = said("service explain web").await?;
     ensure!(explained.contains("UNREADY TASK"), "{explained}");
     let tasks: Vec<TaskEntry> = cluster.client(0).get("/v1/tasks").await?;
-    let health = tasks[0].task.status.health.as_ref().context("the task has no health probe")?;
+    let health = tasks[0].task.status.health.as_ref().context("the task has no health status")?;
     ensure!((health.status, health.ready) == (HealthState::Starting, false), "{health:?}");
     // `exec` works before the task is healthy.
     ensure!(

@@ -51,7 +51,7 @@ async fn equal(cluster: &Cluster, newest: &str) -> Result<BTreeSet<String>> {
 /// log.
 async fn names_its_loss(cluster: &Cluster, number: usize) -> Result<()> {
     let node = &cluster.nodes()[number];
-    let lost = wait_until("the node names its lost records", LONG, async || {
+    let lost = wait_until("the node reports its lost records", LONG, async || {
         let info: Info = node.info().await.ok()?;
         info.lost
     })

@@ -1,5 +1,5 @@
-//! Hooks and sidecars with real daemons. A failed hook causes a rollback, and sidecars live as long as their task.
-//! Both rules hold even when daemons are killed.
+//! Hooks and sidecars with real daemons, which may be killed meanwhile. A failed pre hook causes a rollback, and
+//! sidecars live as long as their task.
 
 use std::fs;
 use std::path::PathBuf;
@@ -60,7 +60,8 @@ async fn a_version_whose_hook_fails_is_rolled_back_while_the_old_one_runs() -> R
     Ok(())
 }
 
-/// A hook that creates a file when it starts, and exits once a second file exists.
+/// A hook that creates a file when it starts, and exits once a second file exists. Returns the hook and both
+/// paths.
 fn gate(cluster: &Cluster) -> (Option<Hook>, PathBuf, PathBuf) {
     let [begun, go] = ["begun", "go"].map(|name| cluster.scratch().join(name));
     let script = format!(
@@ -209,7 +210,7 @@ async fn sidecars_run_without_the_daemon_and_end_with_the_task() -> Result<()> {
     let update = ["service", "update", "--sidecar-rm", "proxy", "--update-monitor", "100ms", "web"];
     swarm(&cluster, &update).await?.ok()?;
     let one = async || sidecars(&cluster, "web").ok().filter(|all| all.len() == 1).map(drop);
-    wait_until("only one is left", SOON, one).await?;
+    wait_until("only one sidecar is left", SOON, one).await?;
     cluster.client(0).delete("/v1/services/web").await?;
     removed_services_are_gone(&cluster, "web").await
 }

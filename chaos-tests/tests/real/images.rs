@@ -56,7 +56,7 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     run(1, &["image", "pull", name]).await?.ok()?;
     ensure!(
         run(1, &["image", "ls"]).await?.ok()?.contains("127.0.0.1:1/app"),
-        "the pulled image has no name"
+        "the pulled image is not listed under its name"
     );
 
     let update = run(1, &["service", "update", "--image", "app:two", "web"]).await?;
@@ -80,7 +80,7 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     }
     run(0, &["image", "prune", "--all"]).await?.ok()?;
     let left = run(0, &["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]).await?.ok()?;
-    ensure!(left.contains("app:old") && !left.contains("app:unused"), "these are left: {left}");
+    ensure!(left.contains("app:old") && !left.contains("app:unused"), "images after prune: {left}");
 
     let files = busybox(cluster.scratch(), "other", "")?;
     run(1, &["image", "import", &files.to_string_lossy(), "app:old"]).await?.ok()?;

@@ -88,10 +88,10 @@ fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
 
 /// `service ps` must name the program that occupies a port of the service. The program is killed afterwards.
 async fn a_program_keeps_its_port(dir: &Path, mut program: Child) -> Result<()> {
-    let process = program.id().context("it runs")?;
+    let process = program.id().context("the other program has exited")?;
     let wanted = format!("does not publish port 80/tcp: busybox (process {process}) is using it");
     let mut last = String::new();
-    let named = wait_until("the program is named", SOON, async || {
+    let named = wait_until("service ps names the program", SOON, async || {
         last = Swarm::at(dir, &["service", "ps", "web"]).run().await.ok()?.stderr;
         last.contains(&wanted).then_some(())
     });
@@ -171,7 +171,7 @@ impl Outside {
 impl Drop for Outside {
     fn drop(&mut self) {
         // Delete the link explicitly: the kernel removes the interfaces of a deleted namespace with a delay, and
-        // the next test reuses the name `door`.
+        // the next client of this machine reuses the name `door`.
         ip(&format!("-n {} link del door", self.0)).ok();
         ip(&format!("netns del {}", self.0)).ok();
     }

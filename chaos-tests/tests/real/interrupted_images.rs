@@ -35,7 +35,8 @@ fn archive(scratch: &Path, name: &str, size: usize, fill: u8) -> Result<Vec<u8>>
     Ok(packed.stdout)
 }
 
-/// The directories of layers that are neither complete nor removed.
+/// The leftovers of interrupted work in the image store: entries that were still being written (`tmp-`) or removed
+/// (`gone-`).
 fn unfinished(images: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for dir in ["layers", "partial"] {
@@ -129,7 +130,7 @@ async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> 
     let large = archive(&scratch, "large", LARGE, b'l')?;
     let mut pack = Command::new("gzip");
     let mut pack = pack.arg("-1").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    let mut input = pack.stdin.take().context("a pipe")?;
+    let mut input = pack.stdin.take().context("stdin is not a pipe")?;
     let packed = std::thread::scope(|scope| -> Result<_> {
         let large = &large;
         scope.spawn(move || input.write_all(large));
@@ -141,7 +142,7 @@ async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> 
     run(&["service", "create", "-d", "--restart-condition", "none", "--name", "big", &image])
         .await?;
     let mut last = String::new();
-    let told = wait_until("the full disk is named", LONG, async || {
+    let told = wait_until("service ps reports the full disk", LONG, async || {
         last = run(&["service", "ps", "--no-trunc", "big"]).await.ok()?;
         let words = ["the disk is full at", " MiB must be free", "swarm image prune"];
         words.iter().all(|word| last.contains(word)).then_some(())
@@ -166,13 +167,13 @@ async fn a_container_runs_again_after_its_program_was_damaged_on_the_disk() -> R
     let create = ["service", "create", "--name", "web", "app:1", "/bin/app"];
     run(&create).await?;
     let layers = fs::read_dir(dir.join("images/layers"))?.collect::<Result<Vec<_>, _>>()?;
-    let program = layers.first().context("a layer")?.path().join("fs/bin/app");
+    let program = layers.first().context("the image has no layer")?.path().join("fs/bin/app");
     // Flipping one bit turns `exec` into `dxec`. The update fails and is rolled back.
     fs::File::options().write(true).open(&program)?.write_all_at(b"d", 10)?;
     let update = Swarm::at(&dir, &["service", "update", "--force", "web"]).run().await?;
     fails(&update, 1, "exit code 127")?;
     let log = cluster.nodes()[0].log_file();
-    wait_until("the damaged file is named and replaced", SOON, async || {
+    wait_until("the damaged file is reported and replaced", SOON, async || {
         let log = fs::read_to_string(&log).ok()?;
         let says =
             |what: &str| log.lines().any(|line| line.contains(what) && line.contains("fs/bin/app"));

@@ -14,14 +14,14 @@ use crate::support::{SOON, fails};
 async fn interrupted(cluster: &Cluster, line: &str, why: &str) -> Result<Output> {
     let words: Vec<_> = line.split(' ').collect();
     let mut child = Swarm::at(&cluster.nodes()[0].dir, &words).start()?;
-    let mut pipe = BufReader::new(child.stderr.take().context("a pipe")?);
+    let mut pipe = BufReader::new(child.stderr.take().context("stderr is not a pipe")?);
     let mut stderr = String::new();
     let end = async {
         while !stderr.contains(why) {
             ensure!(pipe.read_line(&mut stderr).await? > 0, "the command ended: {stderr}");
         }
         let pid = i32::try_from(child.id().context("the command has ended")?)?;
-        kill_process(Pid::from_raw(pid).context("a process")?, Signal::INT)?;
+        kill_process(Pid::from_raw(pid).context("invalid process id")?, Signal::INT)?;
         pipe.read_to_string(&mut stderr).await?;
         Ok::<_, anyhow::Error>(child.wait().await?.code().unwrap_or(-1))
     };

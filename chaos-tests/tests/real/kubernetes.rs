@@ -111,7 +111,7 @@ async fn secrets_stay_in_their_containers(dir: &Path) -> Result<()> {
     let env = run(dir, "exec web.shop.1 busybox env").await?;
     ensure!(env.contains("PASS=swordfish") && !env.contains("GREETING"), "{env}");
     let files = run(dir, "exec web.shop.1 busybox find /.swarm -type f").await?;
-    ensure!(files.trim() == "/.swarm/env/PASS", "the files of the others are hidden: {files}");
+    ensure!(files.trim() == "/.swarm/env/PASS", "files of other containers are visible: {files}");
     let mut search = tokio::process::Command::new("grep");
     let found = search.args(["-rl", "-D", "skip", "swordfish"]).arg(dir).output().await?.stdout;
     ensure!(found.is_empty(), "{}", String::from_utf8_lossy(&found));
@@ -140,7 +140,7 @@ async fn pods_reach_each_other_by_the_names_and_ports_of_services() -> Result<()
 
     let plan = run(&dir, &format!("{all} --dry-run")).await?;
     ensure!(plan.contains("service web.shop created"), "{plan}");
-    ensure!(run(&dir, "service ls -q").await?.is_empty(), "a plan changes nothing");
+    ensure!(run(&dir, "service ls -q").await?.is_empty(), "the dry run created a service");
     run(&dir, &all).await?;
     write("front.yaml", FRONT)?;
     let later = run(&dir, &one("front.yaml")).await?;

@@ -1,4 +1,4 @@
-//! Daemons that start before their machine is ready, and with a long log.
+//! Daemons that start before their machine is ready, and daemons that start with a long log file.
 
 use std::fs;
 use std::process::Command;
@@ -31,7 +31,7 @@ async fn a_daemon_waits_for_its_address() -> Result<()> {
     node.wrap(["unshare", "--net", "sh", "-c", script, "sh"].map(str::to_owned).to_vec());
     node.restart()?;
     waits(node).await?;
-    let pid = node.pid().context("the daemon runs")?.to_string();
+    let pid = node.pid().context("the daemon does not run")?.to_string();
     let up = ["--net", "--target", &pid, "ip", "link", "set", "lo", "up"];
     ensure!(Command::new("nsenter").args(up).status()?.success(), "the interface stays down");
     node.serving().await
@@ -51,7 +51,7 @@ async fn a_daemon_waits_for_its_data_directory() -> Result<()> {
     waits(node).await?;
     fs::rename(&disk, &node.dir)?;
     node.serving().await?;
-    ensure!(node.info().await?.node_id == id, "another node runs");
+    ensure!(node.info().await?.node_id == id, "the node id has changed");
     Ok(())
 }
 

@@ -105,7 +105,7 @@ async fn all_leave_one_after_another_and_the_last_one_by_force() -> Result<()> {
     cluster.converged(1, "web", SOON).await?;
     leave(&mut cluster, 1, &["--force"]).await?;
     for node in cluster.nodes() {
-        ensure!(node.task_processes()?.is_empty(), "tasks of {} go on", node.dir.display());
+        ensure!(node.task_processes()?.is_empty(), "tasks of {} still run", node.dir.display());
     }
     Ok(())
 }

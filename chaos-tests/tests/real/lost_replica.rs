@@ -11,7 +11,7 @@ use swarm_node::api::types::{ClusterStatus, Info, NodeEntry, Written};
 
 use crate::support::{Run, SOON, copy_dir};
 
-/// Flips a bit in a stored record that contains `marker` bytes.
+/// Flips a bit in a stored record that contains a run of `marker` bytes. Returns the path of the damaged file.
 fn flip(dir: &Path, marker: u8) -> Result<PathBuf> {
     for entry in fs::read_dir(dir.join("store/log"))? {
         let path = entry?.path();
@@ -22,7 +22,7 @@ fn flip(dir: &Path, marker: u8) -> Result<PathBuf> {
             return Ok(path);
         }
     }
-    anyhow::bail!("no record of the marker in {}", dir.display())
+    anyhow::bail!("no record contains the marker in {}", dir.display())
 }
 
 /// Waits until a node votes again and no node is in quarantine.
@@ -58,9 +58,9 @@ async fn a_node_recovers_from_a_flipped_byte_without_restarting_tasks() -> Resul
     back(&cluster, 2).await?;
     let log = fs::read_to_string(cluster.nodes()[2].log_file())?;
     let name = file.display().to_string();
-    ensure!(log.contains(&name) && log.contains("damaged"), "the damage is not named: {log}");
+    ensure!(log.contains(&name) && log.contains("damaged"), "the damage is not logged: {log}");
     ensure!(dir.join("store/replica.damaged").is_dir(), "no copy was kept");
-    ensure!(!dir.join("quarantine.json").exists(), "the marker stayed");
+    ensure!(!dir.join("quarantine.json").exists(), "the quarantine file was not removed");
     let mut after = programs(&cluster, "web")?;
     let mut before = before;
     before.sort_unstable_by_key(|it| it.pid);

@@ -59,7 +59,7 @@ async fn worker_that_was_cut_off_ends_its_old_tasks_when_it_returns() -> Result<
     let cut = Partition::between(&all[..WORKER], &all[WORKER..])?;
     replaced(&cluster).await?;
     ensure!(on_worker(&cluster)? > 0, "a node that is cut off ended its tasks");
-    ensure!(cut.hit()? > 0, "nothing was cut");
+    ensure!(cut.hit()? > 0, "the partition dropped no packet");
     drop(cut);
     cluster.settled().await?;
     no_orphans(&cluster, 0, "web", SOON).await?;

@@ -42,7 +42,7 @@ async fn programs_of_the_host_are_in_networks(dir: &Path) -> Result<()> {
     prints(dir, "exec client busybox wget -qO- http://native/hostname", &hostname()?).await?;
     prints(dir, "exec native /bin/busybox wget -qO- http://web.3/", "web 3").await?;
     let alone = run(dir, "exec native ls /proc/self").await?;
-    ensure!(alone.contains("status"), "/proc is there again: {alone}");
+    ensure!(alone.contains("status"), "/proc is not mounted: {alone}");
     Ok(())
 }
 
@@ -99,7 +99,7 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
     // Names in `swarm.internal` are never forwarded to this machine's DNS servers.
     let stranger = ["exec", "stranger", "busybox", "wget", "-qO-", "http://web.swarm.internal/"];
     let outside = Swarm::at(&dir, &stranger).run().await?;
-    ensure!(outside.stderr.contains("bad address"), "another network has the name: {outside:?}");
+    ensure!(outside.stderr.contains("bad address"), "another network resolves the name: {outside:?}");
     fails(&Swarm::at(&dir, &["network", "rm", "shop"]).run().await?, 4, "in use by service")?;
 
     programs_of_the_host_are_in_networks(&dir).await?;

@@ -24,7 +24,7 @@ async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
         line.replace("/mnt/usb", &usb.to_string_lossy())
     };
     let backup = commands(&page, "Back up and restore")?;
-    let [create, restore] = &backup[..] else { anyhow::bail!("other commands: {backup:?}") };
+    let [create, restore] = &backup[..] else { anyhow::bail!("unexpected commands: {backup:?}") };
     run(&dirs[0], &here(create)).await?;
 
     // Restore the default of a new cluster.
@@ -34,7 +34,7 @@ async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
     }
 
     let reboot = commands(&page, "Reboot a machine")?;
-    let [drain, activate] = &reboot[..] else { anyhow::bail!("other commands: {reboot:?}") };
+    let [drain, activate] = &reboot[..] else { anyhow::bail!("unexpected commands: {reboot:?}") };
     run(&dirs[1], drain.trim_end_matches(" && systemctl reboot")).await?;
     run(&dirs[0], &activate.replace("NODE", &ids[1].to_string())).await?;
 
@@ -45,7 +45,7 @@ async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
 
     let replace = commands(&page, "Replace a machine")?;
     let [drain, leave, remove, rotate] = &replace[..] else {
-        anyhow::bail!("other commands: {replace:?}")
+        anyhow::bail!("unexpected commands: {replace:?}")
     };
     run(&dirs[0], &drain.replace("NODE", &ids[2].to_string())).await?;
     run(&dirs[2], leave).await?;

@@ -41,7 +41,7 @@ async fn leader_in_a_minority_is_replaced_and_refuses_writes() -> Result<()> {
     ensure!(watch.elapsed() <= FAILS_WITHIN, "the refusal took {:?}", watch.elapsed());
     let stale = client.send(Method::GET, "/v1/services", Vec::new()).await?;
     ensure!(stale.is_stale(), "a minority's answer does not say that it is stale");
-    ensure!(cut.hit()? > 0, "nothing was cut");
+    ensure!(cut.hit()? > 0, "the partition dropped no packet");
     drop(cut);
 
     run.goes_on(20).await?;
@@ -74,7 +74,7 @@ async fn without_any_connection_no_write_succeeds_and_the_cluster_recovers() -> 
         }
         ensure!(watch.elapsed() <= FAILS_WITHIN, "the refusal took {:?}", watch.elapsed());
     }
-    ensure!(cut.hit()? > 0, "nothing was cut");
+    ensure!(cut.hit()? > 0, "the partition dropped no packet");
     drop(cut);
     run.goes_on(20).await?;
     run.verify(&cluster, &[]).await

@@ -15,7 +15,7 @@ async fn plan(cluster: &Cluster, number: usize, line: &str) -> Result<(Forecast,
     let output = swarm(cluster, number, &format!("plan {line} --format json")).await?;
     let said = output.ok()?;
     let apply: serde_json::Value = serde_json::from_str(&said)?;
-    let apply = apply["Apply"].as_str().context("no command")?;
+    let apply = apply["Apply"].as_str().context("the plan has no command to apply it")?;
     let words = apply.split(' ').skip(1).map(str::to_owned).collect();
     Ok((serde_json::from_str(&said)?, words))
 }
@@ -67,7 +67,7 @@ async fn a_command_does_what_its_plan_has_shown() -> Result<()> {
             last = places(&cluster, "web").await.ok()?;
             (last == expect).then_some(())
         });
-        same.await.with_context(|| format!("{line}: {expect:?}, not {last:?}"))?;
+        same.await.with_context(|| format!("{line}: expected {expect:?}, got {last:?}"))?;
         cluster.converged(0, "web", LONG).await?;
     }
     Ok(())

@@ -25,7 +25,7 @@ async fn a_node_without_an_image_for_its_platform_gets_no_task() -> Result<()> {
     other.serving().await?;
     let dir = cluster.nodes()[0].dir.clone();
     let run = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();
-    wait_until("the cluster knows the machine", SOON, async || {
+    wait_until("the cluster knows the node's architecture", SOON, async || {
         let nodes: Vec<NodeEntry> = cluster.client(0).get("/v1/nodes").await.ok()?;
         nodes.iter().any(|it| it.node.description.arch == "i686").then_some(())
     })

@@ -17,7 +17,8 @@ const SERVER: &str = r#"use IO::Socket::INET; my $l = IO::Socket::INET->new(Loca
     LocalPort => $ENV{PORT}, Listen => 9, ReuseAddr => 1) or die $!;
     while (my $c = $l->accept) { syswrite $c, "$ARGV[0] $ENV{SWARM_PORT_80}"; close $c }"#;
 
-/// Binds a free port at or above `first`. These ports are below the ephemeral range, which other tests use.
+/// Binds a free port at or above `first`. These ports are below the ephemeral range, so they do not conflict with
+/// other tests.
 async fn take_port(first: u16) -> Result<TcpListener> {
     let own = u16::try_from(std::process::id() % 2000)?;
     for port in (first + own..).take(100) {
@@ -95,19 +96,19 @@ async fn a_port_that_another_program_has_is_named_and_used_when_it_is_free() -> 
         .map(drop)
 }
 
-/// The addresses of a service's tasks, as `NAME PORT`.
+/// The published port of each task of a service, by task name.
 async fn endpoints(dir: &Path, service: &str) -> Result<BTreeMap<String, u16>> {
     let format = "{{.Name}} {{.Port}}";
     let list = Swarm::at(dir, &["service", "endpoints", service, "--format", format]);
     let told = list.run().await?.ok()?;
     let pair = |line: &str| {
-        let (name, port) = line.split_once(' ').context("two words")?;
+        let (name, port) = line.split_once(' ').context("expected a name and a port")?;
         Ok((name.to_owned(), port.parse()?))
     };
     told.lines().map(pair).collect()
 }
 
-/// The process of `web.1`.
+/// The process id of `web.1`.
 async fn first_process(dir: &Path) -> Result<i32> {
     let words = ["service", "ps", "web", "--filter", "name=web.1", "--format", "{{.PID}}"];
     let pids = Swarm::at(dir, &words).run().await?.ok()?;

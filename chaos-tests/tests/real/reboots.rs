@@ -16,7 +16,8 @@ const STARTS_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
 /// Long enough for the leader to check the tasks several times.
 const LOOKED_AT: std::time::Duration = std::time::Duration::from_secs(8);
 
-/// Runs the daemon in its own mount namespace, where the kernel appears to have the boot id `id`.
+/// A wrapper command that runs the daemon in its own mount namespace, where the boot id is the content of the file
+/// `id`.
 pub(crate) fn booted(id: &str) -> Vec<String> {
     let mount = format!("mount --bind {id} /proc/sys/kernel/random/boot_id && exec \"$@\"");
     ["unshare", "--mount", "sh", "-c", &mount, "sh"].map(str::to_owned).to_vec()
@@ -48,7 +49,7 @@ async fn a_machine_that_boots_alone_starts_its_tasks_and_keeps_them() -> Result<
     cluster.node(3).wrap(booted(&id.display().to_string()));
     let watch = Stopwatch::start();
     cluster.node(3).restart()?;
-    wait_until("the worker runs what it ran", STARTS_WITHIN, async || {
+    wait_until("the worker runs its previous tasks", STARTS_WITHIN, async || {
         (pids(&cluster).ok()?.len() == before.len()).then_some(())
     })
     .await?;
@@ -77,7 +78,8 @@ async fn a_machine_that_boots_alone_starts_its_tasks_and_keeps_them() -> Result<
     Ok(())
 }
 
-/// Runs the daemon as if systemd were running. The fake `systemctl` prints the content of the file `state`.
+/// A wrapper command that runs the daemon as if systemd were running. `tools` is the directory with the fake
+/// `systemctl`.
 fn under_systemd(tools: &str) -> Vec<String> {
     let place = "mount -t tmpfs tmpfs /run && mkdir -p /run/systemd/system";
     let script = format!("{place} && PATH={tools}:$PATH && export PATH && exec \"$@\"");
@@ -121,7 +123,7 @@ async fn tasks_survive_a_restart_of_the_daemon_and_stop_gracefully_at_a_reboot()
 
     fs::write(&state, "stopping\n")?;
     cluster.node(0).stop().await?;
-    ensure!(programs(&cluster, "db")?.is_empty(), "the task runs on");
+    ensure!(programs(&cluster, "db")?.is_empty(), "the task survived the shutdown");
     ensure!(fs::read_to_string(&saved)? == "saved\n", "the program was not stopped gracefully");
 
     cluster.node(0).restart()?;

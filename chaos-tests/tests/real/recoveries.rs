@@ -106,7 +106,7 @@ async fn two_independent_recoveries_stay_separate_and_report_each_other() -> Res
         ensure!(said.contains("Rival:") && said.contains("leave --force"), "status said {said}");
         let mut client = cluster.client(survivor);
         let nodes: Vec<NodeEntry> = client.get("/v1/nodes").await?;
-        ensure!(nodes.len() == 1, "{} nodes are members of one of two clusters", nodes.len());
+        ensure!(nodes.len() == 1, "the survivor's cluster has {} members", nodes.len());
         let mixed = client.get::<serde_json::Value>(&format!("/v1/configs/{theirs}")).await;
         ensure!(mixed.is_err(), "the clusters were merged");
     }
@@ -155,7 +155,7 @@ async fn impossible_and_repeated_recoveries_are_refused_with_the_reason() -> Res
     let (first, second) = tokio::join!(first.run(), second.run());
     ensure!(first?.code == 0 || second?.code == 0, "no recovery succeeded");
     let info = cluster.nodes()[0].info().await?;
-    ensure!(info.epoch == 2, "epoch {} after two at once", info.epoch);
+    ensure!(info.epoch == 2, "epoch {} after two concurrent recoveries", info.epoch);
     fails(&yes().run().await?, 4, "has a quorum")
 }
 
@@ -250,7 +250,7 @@ async fn damaged_backups_wrong_passphrases_and_full_directories_restore_nothing(
     let neither = Swarm::at(&dir, &[&create[..], &[&text("neither")]].concat()).run().await?;
     ensure!(neither.code == 2 && !path("neither").exists(), "{neither:?}");
     let over = Swarm::at(&dir, &[&create[..], &["--plain", &plain]].concat()).run().await?;
-    ensure!(over.code != 0, "a backup was written over another one");
+    ensure!(over.code != 0, "an existing backup was overwritten");
 
     let new = cluster.add_place()?.dir.clone();
     let restore = |options: &[&str]| Swarm::at(&new, &[&["backup", "restore"], options].concat());

@@ -103,7 +103,7 @@ async fn a_restored_backup_replaces_the_cluster_and_fences_its_managers() -> Res
     let bytes = fs::read(&file)?;
     let altered = cluster.scratch().join("altered.swarmbak");
     let mut wrong = bytes.clone();
-    *wrong.last_mut().context("bytes")? ^= 1;
+    *wrong.last_mut().context("the backup is empty")? ^= 1;
     fs::write(&altered, wrong)?;
     let altered = altered.display().to_string();
     let refused = Swarm::at(&new, &[&unlocked[..], &[&altered]].concat()).run().await?;
@@ -112,7 +112,7 @@ async fn a_restored_backup_replaces_the_cluster_and_fences_its_managers() -> Res
     let here = ["--foreground", "--listen-addr", &addr, "--advertise-addr", &addr, &file];
     cluster.node(2).spawn(&[&unlocked[..], &here[..]].concat())?;
     cluster.node(2).serving().await?;
-    wait_until("no advice about the former managers", SOON, async || {
+    wait_until("the log warns about the former managers", SOON, async || {
         let said = fs::read_to_string(cluster.nodes()[2].log_file()).ok()?;
         said.contains("Their tasks may still run beside the replacements here").then_some(())
     })

@@ -12,12 +12,13 @@ use swarm_node::api::types::Info;
 
 use crate::support::{LONG, SOON};
 
-/// The path of a file from the first version.
+/// The path of a file from release 0.1.0.
 pub(crate) fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released/0.1.0").join(name)
 }
 
-/// The first part of `want` that is missing from `have`. Later versions may have more fields.
+/// Describes the first part of `want` that is missing or different in `have`. Extra fields in `have` are ignored,
+/// since later versions may add fields.
 fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
     match (want, have) {
         (Value::Object(want), Value::Object(have)) => want.iter().find_map(|(key, want)| {
@@ -33,7 +34,8 @@ fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
     }
 }
 
-/// Runs one of the commands in `expect.json` on a node, and returns the output as a list of lines.
+/// Runs one of the commands in `expect.json` on a node. Returns a list with the JSON value of each output line, or
+/// a string for `join-token`.
 async fn answer(dir: &Path, command: &str, want: &Value) -> Result<Value> {
     let mut words: Vec<&str> = command.split(' ').collect();
     if words[0] == "join-token" {
@@ -74,7 +76,7 @@ async fn check(dir: &Path, expect: &[&Map<String, Value>]) -> Result<()> {
     Ok(())
 }
 
-/// Starts the nodes of an archive with their previous addresses, and compares their content.
+/// Starts the nodes of an archive with their previous addresses, and compares their content with `expect.json`.
 async fn opens_whole(archive: &str, addresses: &[&str]) -> Result<()> {
     let mut cluster = Cluster::empty()?;
     let into = cluster.scratch().to_owned();

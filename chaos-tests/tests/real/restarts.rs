@@ -33,7 +33,7 @@ async fn all_daemons_killed_and_restarted_lose_no_write_and_no_task() -> Result<
     }
     run.goes_on(20).await?;
     run.verify(&cluster, &["web"]).await?;
-    assert_eq!(sorted(programs(&cluster, "web")?), before, "the same processes");
+    assert_eq!(sorted(programs(&cluster, "web")?), before, "processes were replaced");
     Ok(())
 }
 
@@ -60,7 +60,7 @@ async fn daemons_restarted_one_by_one_under_writing_clients_keep_their_tasks() -
         cluster.settled().await?;
     }
     run.verify(&cluster, &["web"]).await?;
-    assert_eq!(task_ids(&cluster).await?, before, "no task was replaced");
+    assert_eq!(task_ids(&cluster).await?, before, "a task was replaced");
     Ok(())
 }
 
@@ -88,7 +88,7 @@ async fn a_daemon_that_restarts_slowly_keeps_its_tasks() -> Result<()> {
         cluster.node(number).serving().await?;
         cluster.settled().await?;
     }
-    assert_eq!(task_ids(&cluster).await?, before, "no task was replaced");
+    assert_eq!(task_ids(&cluster).await?, before, "a task was replaced");
     Ok(())
 }
 

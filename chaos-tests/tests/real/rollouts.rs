@@ -46,7 +46,7 @@ async fn cluster() -> Result<Vec<Machine>> {
     Ok(nodes)
 }
 
-/// The program that the daemon of a node runs.
+/// Whether the daemon of a node runs the binary `program`.
 async fn runs(node: &Machine, program: &Path) -> Result<bool> {
     is_same_file(format!("/proc/{}/exe", node.info().await?.daemon_pid), program)
 }
@@ -86,7 +86,7 @@ async fn all_nodes_are_upgraded_one_after_the_other() -> Result<()> {
     let columns = ["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"];
     let leader = nodes[1].run(&swarm()?, &columns).await?.ok()?;
     let leader =
-        leader.lines().find_map(|line| line.strip_suffix(" Leader")).context("a leader")?;
+        leader.lines().find_map(|line| line.strip_suffix(" Leader")).context("no leader")?;
     let said = upgrade(&nodes[1], &next).await?.ok()?;
     let order: Vec<&str> = said.lines().filter_map(|line| line.split(' ').next()).collect();
     ensure!(order.len() == 4 && order[0] == "n3" && order[3] == leader, "{leader} leads: {said}");

@@ -134,7 +134,7 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     tokio::select! {
         biased;
         _accepted = stranger.accept() => bail!("a declared port leads to another program"),
-        asked = ask(foreign, 1) => ensure!(asked.is_err(), "somebody answers: {asked:?}"),
+        asked = ask(foreign, 1) => ensure!(asked.is_err(), "got an answer: {asked:?}"),
     }
     let published = SocketAddr::new(cluster.node(0).addr.ip(), 7070);
     both_answer(published).await?;

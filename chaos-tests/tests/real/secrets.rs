@@ -23,7 +23,7 @@ async fn swarm(cluster: &Cluster, command: &str, input: &str) -> Result<Output> 
     Swarm::at(&cluster.nodes()[0].dir, &words).run_with(input.as_bytes()).await
 }
 
-/// The content of the file, as the task's program sees it.
+/// The content of a secret's file, as the program of `web` sees it.
 fn seen(cluster: &Cluster, file: &str) -> Result<String> {
     let all = programs(cluster, "web")?;
     let program = all.first().context("no program runs")?;

@@ -14,7 +14,7 @@ use crate::support::{LONG, fails, skip};
 
 const PASSWORD: &str = "a-password-of-the-test";
 
-/// Starts a registry on a free port, and returns its address.
+/// Starts a registry on a free port, and returns its process and its address.
 async fn serve(cluster: &Cluster, options: &[&str]) -> Result<(Child, String)> {
     let file = cluster.scratch().join("password");
     fs::write(&file, format!("{PASSWORD}\r\n"))?;
@@ -28,7 +28,7 @@ async fn serve(cluster: &Cluster, options: &[&str]) -> Result<(Child, String)> {
     ];
     let mut child = Swarm::at(&cluster.nodes()[0].dir, &[&words, options].concat()).start()?;
     let mut lines = BufReader::new(child.stdout.as_mut().context("no stdout")?).lines();
-    let line = timeout(LONG, lines.next_line()).await??.context("it has ended")?;
+    let line = timeout(LONG, lines.next_line()).await??.context("the registry has exited")?;
     Ok((child, line.trim_start_matches("listening on ").to_owned()))
 }
 

@@ -37,7 +37,7 @@ configs: {page: {file: page.html}}
 secrets: {key: {file: key.txt}}
 ";
 
-/// What is left of the stack after the second deployment.
+/// An override file for the last deployment, which removes the service `client`.
 const REST: &str = "
 services:
   web:
@@ -77,7 +77,7 @@ async fn a_stack_is_deployed_changed_pruned_and_removed() -> Result<()> {
     }
     prints(&dir, "exec shop_client busybox grep node /etc/hosts", "169.254.1.2 node").await?;
     prints(&dir, "exec shop_web busybox cat /data/key", "swordfish").await?;
-    ensure!(folder.join("files").is_dir(), "the node creates missing directories");
+    ensure!(folder.join("files").is_dir(), "the node did not create the missing directory");
     let again = run(&dir, &deploy).await?;
     ensure!(!again.contains("created") && !again.contains("updated"), "{again}");
 

@@ -126,7 +126,7 @@ pub(crate) fn refused<T: std::fmt::Debug>(
     }
 }
 
-/// Requires a command to fail with this exit code and `word` in its output.
+/// Requires a command to fail with this exit code and `word` on stderr.
 pub(crate) fn fails(output: &Output, code: i32, word: &str) -> Result<()> {
     ensure!(output.code == code, "exit code {}, not {code}: {}", output.code, output.stderr);
     ensure!(output.stderr.contains(word), "\"{}\" does not say \"{word}\"", output.stderr);
@@ -138,7 +138,7 @@ pub(crate) async fn alive<T: DeserializeOwned>(client: &mut Client, target: &str
     Ok(client.get(target).await?)
 }
 
-/// Copies all files below `from` except sockets and PID files.
+/// Copies all directories and regular files below `from`. Sockets and symbolic links are skipped.
 pub(crate) fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {

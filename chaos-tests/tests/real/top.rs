@@ -55,7 +55,7 @@ async fn the_processes_of_all_tasks_are_shown_with_their_resource_use() -> Resul
         None => entry.node_id == worker && entry.processes.len() == 2,
         Some(why) => entry.node_id != worker && why.contains("only managers"),
     };
-    ensure!(all.len() == 3 && all.iter().all(told), "a worker is told {all:?}");
+    ensure!(all.len() == 3 && all.iter().all(told), "the worker answers {all:?}");
     // The output names the node that does not answer, and still shows the other nodes.
     let all: Vec<TopEntry> = cluster.client(0).get("/v1/top").await?;
     let other = cluster.nodes()[0].info().await?.node_id;

@@ -19,7 +19,7 @@ async fn a_program_gets_exactly_the_typed_and_saved_text() -> Result<()> {
     let dir = cluster.nodes()[0].dir.clone();
     let scratch = tempfile::tempdir()?;
     let file = scratch.path().join("env");
-    let env = file.to_str().context("a plain path")?;
+    let env = file.to_str().context("the path is not UTF-8")?;
     let run = async |arguments: &[&str]| Swarm::at(&dir, arguments).run().await;
     let create = |name: &'static str, rule: &'static str| {
         let line = ["service", "create", "--name", name, "--monitor", "0s", "--env-file", env];
@@ -34,7 +34,7 @@ async fn a_program_gets_exactly_the_typed_and_saved_text() -> Result<()> {
     run(&create("web", "node.labels.ssd==''")).await?.ok()?;
     // The service has a single task, so the service name is enough to select the task.
     let told = run(&["exec", "web", "sh", "-c", r#"echo "$A,$C,$F""#]).await?.ok()?;
-    ensure!(told == "1,3,{{.Names}}\n", "the program was told {told:?}");
+    ensure!(told == "1,3,{{.Names}}\n", "the program's variables are {told:?}");
 
     fs::write(&file, b"A=1\nB=gr\xf6\xdfe\n")?;
     fails(&run(&create("other", "node.role==manager")).await?, 2, "env, line 2: the byte 0xf6")?;
@@ -49,7 +49,7 @@ async fn a_time_without_an_offset_is_in_the_zone_of_the_user() -> Result<()> {
     let dir = cluster.nodes()[0].dir.clone();
     create(&cluster, &spec::service("web", 1, &["/bin/sh", "-c", "echo hello; sleep 600"])?)
         .await?;
-    // Shows the output since five minutes ago in Tokyo. In UTC, that time of day is nine hours ahead.
+    // `--since` is Tokyo's local time five minutes ago. Read as UTC, that time is almost nine hours in the future.
     let script = r#"TZ=$2 "$0" --data-dir "$1" service logs --raw web \
         --since "$(TZ=JST-9 date -d '5 minutes ago' +%Y-%m-%dT%H:%M:%S)""#;
     let logs = async |zone: &str| -> Result<Vec<u8>> {

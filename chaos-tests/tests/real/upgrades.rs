@@ -69,13 +69,13 @@ impl Machine {
     pub(crate) async fn run(&self, program: &Path, arguments: &[&str]) -> Result<Output> {
         // The time limit is long, because a command may upgrade all nodes of a cluster one by one.
         let output = timeout(3 * LONG, self.command(program, arguments).output()).await;
-        let output = output.with_context(|| format!("{arguments:?} has no end"))??;
+        let output = output.with_context(|| format!("{arguments:?} timed out"))??;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
         Ok(Output { code: output.status.code().unwrap_or(-1), stdout, stderr })
     }
 
-    /// A new program: either a script or another copy of the same program.
+    /// Creates a new program, and returns its path. The program is `script`, or else a copy of the `swarm` binary.
     fn download(&self, script: Option<&str>) -> Result<String> {
         let path = self.home.path().join("download");
         match script {
@@ -97,7 +97,7 @@ impl Machine {
         Some(serde_json::from_slice::<Value>(&record).ok()?["step"].clone())
     }
 
-    /// The process of the only task.
+    /// The process id of the only task.
     pub(crate) async fn task(&self) -> Result<i32> {
         wait_until("the task runs", SOON, async || {
             let all = processes::of_node(&self.data_dir).ok()?;
@@ -124,7 +124,7 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     let after = machine.info().await?;
     ensure!(after.daemon_pid != before.daemon_pid, "the daemon is the old one");
     let runs = fs::read_link(format!("/proc/{}/exe", after.daemon_pid))?;
-    ensure!(runs == machine.program, "{} runs", runs.display());
+    ensure!(runs == machine.program, "the daemon runs {}", runs.display());
     ensure!(machine.task().await? == task, "the task was replaced");
     ensure!(machine.home.path().join("swarm.old").exists(), "the old program is gone");
 
@@ -135,7 +135,7 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     // Compare inodes, not paths. The supervisor runs from a mount of the program file, so its path does not
     // identify the file.
     let supervisor = fs::metadata(format!("/proc/{}/exe", program.parent))?;
-    ensure!(supervisor.ino() == fs::metadata(&machine.program)?.ino(), "it has an old supervisor");
+    ensure!(supervisor.ino() == fs::metadata(&machine.program)?.ino(), "the supervisor is the old program");
 
     // The power fails while the node rejoins. The next start of the daemon completes the upgrade.
     processes::kill_all(&machine.data_dir)?;

@@ -148,7 +148,7 @@ async fn a_killed_daemon_leaves_no_part_of_an_import() -> Result<()> {
     };
     let (import, _input) = begin().await?;
     let pid = i32::try_from(import.id().context("the import has ended")?)?;
-    kill_process(Pid::from_raw(pid).context("a process")?, Signal::INT)?;
+    kill_process(Pid::from_raw(pid).context("invalid process id")?, Signal::INT)?;
     let ended = import.wait_with_output().await?;
     ensure!(ended.status.code() == Some(130), "{ended:?}");
     ensure!(

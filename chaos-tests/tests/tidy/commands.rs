@@ -42,7 +42,7 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
     found
 }
 
-/// Whether a line calls `swarm`, `docker` or `kubectl`. The name of a downloaded binary, such as
+/// Whether a line calls one of the [`PROGRAMS`] with an argument. The name of a downloaded binary, such as
 /// `./swarm-0.5.0-arm64`, also counts.
 fn has_command(line: &str) -> bool {
     let code = line.split(" # ").next().unwrap_or(line);

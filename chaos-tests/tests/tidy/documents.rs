@@ -110,7 +110,7 @@ fn files_that_documents_name_exist() {
 
 #[test]
 fn every_document_is_in_the_index() {
-    let index = std::fs::read_to_string(root().join("docs/README.md")).expect("the index");
+    let index = std::fs::read_to_string(root().join("docs/README.md")).expect("the index exists");
     let missing: Vec<_> = files(&[".md"])
         .into_iter()
         .filter_map(|file| file.path.strip_prefix("docs/").map(str::to_owned))
@@ -131,7 +131,7 @@ fn messages_on_the_troubleshooting_page_exist() {
             messages.push_str(rest);
         }
     }
-    let page = std::fs::read_to_string(root().join("docs/troubleshooting.md")).expect("the page");
+    let page = std::fs::read_to_string(root().join("docs/troubleshooting.md")).expect("the page exists");
     let shown = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let parts = shown.flat_map(|message| message.split(['…', '(', ')'])).map(str::trim);
     let unknown: Vec<_> =
@@ -149,5 +149,5 @@ fn no_document_has_paths_of_one_machine() {
             }
         }
     }
-    expect_none("paths of one machine", &findings);
+    expect_none("paths that exist only on one machine", &findings);
 }

@@ -23,7 +23,7 @@ fn members() -> Vec<Text> {
     all
 }
 
-/// The `name = value` pairs, each with its table.
+/// The `name = value` lines of a manifest, as (table, name, value).
 fn entries(file: &Text) -> Vec<(String, String, String)> {
     let mut table = String::new();
     let mut found = Vec::new();
@@ -98,7 +98,7 @@ fn every_member_uses_the_lints_and_settings_of_the_workspace() {
 
 #[test]
 fn every_crate_is_a_member() {
-    let workspace = std::fs::read_to_string(root().join("Cargo.toml")).expect("the root manifest");
+    let workspace = std::fs::read_to_string(root().join("Cargo.toml")).expect("the root manifest exists");
     let missing: Vec<_> = members()
         .iter()
         .map(|file| file.path.trim_end_matches("/Cargo.toml").to_owned())
@@ -109,7 +109,7 @@ fn every_crate_is_a_member() {
 
 #[test]
 fn every_dependency_between_crates_is_explained() {
-    let text = std::fs::read_to_string(root().join(PAGE)).expect("the page");
+    let text = std::fs::read_to_string(root().join(PAGE)).expect("the page exists");
     let told: BTreeSet<String> = text
         .lines()
         .filter_map(|line| line.strip_prefix("- `")?.split_once("`: "))
@@ -125,8 +125,8 @@ fn every_dependency_between_crates_is_explained() {
 #[test]
 fn every_dependency_has_its_reason() {
     let manifest = files(&["Cargo.toml"]).into_iter().find(|file| file.path == "Cargo.toml");
-    let manifest = manifest.expect("the root manifest");
-    let text = std::fs::read_to_string(root().join(PAGE)).expect("the page");
+    let manifest = manifest.expect("the root manifest exists");
+    let text = std::fs::read_to_string(root().join(PAGE)).expect("the page exists");
     let missing: Vec<_> = entries(&manifest)
         .into_iter()
         .filter(|(table, name, _)| table == "workspace.dependencies" && !name.starts_with("swarm-"))

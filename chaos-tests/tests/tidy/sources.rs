@@ -22,8 +22,8 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),
     (&["axum::"], &["node/src/api/", "node/tests/"]),
     (&["libc::"], &["node/runtime/src/", "node/network/src/"]),
-    // The fuzzer replaces the system's randomness, and the driver of the decoders counts memory. Other test
-    // programs may not use unsafe code.
+    // The fuzzer replaces the system's randomness, and the decoder tests have an allocator that measures memory
+    // use. Other test programs may not use unsafe code.
     (
         &["unsafe {", "unsafe fn", "unsafe impl"],
         &[
@@ -103,7 +103,7 @@ fn files_stay_readable() {
     for file in files(&[".rs"]) {
         let lines = file.production_lines().count();
         if lines > LINES_MAX && !file.is_test() {
-            findings.push(format!("{}: {lines} lines are over {LINES_MAX}: split it", file.path));
+            findings.push(format!("{}: {lines} lines, more than {LINES_MAX}: split it", file.path));
         }
         for (number, line) in file.production_lines() {
             let columns = line.chars().count();
@@ -112,7 +112,7 @@ fn files_stay_readable() {
             }
         }
     }
-    expect_none("files over their bounds", &findings);
+    expect_none("files that are too long or too wide", &findings);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn each_technology_is_used_only_by_its_owner() {
             }
         }
     }
-    expect_none("uses outside of their owner, see ARCHITECTURE.md", &findings);
+    expect_none("technologies used outside of their owner, see ARCHITECTURE.md", &findings);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The files of this repository, without build output and hidden directories. Each test reads the files once.
+//! The files of this repository, without build output and without hidden directories other than `.ci`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub(crate) struct Text {
 /// The root of the repository.
 pub(crate) fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.parent().expect("the crate lies in the workspace").to_owned()
+    here.parent().expect("the crate is in the workspace").to_owned()
 }
 
 /// All text files whose names end with one of `endings`.
@@ -37,8 +37,8 @@ fn walk(root: &Path, dir: &Path, endings: &[&str], found: &mut Vec<Text>) {
                 walk(root, &path, endings, found);
             }
         } else if endings.iter().any(|ending| name.ends_with(ending)) {
-            let content = fs::read_to_string(&path).expect("a text file");
-            let path = path.strip_prefix(root).expect("below the root");
+            let content = fs::read_to_string(&path).expect("the file is UTF-8 text");
+            let path = path.strip_prefix(root).expect("the file is below the root");
             found.push(Text { path: path.to_string_lossy().replace('\\', "/"), content });
         }
     }

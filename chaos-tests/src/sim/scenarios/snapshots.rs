@@ -34,7 +34,7 @@ pub(super) fn cut_short(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.start_clients(5);
         let (mut kills, mut amid) = (0, 0);
         while kills < KILLS || amid == 0 {
-            ensure!(kills < KILLS_MAX, "none of {kills} kills hit the writing of a snapshot");
+            ensure!(kills < KILLS_MAX, "none of {kills} kills interrupted a snapshot write");
             let numbers = run.cluster.numbers();
             let number = *run.chance.pick(&numbers).context("there is no machine")?;
             // The disk fails after a random number of changes. Then the process is killed.
@@ -61,7 +61,7 @@ pub(super) fn cut_short(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 async fn in_a_snapshot(run: &Run, number: u32) -> anyhow::Result<()> {
     let (disk, limit) = (run.cluster.disk(number)?, Duration::from_secs(120));
     wait_until(&run.cluster, "a snapshot", limit, || {
-        if disk.is_cut() { Ok(()) } else { Err("no snapshot was begun".to_owned()) }
+        if disk.is_cut() { Ok(()) } else { Err("the disk has not failed yet".to_owned()) }
     })
     .await
 }

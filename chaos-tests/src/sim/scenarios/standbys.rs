@@ -51,7 +51,7 @@ pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         until_settled(run, 30).await?;
         ensure!(
             voters(run)? == ids(run, &[1, 2, 3])?,
-            "managers vote that joined after the first three"
+            "the voters are not the first three managers"
         );
         run.start_clients(2);
         let dead = [one_is_replaced(run, &zones).await?, one_is_replaced(run, &zones).await?];
@@ -99,7 +99,7 @@ async fn one_moves(run: &mut Run, zones: &mut Zones) -> anyhow::Result<()> {
     goes_on(run, 3, 5, "with a voter in each zone").await
 }
 
-/// Sets the zone of a machine.
+/// Sets the zone label of a machine's node, and records the zone in `zones`.
 async fn settle_in(
     run: &mut Run,
     number: u32,
@@ -124,6 +124,7 @@ fn voters(run: &Run) -> anyhow::Result<BTreeSet<NodeId>> {
 }
 
 /// Kills a voter that has a standby manager in the same zone, and waits until the standby has replaced the voter.
+/// Returns the number of the killed machine.
 async fn one_is_replaced(run: &mut Run, zones: &Zones) -> anyhow::Result<u32> {
     let before = voters(run)?;
     let (mut voting, mut standing_by) = (Vec::new(), Vec::new());

@@ -57,7 +57,7 @@ pub(super) fn sources_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             goes_on(run, 8, 10, &format!("without n{number}")).await?;
             run.cluster.boot(number).await?;
             until_settled(run, 30).await?;
-            ensure!(apart(run)? == tailing, "the group changed without need");
+            ensure!(apart(run)? == tailing, "the restart changed the group");
         }
         run.settle().await
     }

@@ -56,7 +56,7 @@ pub(super) async fn change_leaders(run: &mut Run) -> anyhow::Result<()> {
         let Some(old) = leader(&run.cluster) else { continue };
         if run.chance.percent(50) {
             let node = run.cluster.node(old)?;
-            // The result is ignored, since the leader is checked at the end of the scenario.
+            // A failed transfer is harmless: the scenario checks for a leader at its end.
             drop(node.core().consensus.transfer_leadership(|_| true).await);
         } else {
             let kind = if run.chance.percent(50) { Kill::Process } else { Kill::Power };
@@ -102,7 +102,8 @@ pub(super) fn leading_view(run: &Run) -> anyhow::Result<std::sync::Arc<View>> {
     Ok(run.cluster.node(number)?.view())
 }
 
-/// Starts the first version of a service. A broken version would exit soon after its start.
+/// Creates the service with the program `first`, and waits until its tasks run. Also makes the program [`BROKEN`]
+/// exit soon after its start on every machine.
 async fn first_runs(run: &mut Run) -> anyhow::Result<ServiceId> {
     for machine in run.cluster.world.machines().values() {
         let after = Duration::from_millis(300);
@@ -187,7 +188,7 @@ pub(super) fn drained_while_paused(run: &mut Run) -> BoxFuture<'_, anyhow::Resul
             let all = running(run);
             match all.iter().filter(|it| works(it)).count() {
                 6 if all.len() == 6 => Ok(()),
-                other => Err(format!("{other} of {} tasks are good", all.len())),
+                other => Err(format!("{other} of {} tasks run `first` on other nodes", all.len())),
             }
         })
         .await?;
@@ -242,7 +243,7 @@ pub(super) fn survive_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         let tried: Vec<_> = view.tasks_of(id).filter(|task| program(task) == BROKEN).collect();
         let slots: BTreeSet<_> = tried.iter().map(|task| task.slot).collect();
         let most = usize::try_from(PARALLELISM)?;
-        ensure!(slots.len() <= most, "{slots:?} tried the broken version: {tried:#?}");
+        ensure!(slots.len() <= most, "slots {slots:?} ran the broken version: {tried:#?}");
         let history = view.histories.get(&id).context("the service has no history")?;
         let back = |cause: &Cause| matches!(cause, Cause::RolledBack { .. });
         let turns = history.records().iter().filter(|record| back(&record.cause)).count();

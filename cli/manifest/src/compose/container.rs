@@ -58,7 +58,7 @@ pub(super) fn container(
     spec
 }
 
-/// Refuses namespaces that would be shared with other containers or the node.
+/// Refuses unsupported values of `ipc`, `cgroup`, `userns_mode` and `runtime`.
 fn namespaces(service: &Section<'_>, notes: &mut Notes) {
     for (key, allowed, reason) in [
         ("ipc", &["private", "shareable", "none"][..], "a container has its own IPC namespace"),
@@ -118,7 +118,7 @@ fn ulimits(item: &Item) -> Result<BTreeMap<String, Ulimit>, Fault> {
         let (soft, hard) = (soft.or(hard), hard.or(soft));
         let value = match (soft, hard) {
             (Some(soft), Some(hard)) => Ulimit { soft: limit(soft)?, hard: limit(hard)? },
-            _ => return Err(field.item.fault("both soft and hard are required")),
+            _ => return Err(field.item.fault("soft and hard are missing: give at least one")),
         };
         Ok((field.name.clone(), value))
     };

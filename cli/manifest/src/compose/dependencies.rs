@@ -136,7 +136,7 @@ fn needs<'a>(item: &'a Item, notes: &mut Notes) -> Result<Vec<Need<'a>>, Fault> 
     Ok(all)
 }
 
-/// A linked service, and the alias that the linking service uses for it.
+/// A linked service, the alias that the linking service uses for it, and the position of the link.
 type Link<'a> = (&'a str, Option<Name>, &'a Place);
 
 /// Reads `links`: `SERVICE` or `SERVICE:NAME`.

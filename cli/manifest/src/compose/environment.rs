@@ -37,7 +37,8 @@ impl Scope<'_> {
         all.into_iter().filter_map(expand).collect()
     }
 
-    /// The variables of an item of `env_file`.
+    /// The variables of an item of `env_file`. Its values may refer to the service's `own` variables and to those
+    /// of earlier items (`before`).
     fn variables_of(
         &self,
         item: &Item,

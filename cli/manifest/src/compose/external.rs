@@ -39,8 +39,7 @@ pub(super) fn used(file: &Item, objects: &Objects, services: &[ServiceSpec]) -> 
             found.extend(external(file, Kind::Volume, key, volume));
         }
     }
-    // Unlike volumes, configs and secrets are not filtered here, because `objects` contains only the configs and
-    // secrets that are used.
+    // Configs and secrets need no filter, because `objects` contains only those that are used.
     found
         .extend(objects.configs.iter().flat_map(|(key, it)| external(file, Kind::Config, key, it)));
     found

@@ -122,7 +122,7 @@ impl Item {
     /// # Errors
     /// When the value is not a scalar.
     pub(super) fn text(&self) -> Result<&str, Fault> {
-        self.scalar().ok_or_else(|| self.unfit("a text"))
+        self.scalar().ok_or_else(|| self.unfit("a string"))
     }
 
     /// A scalar as `true` or `false`.

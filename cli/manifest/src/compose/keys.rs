@@ -440,7 +440,7 @@ mod tests {
     #[test]
     fn the_page_lists_the_keys_that_differ() {
         let (made, mark) = (page(), format!("{MARK}{HOW} -->\n"));
-        let page = fs::read_to_string(PAGE).expect("the page");
+        let page = fs::read_to_string(PAGE).expect("the page exists");
         let (before, list) = page.split_once(&mark).expect("the page has the mark");
         if env::var_os("SWARM_WRITE_DOCS").is_some() {
             fs::write(PAGE, format!("{before}{mark}{made}")).expect("the page can be written");

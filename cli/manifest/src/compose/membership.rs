@@ -37,7 +37,7 @@ pub(super) fn joined(
         Some("none") => return Joined::Own(container::Network::None),
         Some(other) => {
             let reason = format!(
-                "network_mode: {other} is not supported: services share networks, which `networks` lists"
+                "network_mode: {other} is not supported: use `networks` to put services in the same network"
             );
             notes.refuse(service.fault(service.place_of("network_mode"), &reason));
         }
@@ -118,7 +118,7 @@ fn own_address(
     })
 }
 
-/// The network that a service names.
+/// Looks up the declared network `name`.
 fn network_named<'a>(
     name: &str,
     objects: &'a Objects,
@@ -135,7 +135,7 @@ fn network_named<'a>(
 /// A network's name in the file, the position of that name, and the service's settings for that network.
 type Member<'a> = (String, &'a Place, Option<&'a Item>);
 
-/// The networks of a list or an object.
+/// Reads the `networks` key of a service, which is a list of names or an object.
 fn members<'a>(item: &'a Item) -> Result<Vec<Member<'a>>, Fault> {
     if let Value::List(items) = &item.value {
         let each = |item: &'a Item| item.text().map(|text| (text.to_owned(), &item.place, None));

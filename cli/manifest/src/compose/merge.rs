@@ -16,7 +16,7 @@ enum Rule {
     Pairs,
     /// The value is an object or a list of names, and is merged by name.
     Names,
-    /// The value is a list or a single item, and is appended.
+    /// The value is a list, a single item or an object. It is converted to a list and appended.
     Items,
     /// The value is an object, or a scalar as a short form. The scalar stands for an object that has only the
     /// given key.

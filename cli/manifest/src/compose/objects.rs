@@ -242,7 +242,7 @@ impl Scope<'_> {
                 value.ok_or_else(|| format!("the variable {name} is not set"))
             }),
             _ => {
-                let reason = "it needs one of file, content, environment and external";
+                let reason = "it needs exactly one of file, content, environment and external";
                 notes.refuse(section.fault(section.place(), reason));
                 None
             }
@@ -269,7 +269,7 @@ impl Scope<'_> {
     }
 }
 
-/// The objects of a list, by name.
+/// The objects that are declared under the top-level `key`, with their names. Extension keys (`x-`) are skipped.
 fn list<'a>(file: &Section<'a>, key: &str, notes: &mut Notes) -> Vec<(&'a str, &'a Item)> {
     let fields = file.read(key, notes, |item, _| item.fields()).unwrap_or_default();
     let own = fields.iter().filter(|field| !field.name.starts_with("x-"));

@@ -86,8 +86,8 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
     let is_bound = port.bound().is_some();
     if !all.contains(address) && !is_bound {
         let reason = format!(
-            "the port is not published, because {address} is not an IPv4 address: `swarm forward` \
-             reaches it from one machine"
+            "the port is not published, because {address} is not an IPv4 address: use `swarm forward` \
+             to reach the port from the local machine"
         );
         notes.warn(&item.place, reason);
         return Ok(Vec::new());

@@ -42,7 +42,8 @@ impl<'a> Section<'a> {
         section
     }
 
-    /// Reports a key whose effect is not the same as in Docker.
+    /// Reports a key that is unknown, is refused or has no effect. A known key with an empty, `false` or `0` value
+    /// is not reported.
     fn check(&self, field: &Field, keys: &[Key], notes: &mut Notes) {
         let Field { name, place, item } = field;
         if name.starts_with(FOR_PEOPLE) {
@@ -88,7 +89,7 @@ impl<'a> Section<'a> {
         self.place
     }
 
-    /// The position of a key, or of the object if it lacks the key.
+    /// The position of a key's value, or of the object if the key is missing or null.
     pub(super) fn place_of(&self, key: &str) -> &'a Place {
         self.item(key).map_or(self.place, |item| &item.place)
     }
@@ -184,7 +185,7 @@ impl<'a> Section<'a> {
         self.read(key, notes, pairs).unwrap_or_default()
     }
 
-    /// Labels.
+    /// Like [`Self::pairs`], but a name without a value gets an empty string.
     pub(super) fn labels(&self, key: &str, notes: &mut Notes) -> BTreeMap<String, String> {
         let pairs = self.pairs(key, notes).into_iter();
         pairs.map(|(name, value)| (name, value.unwrap_or_default())).collect()

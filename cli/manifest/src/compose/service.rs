@@ -49,7 +49,8 @@ const ORIGINS: [(&str, &str); 20] = [
 ];
 
 impl Scope<'_> {
-    /// The spec of a service. If the service is invalid, records the error and returns `None`.
+    /// The spec of a service. Mistakes are recorded in `notes`. The result is then `None`, or a spec without the
+    /// invalid values.
     pub(super) fn service(
         &self,
         field: &Field,

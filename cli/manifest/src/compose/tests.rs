@@ -35,7 +35,8 @@ fn memory(files: &[(&str, &str)]) -> Memory {
     Memory { files: files.collect(), variables }
 }
 
-/// Calls `read` with the files whose names begin with `c`.
+/// Calls `read` with a request for those files in `/shop` whose names begin with `c`. The other files are only
+/// available through the host.
 fn with<T>(
     files: &[(&str, &str)],
     profiles: &[&str],
@@ -297,7 +298,7 @@ fn builds_have_complete_paths_and_their_secrets() {
     );
     assert_eq!(two.secrets["id"].as_ref().unwrap().as_slice(), b"k");
     assert!(two.secrets["lost"].as_ref().unwrap_err().contains("line 5: secret lost: declare it"));
-    assert!(stack.secrets.is_empty(), "the cluster does not get the secrets of builds");
+    assert!(stack.secrets.is_empty(), "a secret of a build would be stored in the cluster");
 }
 
 #[test]
@@ -315,7 +316,7 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
         ("networks: [none]", "the network none is not declared"),
         ("secrets: [none]", "none is not declared: add it to secrets"),
         ("depends_on: [db]", "depends_on: the service db is not declared"),
-        ("command: [a, {b: c}]", "command: an object with fields is not a text"),
+        ("command: [a, {b: c}]", "command: an object with fields is not a string"),
         ("restart: sometimes", "restart: sometimes is not one of"),
         ("ports: ['80:http']", "\"http\" is not a port"),
         ("image: ${TAGS:?say which}", "occurs twice"),
