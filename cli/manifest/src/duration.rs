@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         Ok(_) | Err(ParseDurationError::TooLong) => Err(format!("\"{text}\" is too long")),
         Err(ParseDurationError::Unit) => Err(format!("\"{text}\" is not a duration: {HINT}")),
         Err(ParseDurationError::Number) => {
-            Err(format!("\"{text}\" is not a duration, or too long: {HINT}"))
+            Err(format!("\"{text}\" is not a duration or is too long: {HINT}"))
         }
     }
 }

@@ -70,7 +70,7 @@ fn compose(bytes: &[u8]) -> bool {
     let folder = Path::new("/a");
     let request = Request { stack: &stack, files: &files, folder, profiles: &profiles };
     let Ok(specs) = translate(&request, &Single(text)) else { return false };
-    let (whole, _) = merged(&request, &Single(text), true).expect("its specs were made from it");
+    let (whole, _) = merged(&request, &Single(text), true).expect("a file that translates can also be merged");
     let again = translate(&request, &Single(&whole)).map(|specs| specs.services);
     assert_eq!(again, Ok(specs.services), "{text:?} is written as {whole:?}");
     true

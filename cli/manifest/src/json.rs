@@ -33,7 +33,7 @@ impl<'a> Walk<'a> {
         taken
     }
 
-    /// The next byte that is not white space.
+    /// Skips white space and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
         let spaces = self.rest.len() - self.rest.trim_start().len();
         self.line += self.take(spaces).matches('\n').count();

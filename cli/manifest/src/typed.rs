@@ -261,7 +261,8 @@ fn find(known: &'static [&'static str], name: &str) -> Option<&'static str> {
     known.iter().copied().find(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// The error for an unknown name. It suggests the name that was probably meant, or lists all known names.
+/// The error for an unknown name. It suggests the name that was probably meant, or else lists the known names if
+/// there are at most `NAMES_MAX`.
 fn unknown(what: &str, name: &str, known: &[&str]) -> Error {
     let hint = match similar::meant(name, known) {
         Some(meant) => format!("; did you mean {meant}?"),
@@ -342,7 +343,7 @@ impl<'de> MapAccess<'de> for Fields<'_> {
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         let field = self.at.checked_sub(1).and_then(|at| self.fields.get(at));
-        let field = field.ok_or_else(|| Error::custom("serde reads a value after its name"))?;
+        let field = field.ok_or_else(|| Error::custom("a value was requested before its key"))?;
         seed.deserialize(Reader(&field.node))
             .map_err(|error| error.within(field.name.clone(), Some(field.line)))
     }

@@ -85,7 +85,7 @@ fn read_strictly(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     }
 }
 
-/// The text with more spaces at the start of a line.
+/// The text with `COLUMNS` spaces inserted at the start of line number `line`.
 fn indented(text: &str, line: usize) -> String {
     let start = text.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
     let (before, after) = text.split_at(start);
@@ -269,9 +269,9 @@ mod tests {
             };
             assert_eq!(plain(loose), plain(strict), "{loose}");
         }
-        let last = parse("a:\n  b: [\n  ]\n  f: g\n  f: h").expect_err("twice");
+        let last = parse("a:\n  b: [\n  ]\n  f: g\n  f: h").expect_err("f occurs twice");
         assert_eq!(last.line, 5, "{last:?}");
-        let copied = parse("a:\n  b:\u{a0}c\n  d: e").expect_err("is no space");
+        let copied = parse("a:\n  b:\u{a0}c\n  d: e").expect_err("has a no-break space");
         assert!(copied.line == 2 && copied.reason.contains("a no-break space"), "{copied:?}");
         assert!(parse("a: [\n").is_err() && parse("a:\n  b: c\n d: e").is_err());
     }

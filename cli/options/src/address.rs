@@ -46,7 +46,7 @@ fn split(text: &str) -> Result<(&str, Option<u16>), String> {
         port.parse::<u16>()
             .ok()
             .filter(|port| *port != 0)
-            .ok_or_else(|| format!("\"{port}\" in \"{text}\" is not a port: 1 to 65535"))
+            .ok_or_else(|| format!("\"{port}\" in \"{text}\" is not a port: use 1 to 65535"))
     });
     Ok((host, port.transpose()?))
 }

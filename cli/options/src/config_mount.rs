@@ -27,7 +27,7 @@ pub fn parse(text: &str) -> Result<ConfigMount, String> {
     read("config", text)
 }
 
-/// Reads the value of an option for objects of this kind.
+/// Parses the value of `--config` or `--secret`. `kind` names the kind of object in error messages.
 ///
 /// # Errors
 /// The message says which part is wrong.

@@ -46,11 +46,11 @@ pub fn filter(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Parses `KEY=VALUE` or `KEY`. A bare `KEY` takes its value from `own`. The result is `None` if `own` has no such
-/// variable.
+/// Parses `KEY=VALUE` or `KEY`. A bare `KEY` takes its value from `own`, the caller's environment. The result is
+/// `None` if `own` has no such variable.
 ///
 /// # Errors
-/// When there is no key.
+/// When the name is missing, or contains a space or an invisible character.
 pub fn env(
     text: &str,
     own: impl Fn(&str) -> Option<String>,

@@ -66,8 +66,8 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             "type" => parts.kind = Some(value.to_ascii_lowercase()),
             "source" | "src" if value.contains("{{") && !value.starts_with('/') => {
                 return Err(format!(
-                    "{key}={value}: the name of a volume cannot be a template; for a directory for \
-                     each task, add volume-subpath={{{{.Task.Slot}}}}"
+                    "{key}={value}: the name of a volume cannot be a template; to give each task its \
+                     own directory, add volume-subpath={{{{.Task.Slot}}}}"
                 ));
             }
             "source" | "src" => parts.source = Some(value.to_owned()),
@@ -88,7 +88,7 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             }
             "volume-opt" => {
                 return Err(format!(
-                    "volume-opt={value}: the driver local has no options; to use a network file \
+                    "volume-opt={value}: the local driver has no options; to use a network file \
                      system, mount it on the nodes and add type=bind"
                 ));
             }
@@ -193,7 +193,7 @@ fn flag(key: &str, value: &str) -> Result<bool, String> {
     match value {
         "" | "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => Err(format!("{key}={value}: it is true or false")),
+        _ => Err(format!("{key}={value}: the value must be true or false")),
     }
 }
 

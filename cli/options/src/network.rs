@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Result<Joined, String> {
     }
 }
 
-/// Reads a network of the cluster.
+/// Reads a reference to a network of the cluster: `NAME` or `name=NAME,alias=NAME,ip=ADDRESS`.
 ///
 /// # Errors
 /// The same as for [`parse`].

@@ -37,7 +37,7 @@ pub fn port(text: &str) -> Result<Port, String> {
     Ok(Port { protocol, target, published: published.unwrap_or(ANY), mode })
 }
 
-/// Parses `PORT` or `PORT/PROTOCOL` of a node.
+/// Parses a port on a node: `PORT` or `PORT/PROTOCOL`.
 ///
 /// # Errors
 /// The message says what is invalid.

@@ -72,7 +72,7 @@ pub(super) struct Reply {
 /// Why there is no response.
 #[derive(Debug)]
 pub(super) enum SendError {
-    /// The connection could not be made, so nothing was done.
+    /// The connection could not be made, so the request was not sent.
     Connect(io::Error),
     /// The connection was lost. The request may have been carried out.
     Lost(String),

@@ -299,7 +299,7 @@ fn too_slow(endpoint: &Endpoint) -> Failure {
     Failure::new(Exit::Unreachable, message)
 }
 
-/// Warns if requested events are no longer kept.
+/// Warns if the node no longer has some of the requested events.
 fn warn_of_lost_events(headers: &HeaderMap) {
     let kept = headers.get("swarm-events-from").and_then(|value| value.to_str().ok());
     if let Some(kept) = kept {

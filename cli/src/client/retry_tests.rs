@@ -13,7 +13,7 @@ const STOPPING: &str =
     "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";
 const CONFLICT: &str = r#"{"Message":"changed","Code":"name_taken"}"#;
 
-/// Reads one request and returns its head.
+/// Reads one request with a JSON body, and returns the whole request in lower case.
 async fn head(stream: &mut UnixStream) -> String {
     let mut bytes = Vec::new();
     let mut part = [0; 1024];
@@ -25,7 +25,7 @@ async fn head(stream: &mut UnixStream) -> String {
 }
 
 fn key(head: &str) -> &str {
-    head.lines().find(|line| line.starts_with("idempotency-key")).expect("there is a key")
+    head.lines().find(|line| line.starts_with("idempotency-key")).expect("has an idempotency key")
 }
 
 fn client(dir: &Path) -> (Client, UnixListener) {
@@ -42,7 +42,7 @@ async fn a_change_is_retried_with_the_same_key_after_a_lost_connection() {
         let (mut first, _) = listener.accept().await.expect("a client");
         let asked = head(&mut first).await;
         drop(first);
-        let (mut second, _) = listener.accept().await.expect("the client again");
+        let (mut second, _) = listener.accept().await.expect("the client reconnects");
         let again = head(&mut second).await;
         second.write_all(OK.as_bytes()).await.expect("the client reads");
         (asked, again)
@@ -75,12 +75,12 @@ async fn a_refused_change_is_not_retried() {
 async fn a_missing_node_is_reported_at_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let client = Client::new(Endpoint::of_data_dir(dir.path()));
-    let failure = client.get::<Value>("/v1/info", &[]).await.expect_err("nobody is there");
+    let failure = client.get::<Value>("/v1/info", &[]).await.expect_err("there is no socket");
     assert_eq!(failure.exit, Exit::Unreachable);
     assert!(failure.message.contains("swarm init"), "{failure}");
     let (_, listener) = self::client(dir.path());
     drop(listener);
-    let failure = client.get::<Value>("/v1/info", &[]).await.expect_err("nobody listens");
+    let failure = client.get::<Value>("/v1/info", &[]).await.expect_err("nothing listens");
     assert!(failure.message.contains("swarm start --data-dir"), "{failure}");
 }
 
@@ -91,14 +91,14 @@ async fn a_request_is_not_retried_if_the_node_ends_before_it_answers() {
     let server = async {
         let (mut stream, _) = listener.accept().await.expect("a client");
         head(&mut stream).await;
-        std::fs::remove_file(client.endpoint().socket()).expect("it was bound");
+        std::fs::remove_file(client.endpoint().socket()).expect("the socket exists");
         drop((stream, listener));
     };
     let (began, body) = (Instant::now(), json!({}));
     let deadline = Duration::from_secs(900);
     let asking = client.post_within::<_, Value>("/v1/leave", &[], &body, deadline);
     let (answer, ()) = tokio::join!(asking, server);
-    let failure = answer.expect_err("nobody is left");
+    let failure = answer.expect_err("the daemon has exited");
     assert_eq!(failure.exit, Exit::Unreachable);
     assert!(failure.message.contains("ended before it answered"), "{failure}");
     assert!(began.elapsed() < Duration::from_secs(10), "after {:?}", began.elapsed());
@@ -112,13 +112,13 @@ async fn a_change_that_a_stopping_daemon_did_not_answer_is_retried_after_its_res
     let server = async {
         let (mut first, _) = listener.accept().await.expect("a client");
         let asked = head(&mut first).await;
-        std::fs::remove_file(&socket).expect("it was bound");
+        std::fs::remove_file(&socket).expect("the socket exists");
         first.write_all(STOPPING.as_bytes()).await.expect("the client reads");
         drop((first, listener));
         // Long enough for a retry that finds no listener.
         sleep(RETRY_PAUSE * 3).await;
         let listener = UnixListener::bind(&socket).expect("the name is free");
-        let (mut second, _) = listener.accept().await.expect("the client again");
+        let (mut second, _) = listener.accept().await.expect("the client reconnects");
         let again = head(&mut second).await;
         second.write_all(OK.as_bytes()).await.expect("the client reads");
         (asked, again)

@@ -47,7 +47,7 @@ impl Client {
             return Err(refusal::failure(reply.status, &reply.body));
         }
         if answer.headers().get(header::UPGRADE).is_none_or(|name| name != PROTOCOL) {
-            return Err(Failure::failed("the node's answer is not understood: another protocol"));
+            return Err(Failure::failed("the node's answer is not understood: wrong protocol"));
         }
         let upgraded = hyper::upgrade::on(answer)
             .await

@@ -106,7 +106,7 @@ mod tests {
         let gone = b"{\"Message\":\"events are no longer kept\",\"Code\":\"gone\"}\n";
         let error = read::<swarm_node::api::types::EventEntry>(gone).expect_err("is an error body");
         assert!(Failure::from(error).message.contains("no longer kept"));
-        let error = read::<Vec<u32>>(b"nonsense").expect_err("is nothing");
+        let error = read::<Vec<u32>>(b"nonsense").expect_err("is not JSON");
         assert_eq!(Failure::from(error).exit, Exit::Failed);
     }
 }

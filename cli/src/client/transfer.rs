@@ -66,7 +66,8 @@ impl Source {
         }
     }
 
-    /// The content as a stream. `sent` is called with the number of bytes so far; `failure` receives a read error.
+    /// The content as a stream. `sent` is called with the number of bytes read so far. A read error is stored in
+    /// `failure`.
     fn frames(
         self,
         sent: impl Fn(u64) + Send + 'static,

@@ -47,7 +47,7 @@ impl Ca {
             let status: CaStatus = client.get("/v1/ca", &[]).await?;
             line(status.certificate.trim_end())?;
             if !status.outdated.is_empty() {
-                note(&format!("Certificates of an earlier CA: {}", names(&status.outdated)));
+                note(&format!("Nodes with certificates from an earlier CA: {}", names(&status.outdated)));
             }
             return Ok(());
         }
@@ -64,7 +64,7 @@ impl Ca {
                 line(&format!("Done: {end}.\n{TOKENS}"))
             }
             Err(Late { span, state, .. }) => {
-                let message = format!("the CA is not replaced after {span}: {state}; {REST}");
+                let message = format!("the CA is not yet replaced after {span}: {state}; {REST}");
                 Err(Failure::new(Exit::TimedOut, message))
             }
         }
@@ -106,9 +106,9 @@ mod tests {
     async fn a_rotation_waits_for_the_end_that_the_node_reports() {
         let done = progress("done", "ca_replaced", "the CA was replaced", &[]);
         assert_eq!(node(Some(done)).run("ca --rotate").await, Ok(()));
-        let late = node(None).run("ca --rotate --timeout 1s").await.expect_err("it goes on");
+        let late = node(None).run("ca --rotate --timeout 1s").await.expect_err("times out");
         assert_eq!(late.exit, Exit::TimedOut);
-        let want = format!("the CA is not replaced after 1s: {WAITING}; the replacement continues");
+        let want = format!("the CA is not yet replaced after 1s: {WAITING}; the replacement continues");
         assert!(late.message.starts_with(&want), "{late}");
         assert_eq!(node(None).run("ca --rotate --detach").await, Ok(()));
     }

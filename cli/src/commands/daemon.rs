@@ -66,7 +66,7 @@ impl Daemon {
             return backend::stop_for_now(data_dir).await;
         }
         if self.new_session {
-            // Fails if the process is already a session leader, which is fine.
+            // Fails if the process already leads a process group or a session, which is fine.
             let _led = rustix::process::setsid();
         }
         upgrade::resume(data_dir);

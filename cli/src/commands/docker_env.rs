@@ -21,7 +21,7 @@ impl DockerEnv {
     /// Prints the commands for a shell.
     ///
     /// # Errors
-    /// When the data directory is unknown.
+    /// When the node's socket cannot be determined, or stdout is closed.
     pub(crate) fn run(self, global: &Global) -> Result<(), Failure> {
         let socket = global.endpoint()?.socket().with_file_name(SOCKET_NAME);
         let path = socket.display().to_string().replace('\'', r"'\''");

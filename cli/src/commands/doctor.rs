@@ -79,7 +79,7 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
     Ok(Inputs { data_dir, listen, is_running, now: now(), peers, impersonated, rival })
 }
 
-/// The clocks of the other nodes. The list is empty if the daemon is an older version.
+/// The clocks of the other nodes. The list is empty if the request fails, as it does with an older daemon.
 async fn clocks(client: &Client) -> Vec<PeerClock> {
     client.get("/v1/clocks", &[]).await.unwrap_or_default()
 }

@@ -110,7 +110,7 @@ impl Events {
     }
 }
 
-/// Whether `text` is a revision or a cursor. A number that is too long for a revision is treated as a timestamp.
+/// Whether `text` is a revision or a cursor. A number with nine or more digits is treated as Unix seconds instead.
 fn is_place(text: &str) -> bool {
     let (revision, number) = text.split_once('.').unwrap_or((text, "0"));
     revision.len() < 9 && revision.parse::<u64>().is_ok() && number.parse::<u64>().is_ok()

@@ -42,7 +42,7 @@ pub(crate) struct Exec {
     /// Run as this user instead of the task's
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
-    /// Working directory on the node instead of the task's
+    /// Use this working directory instead of the task's; an absolute path
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
     /// Set an environment variable; KEY alone copies the value from your shell; may be repeated
@@ -69,7 +69,7 @@ impl Exec {
             return Err(Failure::usage(format!("-t with -i: stdin is not a terminal; {hint}")));
         }
         let session = only_task::open_session(client, &self.task, "exec", &self.spec()?).await?;
-        let failed = |error: io::Error| Failure::failed(format!("the terminal: {error}"));
+        let failed = |error: io::Error| Failure::failed(format!("cannot set up the terminal: {error}"));
         let mut quit = ExitSignals::new().map_err(failed)?;
         // The terminal is restored before any message is printed.
         let raw = match self.tty && self.interactive {
@@ -88,7 +88,7 @@ impl Exec {
     }
 
     fn spec(&self) -> Result<ExecSpec, Failure> {
-        // The type of the user's terminal.
+        // With a terminal, `TERM` is copied from the user's environment.
         let term = self.tty.then_some("TERM");
         let given = term.into_iter().chain(self.env.iter().map(String::as_str));
         let mut env = Vec::new();
@@ -197,9 +197,9 @@ mod tests {
         let line = Line::try_parse_from(["exec", "-c", "proxy", "web.1", "sh", "-c", "id"]);
         let spec = line.expect("is valid").exec.spec().expect("is valid");
         assert_eq!((spec.container.as_deref(), spec.command.len()), (Some("proxy"), 3));
-        assert!(Line::try_parse_from(["exec", "web.1"]).is_err(), "nothing to run");
+        assert!(Line::try_parse_from(["exec", "web.1"]).is_err(), "a missing command was accepted");
         let nameless =
-            Line::try_parse_from(["exec", "-e", "=1", "web.1", "ls"]).expect("is a line");
+            Line::try_parse_from(["exec", "-e", "=1", "web.1", "ls"]).expect("is valid");
         let refused = nameless.exec.spec().expect_err("a value without a name");
         assert_eq!(refused.exit, Exit::Usage);
     }

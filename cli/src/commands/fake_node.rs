@@ -67,7 +67,7 @@ impl FakeNode {
         super::dispatch(&cli.global, cli.command).await
     }
 
-    /// The changes requested since the last call.
+    /// The requests other than GET since the last call.
     pub(super) fn changes(&self) -> Vec<String> {
         let asked = std::mem::take(&mut *self.asked.lock().unwrap_or_else(PoisonError::into_inner));
         asked.into_iter().filter(|request| !request.starts_with("GET ")).collect()
@@ -96,17 +96,17 @@ async fn read(stream: &mut UnixStream) -> String {
             }
         }
         let count = stream.read(&mut part).await.expect("the client writes");
-        assert!(count > 0, "the client is gone");
+        assert!(count > 0, "the client closed the connection in the middle of a request");
         bytes.extend_from_slice(&part[..count]);
     }
 }
 
-/// The answering node, which is a worker.
+/// The JSON entry of the node that answers the requests. It is a worker.
 pub(super) fn node() -> Value {
     let node = sample::node(NodeId::from_raw(1), Role::Worker);
     let mut node = serde_json::to_value(node).expect("is json");
     let own = json!({"ManagerStatus": null, "Voter": false, "Self": true});
-    let own = own.as_object().expect("as it is written").clone();
+    let own = own.as_object().expect("is an object").clone();
     node.as_object_mut().expect("a node has fields").extend(own);
     node
 }
@@ -127,7 +127,7 @@ pub(super) fn service(kind: &str, phase: &str, reason: &str) -> Value {
     })
 }
 
-/// The task of `web` in this slot, with the newest version.
+/// The task of `web` in this slot. It uses the service's current template.
 pub(super) fn task(slot: u32, state: &str) -> Value {
     let at = "2026-01-01T00:00:00Z";
     json!({

@@ -84,7 +84,8 @@ impl Forward {
         match accept(&listener, client, &path, self.ports.remote).await {}
     }
 
-    /// The API path of the service or task with this name. The service or task must be running.
+    /// The API path for forwarding to the service or task that the user named. Fails if the task is not running,
+    /// or the service has no running task.
     async fn find(&self, client: &Client) -> Result<String, Failure> {
         let name = encode(&self.reference);
         let filters = serde_json::json!({ "service": [self.reference] }).to_string();

@@ -110,7 +110,7 @@ fn read_token(path: &Path) -> Result<JoinToken, Failure> {
 /// node.
 fn member_left(failure: Failure, prepared: &Prepared) -> Failure {
     let hint = format!(
-        "{failure}; the cluster lists it as a member: remove it there with `swarm node rm --force \
+        "{failure}; the cluster already lists this node: on a manager, run `swarm node rm --force \
          {}`, then join again",
         prepared.node_id
     );
@@ -121,7 +121,7 @@ fn text(prepared: &Prepared) -> String {
     format!("This node joined the cluster as a {}: {}", prepared.role, prepared.node_id)
 }
 
-/// The addresses of all managers.
+/// Resolves the managers' host names to addresses. Fails only if none of them can be resolved.
 fn resolve(managers: &[(String, u16)]) -> Result<Vec<SocketAddr>, Failure> {
     let mut found = Vec::new();
     let mut failed = Vec::new();
@@ -152,7 +152,7 @@ mod tests {
             assert!(read_token(&path).expect("a token").opens(&[2; 16]));
         }
         std::fs::write(&path, "SWMTKN-1-").expect("written");
-        let error = read_token(&path).expect_err("no token").to_string();
+        let error = read_token(&path).expect_err("the token is incomplete").to_string();
         assert!(
             error.contains(&path.display().to_string()) && error.contains("cut off"),
             "{error}"

@@ -65,7 +65,7 @@ impl JoinToken {
     }
 }
 
-/// The command for joining with this token.
+/// The instructions for joining with this token, including the command line.
 pub(crate) fn text(answer: &TokenAnswer) -> String {
     let addresses = if answer.addresses.is_empty() {
         "HOST:PORT".to_owned()

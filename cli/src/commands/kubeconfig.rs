@@ -48,7 +48,7 @@ impl Kubeconfig {
         let mut server = access.listen;
         if server.ip().is_unspecified() {
             output::note(
-                "on other machines, replace 127.0.0.1 in `server` by an address of this node",
+                "on other machines, replace 127.0.0.1 in `server` with an address of this node",
             );
             server.set_ip(Ipv4Addr::LOCALHOST.into());
         }

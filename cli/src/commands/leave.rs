@@ -16,10 +16,10 @@ use crate::interrupt;
 use crate::output::line;
 use crate::output::progress::Progress;
 
-/// Time for the cluster to remove the node. The cluster's own deadlines are far shorter.
+/// Time limit for the cluster to remove the node. The cluster's own deadlines are far shorter.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(5 * 60);
-/// Time for the daemon to exit after the node has left. Tasks that could not move still get their grace periods to
-/// stop.
+/// Time limit for the daemon to exit after the node has left. It is long because tasks that could not move still
+/// get their grace periods to stop.
 const END_DEADLINE: Duration = Duration::from_secs(5 * 60);
 /// The message that is printed after Ctrl-C. It tells the user which work continues in the background.
 const REST: &str = "the node continues to leave; if it cannot, it stays a member: see `swarm info`";
@@ -127,7 +127,7 @@ async fn has_ended(pid: u32, serves_again: impl Fn() -> bool) -> bool {
     true
 }
 
-/// Whether the data directory of a node is empty or missing.
+/// Whether the data directory of a node is empty, apart from `lost+found`, or missing.
 fn is_empty(data_dir: &Path) -> bool {
     std::fs::read_dir(data_dir).map_or_else(
         |error| error.kind() == std::io::ErrorKind::NotFound,
@@ -167,7 +167,7 @@ mod tests {
             format!("12 ({name}) {state} 1 12 12 0 -1 4 0 0 0 0 0 0 0 0 20 0 {threads} 0 88 0 0")
         };
         assert!(is_zombie(&stat("swarm", "Z", 1)));
-        assert!(!is_zombie(&stat("swarm", "Z", 3)), "threads still hold its files");
+        assert!(!is_zombie(&stat("swarm", "Z", 3)), "a process with live threads counts as a zombie");
         assert!(!is_zombie(&stat("a) Z b", "S", 1)));
         assert!(is_alive(std::process::id()));
     }

@@ -67,7 +67,7 @@ mod tests {
             .expect("is text");
         assert!(text.contains("swarm\\-service\\-create"), "{text}");
         assert!(text.contains("replicas\\-max\\-per\\-node"), "{text}");
-        let failure = page(Cli::command(), &["serve".to_owned()]).expect_err("is none");
+        let failure = page(Cli::command(), &["serve".to_owned()]).expect_err("is not a command");
         assert_eq!(failure.exit, crate::exit::Exit::Usage);
         let home = tempfile::tempdir().expect("is made");
         let man = Man { words: Vec::new(), out_dir: Some(home.path().to_owned()) };

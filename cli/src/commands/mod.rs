@@ -54,7 +54,7 @@ use crate::exit::Failure;
 use crate::hosting::arguments;
 use crate::log;
 
-/// Number of threads of a daemon. Disk I/O runs on separate threads.
+/// Number of async worker threads of a daemon. Disk I/O runs on separate threads.
 const DAEMON_THREADS: usize = 2;
 /// Stack size of the daemon's threads.
 const DAEMON_STACK: usize = 1 << 20;

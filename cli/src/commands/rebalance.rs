@@ -89,7 +89,7 @@ fn verdict(made: &Rebalanced, dry: bool) -> String {
         _ if dry => format!("without --dry-run, {all} would be moved"),
         0 => format!("moving {all}: see `swarm service ps`"),
         _ => format!(
-            "moving {} of {all}: the others changed at the same moment and stay",
+            "moving {} of {all}: the others changed meanwhile and are not moved",
             made.applied
         ),
     }

@@ -126,8 +126,8 @@ async fn answers(client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// Starts the stopped node, because only a running node can tell whether other managers are reachable. Returns a
-/// report on the content of the data directory.
+/// Starts the stopped node, because only a running node can tell whether other managers are reachable. Returns the
+/// report that was made from the data directory before the start.
 async fn wake(data_dir: &Path) -> Result<RecoveryReport, Failure> {
     // If it is already clear that the recovery will be refused, the daemon stays stopped.
     let held = backend::examine(data_dir)?;
@@ -177,7 +177,8 @@ pub(crate) async fn start(data_dir: &Path) -> Result<Client, Failure> {
     launch::wait_until_serving(&mut daemon, data_dir).await
 }
 
-/// Waits until the survivor leads the next epoch.
+/// Waits until the survivor leads the next epoch. `before` is the node's information from before the recovery, and
+/// is used to detect a restart without a recovery.
 pub(crate) async fn leads(
     client: &Client,
     report: &RecoveryReport,

@@ -27,7 +27,7 @@ impl<'a> Variables<'a> {
         (self.environment)(name).or_else(|| self.files.get(name).cloned())
     }
 
-    /// Adds variables. Variables that are already set keep their values.
+    /// Adds variables from a `.env` file. Variables that were added earlier keep their values.
     pub(super) fn add(&mut self, more: impl IntoIterator<Item = (String, String)>) {
         for (name, value) in more {
             self.files.entry(name).or_insert(value);
@@ -46,8 +46,8 @@ pub(super) struct Replaced {
 /// Replaces the variables in `text` by their values.
 ///
 /// # Errors
-/// When an expression is unclosed or invalid, or a variable with `:?` has no value. In the latter case, the error
-/// contains the message after `:?`.
+/// When an expression is unclosed, invalid or nested too deeply, or a variable with `:?` has no value. In the last
+/// case, the error contains the message after `:?`.
 pub(super) fn replace(
     text: &str,
     value: &dyn Fn(&str) -> Option<String>,

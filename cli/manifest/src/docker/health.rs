@@ -18,7 +18,7 @@ pub struct Timing {
     pub start_period: u64,
     /// Time between two checks before the first success.
     pub start_interval: u64,
-    /// Number of failures after which the container is unhealthy.
+    /// Number of consecutive failures after which the container is unhealthy.
     pub retries: u32,
 }
 
@@ -27,8 +27,8 @@ impl Timing {
     pub fn probe(self, command: Vec<String>) -> Probe {
         let mut probe = Probe::new(Check::Command(command));
         probe.timeout_ms = if self.timeout > 0 { self.timeout } else { TIMEOUT };
-        // Docker measures the interval from the end of a check, whereas swarm measures it from the start of a
-        // check.
+        // Docker measures the interval from the end of a check, whereas swarm measures it from the start. The
+        // interval is therefore raised to at least the timeout.
         let interval = if self.interval > 0 { self.interval } else { INTERVAL };
         probe.interval_ms = interval.max(probe.timeout_ms);
         probe.start_period_ms = self.start_period;

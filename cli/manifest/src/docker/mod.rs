@@ -13,7 +13,7 @@ pub const NOT_EVERYWHERE: &str =
 /// A network has IPv6 if this label has the value `true`.
 pub const IPV6_LABEL: &str = "swarm.ipv6";
 
-/// The name of a capability as it is stored.
+/// The name of a capability as it is stored: in upper case and without `CAP_`.
 pub fn capability(text: &str) -> String {
     let name = text.trim().to_ascii_uppercase();
     name.strip_prefix("CAP_").map(str::to_owned).unwrap_or(name)

@@ -73,7 +73,7 @@ impl Options {
     }
 }
 
-/// Reads `[SOURCE:]TARGET[:OPTIONS]`. The source is an absolute path or the name of a volume.
+/// Reads `SOURCE:TARGET[:OPTIONS]` or just `TARGET`. The source is an absolute path or the name of a volume.
 ///
 /// # Errors
 /// The message says which part is invalid.
@@ -98,7 +98,7 @@ pub fn volume(text: &str) -> Result<Mount, String> {
         MountSource::Bind(BindSource { path, read_only, propagation, create: false })
     } else if propagation.is_some() {
         return Err(
-            "propagation applies only to bind mounts, not for volumes: leave out the last option"
+            "propagation applies only to bind mounts, not to volumes: leave out the last option"
                 .to_owned(),
         );
     } else if source.starts_with(['.', '~']) {
@@ -110,7 +110,7 @@ pub fn volume(text: &str) -> Result<Mount, String> {
     Ok(Mount { target: target.to_owned(), source })
 }
 
-/// Checks the name of a volume. Without a name, each task gets a new volume.
+/// Checks the name of a volume. An empty name is valid: each task then gets a new volume.
 ///
 /// # Errors
 /// When `name` is a path or is not a valid name.

@@ -6,8 +6,8 @@ use swarm_model::template;
 /// The prefixes of Docker's templates.
 const OBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
 
-/// Converts a text in which Docker Swarm would expand templates. Braces that are not part of such a template reach
-/// the program unchanged.
+/// Converts a text in which Docker Swarm would expand templates. If the text contains no such template, its braces
+/// reach the program unchanged.
 ///
 /// # Errors
 /// When a template uses a field that swarm does not have.

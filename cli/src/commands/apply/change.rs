@@ -48,7 +48,7 @@ pub(crate) struct Change<'a> {
     pub(crate) guard: &'a Guard,
     pub(crate) format: &'a Format,
     pub(crate) wait: &'a WaitOptions,
-    /// The function that builds the command line for applying a plan, given the revision of the plan.
+    /// Builds the command line that applies a plan, given the revision of the plan.
     pub(crate) again: fn(Revision) -> String,
 }
 
@@ -84,7 +84,7 @@ impl Change<'_> {
         self.complete(client, answer).await
     }
 
-    /// Waits for the removal of all objects that are still in use by stopping tasks.
+    /// Repeats the request until the objects that stopping tasks still use have been removed.
     async fn complete(&self, client: &Client, mut answer: ApplyAnswer) -> Result<(), Failure> {
         let progress = Progress::new(self.wait.quiet);
         let rest = "repeat the command to remove the other networks";

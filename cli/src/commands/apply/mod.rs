@@ -209,7 +209,7 @@ mod tests {
         let file = file();
         std::fs::write(file.path(), "Services: [{Nam: web}]").expect("written");
         let refused = node.run(&format!("apply {}", file.path().display())).await;
-        let refused = refused.expect_err("misspelt");
+        let refused = refused.expect_err("Name is misspelt");
         assert_eq!(refused.exit, Exit::Usage);
         assert!(refused.message.contains(".yaml, line 1: Services["), "{refused}");
         assert!(node.changes().is_empty());

@@ -45,7 +45,7 @@ mod tests {
             {"Kind": "service", "Name": "b", "ID": "", "Version": null, "Change": "updated", "Differences":
                 [{"Field": "Mode.Replicated.Replicas", "From": 2, "To": 3}]}
         ]))
-        .expect("are objects");
+        .expect("the objects are valid");
         assert_eq!(text(&objects), "config a created\nservice b updated");
         let want = "config a created\nservice b updated\n  - Mode.Replicated.Replicas: 2\n  \
                     + Mode.Replicated.Replicas: 3";

@@ -111,7 +111,8 @@ fn failed(error: &backup::BackupError) -> Failure {
     Failure::failed(error.to_string())
 }
 
-/// The path of the new file. If `to` is a directory, the file name is generated.
+/// The path of the new file. If `to` is a directory, the file name is generated. Fails if `to` is an existing
+/// file.
 fn place(to: &Path, manifest: &Manifest) -> Result<PathBuf, Failure> {
     // The revision stays the same while nothing changes, so a backup of this revision may already exist.
     let own = |number| to.join(name(manifest, number));
@@ -146,7 +147,7 @@ fn check_place(to: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let why = if dir.exists() { "is not a directory" } else { "does not exist" };
-    Err(Failure::failed(format!("cannot write the backup: the directory {} {why}", dir.display())))
+    Err(Failure::failed(format!("cannot write the backup: {} {why}", dir.display())))
 }
 
 fn taken(path: &Path) -> Failure {
@@ -247,16 +248,16 @@ mod tests {
         let path = dir.path().join("x.swarmbak");
         let foreign = dir.path().join("x.part");
         fs::write(&foreign, "mine").expect("written");
-        write(&path, b"keys", |_| Ok(())).expect("free");
-        let mode = fs::metadata(&path).expect("there").permissions().mode();
+        write(&path, b"keys", |_| Ok(())).expect("the name is free");
+        let mode = fs::metadata(&path).expect("exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        assert_eq!(fs::read(&foreign).expect("there"), b"mine");
+        assert_eq!(fs::read(&foreign).expect("exists"), b"mine");
         assert_eq!(names(dir.path()), ["x.part", "x.swarmbak"]);
         // An existing file at the temporary path is not changed either.
         let other = dir.path().join("y.swarmbak");
         fs::write(beside(&other), "mine").expect("written");
         assert_eq!(write(&other, b"keys", |_| Ok(())).expect_err("taken").exit, Exit::Conflict);
-        assert_eq!(fs::read(beside(&other)).expect("there"), b"mine");
+        assert_eq!(fs::read(beside(&other)).expect("exists"), b"mine");
     }
 
     #[test]
@@ -281,7 +282,7 @@ mod tests {
             let path = place(dir.path(), &manifest).expect("a free name");
             assert!(path.to_string_lossy().ends_with(end), "{}", path.display());
             fs::write(&path, "").expect("written");
-            let again = place(&path, &manifest).expect_err("the user chose this name");
+            let again = place(&path, &manifest).expect_err("an explicit name is not numbered");
             assert_eq!(again.exit, Exit::Conflict);
         }
     }
@@ -306,7 +307,7 @@ mod tests {
         check("usb/x.swarmbak", Some("/usb does not exist"));
         check("file/x.swarmbak", Some("/file is not a directory"));
         assert_eq!(check_place(Path::new("x.swarmbak")), Ok(()));
-        assert_eq!(check_place(Path::new("-")).expect_err("no file").exit, Exit::Usage);
+        assert_eq!(check_place(Path::new("-")).expect_err("is stdout").exit, Exit::Usage);
     }
 
     #[test]
@@ -322,6 +323,6 @@ mod tests {
         };
         assert_eq!(write(&path, b"keys", late).expect_err("taken").exit, Exit::Conflict);
         assert_eq!(names(dir.path()), ["x.swarmbak"]);
-        assert_eq!(fs::read(&path).expect("there"), b"theirs");
+        assert_eq!(fs::read(&path).expect("exists"), b"theirs");
     }
 }

@@ -73,7 +73,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("secret");
         std::fs::write(&path, bytes).expect("written");
-        PassphraseFile { passphrase_file: Some(path) }.read().map(|read| read.expect("was given"))
+        PassphraseFile { passphrase_file: Some(path) }.read().map(|read| read.expect("is named"))
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
             b"\xef\xbb\xbfcorrect horse\r\n".to_vec(),
             wide.collect(),
         ] {
-            assert_eq!(read(&bytes).expect("holds one").words, "correct horse");
+            assert_eq!(read(&bytes).expect("has a passphrase").words, "correct horse");
         }
         assert!(read(b"\n").is_err() && read(b"\xef\xbb\xbf\r\n").is_err());
         let absent = PassphraseFile { passphrase_file: Some("/nowhere/secret".into()) };
@@ -100,12 +100,12 @@ mod tests {
             (b"horse\r", &["horse\r", "\u{feff}horse"]),
             (b"\xef\xbb\xbfhorse\r", &["\u{feff}horse\r", "\u{feff}horse"]),
         ] {
-            assert_eq!(read(file).expect("holds one").former, former, "{file:?}");
+            assert_eq!(read(file).expect("has a passphrase").former, former, "{file:?}");
         }
         let sealed = envelope::seal(b"state".to_vec(), Some("\u{feff}horse")).expect("sealed");
-        let opened = read(b"horse").expect("holds one").open(&sealed);
+        let opened = read(b"horse").expect("has a passphrase").open(&sealed);
         assert_eq!(opened.expect("it opens"), b"state");
-        let refused = read(b"donkey").expect("holds one").open(&sealed);
+        let refused = read(b"donkey").expect("has a passphrase").open(&sealed);
         assert!(matches!(refused, Err(BackupError::WrongPassphrase)));
     }
 }

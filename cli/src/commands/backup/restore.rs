@@ -141,7 +141,7 @@ impl Restore {
 fn stays(failure: &Failure, data_dir: &Path) -> Failure {
     let dir = data_dir.display();
     let start = format!("start it with `swarm start --data-dir {dir}`");
-    let hint = format!("{failure}; the node is restored: {start}");
+    let hint = format!("{failure}; the node was restored: {start}");
     Failure::new(failure.exit, hint)
 }
 

@@ -10,11 +10,12 @@ use crate::exit::Failure;
 /// The file or directory to copy.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// The directory that contains the source.
+    /// The source itself if it is a directory; otherwise the directory that contains it.
     pub(super) dir: OwnedFd,
-    /// The source's path in that directory, after any symbolic links in the argument have been resolved.
+    /// The source's path relative to `dir`, with symbolic links resolved. Empty if the source is a directory.
     pub(super) path: PathBuf,
-    /// The name of the copy at the destination. This is the name that the user gave in the argument.
+    /// The name of the copy at the destination: the last part of the argument, or `.` if only the content of a
+    /// directory is copied.
     pub(super) name: PathBuf,
 }
 
@@ -119,11 +120,11 @@ mod tests {
         let file = home.path().join("a");
         std::fs::write(&file, "x").expect("is written");
         let secret = std::fs::Permissions::from_mode(0o311);
-        std::fs::set_permissions(home.path(), secret).expect("is its owner's");
+        std::fs::set_permissions(home.path(), secret).expect("the mode is set");
         assert_eq!(copied(&file), ["a"]);
         assert_eq!(Target::find(&file.to_string_lossy()).expect("is there").name, "a");
         let open = std::fs::Permissions::from_mode(0o700);
-        std::fs::set_permissions(home.path(), open).expect("is its owner's");
+        std::fs::set_permissions(home.path(), open).expect("the mode is set");
     }
 
     #[test]
@@ -131,7 +132,7 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         let found = |path: &str| Target::find(&home.path().join(path).to_string_lossy());
         assert_eq!(found("").expect("is there").name, ".");
-        assert_eq!(found("new").expect("may be made").name, "new");
+        assert_eq!(found("new").expect("its parent exists").name, "new");
         assert!(found("new/").is_err());
         assert!(found("no/new").is_err());
     }

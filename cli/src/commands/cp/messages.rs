@@ -19,7 +19,8 @@ impl Messages {
         self.0.extend_from_slice(&text[..text.len().min(room)]);
     }
 
-    /// Decides whether the copy succeeded, from its messages and its exit code.
+    /// Decides from the exit code whether the copy succeeded. If it did, the messages are printed as warnings.
+    /// Otherwise, they become the error.
     ///
     /// # Errors
     /// The reason why something was not copied.

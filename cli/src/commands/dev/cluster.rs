@@ -24,9 +24,9 @@ use crate::output::table;
 
 /// Number of managers among the nodes.
 const MANAGERS: u16 = 3;
-/// Time for all nodes to be ready.
+/// Time limit for all nodes to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(15);
-/// Pause between two checks.
+/// Pause between two checks of whether the nodes are ready.
 const READY_PAUSE: Duration = Duration::from_millis(50);
 /// Number of ports that are tried.
 const PORT_TRIES: u16 = 200;

@@ -125,13 +125,13 @@ mod tests {
 
     #[test]
     fn the_image_has_all_that_this_program_needs() {
-        let scratch = tempfile::tempdir().expect("there is room");
+        let scratch = tempfile::tempdir().expect("temp dir");
         let archive = pack(scratch.path()).expect("is packed");
         assert!(fs::metadata(archive).expect("is there").len() > 1 << 20);
         assert_eq!(
             fs::read_dir(scratch.path()).expect("is there").count(),
             1,
-            "nothing else is left"
+            "files other than the archive were left behind"
         );
     }
 }

@@ -23,7 +23,7 @@ use crate::manifest;
 use crate::output::progress::Progress;
 use crate::output::{self, line};
 
-/// Time for the services to start.
+/// How long to wait for each service to start.
 const RUN_WITHIN: Duration = Duration::from_secs(60);
 /// The built-in example: says hello from each of its tasks.
 const EXAMPLE: &str = include_str!("example.json");
@@ -172,7 +172,8 @@ async fn show(
     ))
 }
 
-/// The command that scales the service up; `None` if the service is autoscaled or runs on a schedule.
+/// The command that doubles the replicas of the service; `None` if the service is not replicated, is autoscaled or
+/// runs on a schedule.
 fn twice_as_many(spec: &ServiceSpec) -> Option<String> {
     let ServiceMode::Replicated { replicas } = spec.mode else { return None };
     let by_hand = spec.autoscale.is_none() && spec.schedule.is_none();

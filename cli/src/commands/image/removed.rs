@@ -7,7 +7,7 @@ use swarm_node::api::types::ImagesRemoved;
 use crate::exit::Failure;
 use crate::output::line;
 
-/// Time for a node to remove the files. An image can contain many files.
+/// Time limit for the node to remove the images. It is long because an image can contain many files.
 pub(super) const DEADLINE: Duration = Duration::from_secs(900);
 
 /// Prints a line for each removed name and image.

@@ -11,7 +11,7 @@ use crate::client::{Client, Query, Source};
 use crate::exit::{Exit, Failure};
 use crate::output::progress::Progress;
 
-/// Pulls or pushes the image `name`, depending on `path`, and waits until it is done.
+/// Pulls or pushes the image `name`, depending on the API path `path`, and waits until the transfer is done.
 pub(super) async fn registry(
     client: &Client,
     path: &str,
@@ -32,7 +32,7 @@ pub(super) async fn registry(
             }
         }
     }
-    let message = format!("the daemon stopped before {name} was complete: run the command again");
+    let message = format!("the daemon stopped during the transfer of {name}: run the command again");
     Err(Failure::new(Exit::Unreachable, message))
 }
 

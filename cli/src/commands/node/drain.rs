@@ -89,7 +89,7 @@ mod tests {
 
     const WHY: &str = "web.1 cannot move yet: no suitable node";
 
-    /// A node whose drain ends in the state `end`. With `None`, the drain never ends.
+    /// A fake node whose drain ends with the state, code and message in `end`. With `None`, the drain never ends.
     fn node(end: Option<(&'static str, &'static str, &'static str)>) -> FakeNode {
         FakeNode::new(move |request| match request.split_once(' ') {
             Some(("POST", _)) => fake_node::written(11),
@@ -115,7 +115,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_timeout_reports_the_remaining_work() {
-        let late = node(None).run("node drain --timeout 1s self").await.expect_err("stays");
+        let late = node(None).run("node drain --timeout 1s self").await.expect_err("times out");
         assert_eq!(late.exit, Exit::TimedOut);
         let want = format!("not drained after 1s: 1 task is left ({WHY}); the drain continues");
         assert!(late.message.starts_with(&want), "{late}");

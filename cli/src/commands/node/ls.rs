@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(
             lines[6][1..],
             ["n6", "10.0.0.6:2377", "Ready", "Drain", "0.1.0"],
-            "a worker has none"
+            "a worker must have no manager status"
         );
         assert_eq!(
             shown(entries, Some("{{.ManagerStatus}} {{.Voter}} {{.Self}}")),

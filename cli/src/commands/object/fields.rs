@@ -80,7 +80,8 @@ impl Fields {
         }))
     }
 
-    /// Whether nothing was given.
+    /// Whether no content, template driver or field was given. `--ipv6` is not checked, because only `create` has
+    /// it.
     pub(super) fn is_empty(&self) -> bool {
         self.file.is_none() && self.template_driver.is_none() && self.values.is_empty()
     }
@@ -197,8 +198,8 @@ mod tests {
     fn each_field_of_a_spec_has_an_option() {
         let command = Fields::add_options::<VolumeSpec>(Command::new("create"), true);
         let words = ["create", "--driver", "local", "--options", "{}"];
-        let matches = command.clone().try_get_matches_from(words).expect("are options");
-        let fields = Fields::from_arg_matches(&matches).expect("are fields");
+        let matches = command.clone().try_get_matches_from(words).expect("is valid");
+        let fields = Fields::from_arg_matches(&matches).expect("the fields parse");
         let spec: VolumeSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
         assert_eq!((spec.driver.as_str(), spec.options.len()), ("local", 0));
         let command = Fields::add_options::<NetworkSpec>(Command::new("create"), true);
@@ -206,8 +207,8 @@ mod tests {
             (["create", "--internal", "--subnet=10.0.1.0/24"], true),
             (["create", "--internal=false", "--subnet=10.0.1.0/24"], false),
         ] {
-            let matches = command.clone().try_get_matches_from(words).expect("are options");
-            let fields = Fields::from_arg_matches(&matches).expect("are fields");
+            let matches = command.clone().try_get_matches_from(words).expect("is valid");
+            let fields = Fields::from_arg_matches(&matches).expect("the fields parse");
             let spec: NetworkSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
             assert_eq!((spec.internal, spec.subnet.is_some()), (is_internal, true));
         }
@@ -217,8 +218,8 @@ mod tests {
     fn ipv6_is_the_label_that_compose_files_set() {
         let command = Fields::add_options::<NetworkSpec>(Command::new("create"), true);
         let label = |words: &[&str]| {
-            let matches = command.clone().try_get_matches_from(words).expect("are options");
-            let fields = Fields::from_arg_matches(&matches).expect("are fields");
+            let matches = command.clone().try_get_matches_from(words).expect("is valid");
+            let fields = Fields::from_arg_matches(&matches).expect("the fields parse");
             let spec: NetworkSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
             spec.labels.get(swarm_manifest::docker::IPV6_LABEL).cloned()
         };
@@ -231,8 +232,8 @@ mod tests {
         let command = Fields::add_options::<VolumeSpec>(Command::new("create"), true);
         let words = ["create", "--driver", "tape"];
         let matches = command.try_get_matches_from(words).expect("is an option");
-        let fields = Fields::from_arg_matches(&matches).expect("are fields");
-        let refused = fields.apply::<VolumeSpec>(json!({"Name": "x"})).expect_err("no driver");
+        let fields = Fields::from_arg_matches(&matches).expect("the fields parse");
+        let refused = fields.apply::<VolumeSpec>(json!({"Name": "x"})).expect_err("bad driver");
         assert!(refused.message.contains("tape"), "{refused}");
     }
 

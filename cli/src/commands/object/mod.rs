@@ -1,4 +1,4 @@
-//! The commands of named objects: configs, secrets, volumes and networks.
+//! The commands of named objects, such as configs, secrets, volumes, networks and balancers.
 
 mod commands;
 mod fields;

@@ -91,7 +91,7 @@ fn summary(service: &ServiceForecast, forecast: &Forecast) -> String {
     one_line(&line)
 }
 
-/// The progress of a job's run after the change.
+/// The progress of a job's run after the change, as text.
 fn progress(run: &RunForecast) -> String {
     let RunForecast { number, state, reason, completions, succeeded } = run;
     let why = if reason.is_empty() { "" } else { ": " };
@@ -205,7 +205,7 @@ swarm it";
         let mut other = forecast;
         other.services[0].named = false;
         let said = "the change would not complete: a task of web would wait";
-        assert_eq!(verdict(&other), said, "its update was paused before");
+        assert_eq!(verdict(&other), said, "an update that was already paused must not be reported");
     }
 
     #[test]

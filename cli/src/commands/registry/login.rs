@@ -80,8 +80,8 @@ impl Login {
     }
 }
 
-/// Asks the registry whether it accepts the login. If the registry does not answer, the login is stored without a
-/// check.
+/// Asks the registry, through the node, whether it accepts the login. Succeeds without a check if the registry
+/// does not answer.
 async fn check(client: &Client, registry: &str, login: &Credentials) -> Result<(), Failure> {
     let (username, password, identity_token) = match login.clone() {
         Credentials::Password { user, password } => (user, password, None),
@@ -93,7 +93,7 @@ async fn check(client: &Client, registry: &str, login: &Credentials) -> Result<(
         // Nodes before 0.4 cannot check logins.
         Err(failure) if failure.is_not_found() => Ok(()),
         Err(failure) if failure.exit == Exit::Unreachable => {
-            output::note(&format!("the login is not checked: {failure}"));
+            output::note(&format!("the login could not be checked: {failure}"));
             Ok(())
         }
         Err(refused) => Err(refused),

@@ -1,4 +1,4 @@
-//! The names of registries, and of the secrets that store their logins.
+//! The names of registries, and of the objects that store their logins and mirrors.
 
 /// The name of the objects that belong to a registry: the secret with its login, and the config with its mirrors.
 pub(super) fn object_name(registry: &str) -> String {

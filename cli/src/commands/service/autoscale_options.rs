@@ -22,7 +22,7 @@ enum Autoscaling {
     On(Given),
 }
 
-/// The given settings.
+/// The settings that the user gave in `--autoscale`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Given {
     min: Option<u32>,
@@ -163,6 +163,6 @@ mod tests {
             assert!(refused.contains("min=1,max=10"), "{text}: {refused}");
         }
         assert_eq!(parse("max=3,max=4"), Err("max is given twice".to_owned()));
-        assert!(parse("max=3,window=soon").expect_err("no span").contains("is not a duration"));
+        assert!(parse("max=3,window=soon").expect_err("invalid").contains("is not a duration"));
     }
 }

@@ -1,4 +1,4 @@
-//! The options that apply to containers only.
+//! The options for containers. Of these, only the network options also apply to host programs.
 
 use std::net::IpAddr;
 
@@ -166,7 +166,7 @@ fn join(runtime: &mut RuntimeSpec, networks: Vec<Joined>) -> Result<(), Failure>
     match (&mut *runtime, own) {
         (RuntimeSpec::Container(container), own) => container.network = own,
         (RuntimeSpec::Process(_), Some(Network::None)) => {
-            return Err(Failure::usage("for a host program, choose --isolate net"));
+            return Err(Failure::usage("--network none needs a container: use --isolate net"));
         }
         (RuntimeSpec::Process(_), Some(Network::Host) | None) => {}
     }
@@ -282,7 +282,8 @@ impl ContainerLists {
 }
 
 impl RemovedFromContainer {
-    /// Removes the items from `runtime`. Prints a warning for each item that is not set.
+    /// Removes the items from `runtime`, and adds the networks of `--network-add`. Prints a warning for each item
+    /// to remove that is not set.
     ///
     /// # Errors
     /// When the service runs no container.
@@ -371,7 +372,7 @@ mod tests {
         line.removed.apply(&mut runtime).expect("valid");
         line.added.0.apply(&mut runtime).expect("valid");
         line.options.apply(&mut runtime).expect("valid");
-        (container(&mut runtime).expect("still one").clone(), output::notes::take())
+        (container(&mut runtime).expect("is a container").clone(), output::notes::take())
     }
 
     #[test]

@@ -213,7 +213,7 @@ fn runtime(image: Option<String>, command: Vec<String>) -> Result<RuntimeSpec, F
     Ok(RuntimeSpec::Container(Box::new(container)))
 }
 
-/// A name made from the program or image and a few random digits.
+/// A name made from the program or image and six random characters.
 fn name_of(word: Option<&String>) -> Result<Name, Failure> {
     let last = word.and_then(|word| word.rsplit('/').next());
     let program = last.and_then(|last| last.split([':', '@', '.']).next());
@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn a_service_is_a_container_unless_it_says_process() {
         let made = spec("--read-only -v /srv:/data nginx:1.27 nginx -g off").expect("valid");
-        let container = made.task_template.runtime.container().expect("is one");
+        let container = made.task_template.runtime.container().expect("is a container");
         assert_eq!((&*container.image, container.read_only), ("nginx:1.27", true));
         assert_eq!(container.program.command, ["nginx", "-g", "off"]);
         assert_eq!(container.program.mounts.len(), 1);
@@ -443,7 +443,7 @@ mod tests {
         };
         assert_eq!(process.pre, hook(&["/bin/sh", "-c", "a && b"], 3_600_000));
         assert_eq!(process.post, hook(&["tell", "it ended"], 30_000));
-        let alone = spec_of(line.split_whitespace().take(7).chain(["--", "x"])).expect_err("alone");
+        let alone = spec_of(line.split_whitespace().take(7).chain(["--", "x"])).expect_err("no --pre");
         assert!(alone.to_string().contains("also give --pre"), "{alone}");
     }
 
@@ -456,10 +456,10 @@ mod tests {
         let images: Vec<_> = spec.task_template.runtime.images().cloned().collect();
         assert_eq!(images, ["nginx:1", "flyway:9", "envoy:1", "vector:2"]);
         let program = spec.task_template.runtime.program();
-        assert_eq!(program.sidecars[1].command, Vec::<String>::new(), "the image's own");
+        assert_eq!(program.sidecars[1].command, Vec::<String>::new(), "the image's command must be used");
         assert_eq!(spec.task_template.runtime.images_mut().len(), 4);
         let host = "swarm service create --runtime process --pre a --pre-image b -- /bin/web";
-        let host = spec_of(host.split_whitespace()).expect("is checked later");
+        let host = spec_of(host.split_whitespace()).expect("fails only in validation");
         assert!(
             host.validate()
                 .is_err_and(|error| error.reason.contains("only containers have images"))
@@ -486,7 +486,7 @@ mod tests {
         for wrong in ["proxy", "proxy=", "=x", "a b=x", "proxy='x"] {
             assert_eq!(of(&[wrong]).expect_err(wrong).exit_code(), 2, "{wrong}");
         }
-        assert!(of(&["a=x", "a=y"]).is_ok(), "the spec's rules refuse it");
+        assert!(of(&["a=x", "a=y"]).is_ok(), "a duplicate name must parse; validation refuses it later");
     }
 
     #[test]
@@ -511,7 +511,7 @@ mod tests {
     #[test]
     fn a_start_timeout_of_zero_is_refused() {
         let spec = spec("--runtime process --update-start-timeout 0s -- x").expect("parses");
-        assert_eq!(spec.validate().expect_err("is nothing").field, "UpdateConfig.StartTimeoutMs");
+        assert_eq!(spec.validate().expect_err("is zero").field, "UpdateConfig.StartTimeoutMs");
     }
 
     #[test]
@@ -522,7 +522,7 @@ mod tests {
 
     #[test]
     fn global_services_take_no_replicas() {
-        let failure = spec("--mode global --replicas 2 --runtime process -- x").expect_err("both");
+        let failure = spec("--mode global --replicas 2 --runtime process -- x").expect_err("clash");
         assert_eq!(failure.exit, crate::exit::Exit::Usage);
     }
 
@@ -532,7 +532,7 @@ mod tests {
             let spec = spec(&format!("{options} --runtime process -- x"))?;
             assert_eq!(spec.validate(), Ok(()), "{options}");
             let ServiceMode::Replicated { replicas } = spec.mode else { panic!("{options}") };
-            let scale = spec.autoscale.expect("was asked for");
+            let scale = spec.autoscale.expect("--autoscale was given");
             Ok::<_, Failure>((replicas, scale.min, scale.max, scale.cpu_percent, scale.window_ms))
         };
         assert_eq!(made("--autoscale max=9"), Ok((1, 1, 9, 70, 300_000)));
@@ -549,14 +549,14 @@ mod tests {
             assert!(refused.to_string().contains(said), "{options}: {refused}");
         }
         let turned = spec("--autoscale min=5,max=2 --runtime process -- x").expect("parses");
-        assert_eq!(turned.validate().expect_err("the wrong way").field, "Autoscale.Max");
+        assert_eq!(turned.validate().expect_err("min above max").field, "Autoscale.Max");
     }
 
     #[test]
     fn a_service_has_no_affinity_to_itself() {
         let spec =
             spec("--name web --placement-pref affinity=service:web --runtime process -- /bin/web");
-        let error = spec.expect("parses").validate().expect_err("itself");
+        let error = spec.expect("parses").validate().expect_err("affinity to itself");
         assert!(error.to_string().contains("its own tasks"), "{error}");
     }
 
@@ -601,7 +601,7 @@ mod tests {
         for empty in ["", " "] {
             let line = "swarm service create --mode replicated-job --runtime process --schedule";
             let words = line.split_whitespace().chain([empty, "--", "x"]);
-            let failure = spec_of(words).expect_err("a variable was not set");
+            let failure = spec_of(words).expect_err("the schedule is empty");
             assert_eq!(failure.exit, crate::exit::Exit::Usage);
             assert!(failure.to_string().contains("--schedule is empty"), "{failure}");
         }
@@ -627,7 +627,7 @@ mod tests {
             assert!(failure.to_string().contains(said), "{options}: {failure}");
         }
         let none = spec("--mode replicated-job --replicas 0 --runtime process -- x");
-        let error = none.expect("parses").validate().expect_err("nothing to do");
+        let error = none.expect("parses").validate().expect_err("a job needs a task");
         assert!(error.to_string().contains("must be from 1 to"), "{error}");
     }
 

@@ -23,7 +23,7 @@ use crate::output::{inspect, line, secret};
 pub(crate) struct Diff {
     /// Name or id
     service: String,
-    /// A version of `swarm service history`
+    /// A version from `swarm service history`
     #[arg(value_name = "VERSION")]
     from: Option<u64>,
     /// Second version [default: the current one]

@@ -154,7 +154,8 @@ fn preference_text(score: &PreferenceScore) -> String {
             let plural = if score.tasks == 1 { "" } else { "s" };
             format!("{value}: {} task{plural}", score.tasks)
         }
-        // The sum of the CPU and memory shares, in thousandths.
+        // The value is the sum of the CPU and memory shares, in thousandths. Dividing by 20 gives their mean in
+        // percent.
         Preference::Binpack => match score.value.parse::<u64>() {
             Ok(fullness) => format!("{}% full", fullness / 20),
             Err(_other_words) => score.value.clone(),
@@ -209,7 +210,7 @@ NODE           HOSTNAME   FITS   OWN TASKS   ALL TASKS   FREE CPU   FREE MEMORY 
             "WaitsFor": "waits for service db: it fails", "Waiting": [],
             "Nodes": [node(1, "alpha", &[], &json!([]))]
         });
-        let text = text(&serde_json::from_value(explanation).expect("is one"));
+        let text = text(&serde_json::from_value(explanation).expect("is valid"));
         let said =
             "One more task of web waits for service db: it fails.\n\nOne more task of web would";
         assert!(text.starts_with(said), "{text}");

@@ -47,7 +47,7 @@ pub(super) struct JobOptions {
     catch_up: Option<CatchUp>,
 }
 
-/// The schedule of a job; `None` if it only starts on request.
+/// The value of `--schedule`; `None` for an empty value, which removes the schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Times(Option<Cron>);
 

@@ -243,10 +243,10 @@ impl Removed {
 }
 
 impl Lists {
-    /// Adds the items to `spec`, except for `files`, which have to be looked up first.
+    /// Adds the items to `spec`, except for the configs and secrets in `files`, which have to be looked up first.
     ///
     /// # Errors
-    /// When a file cannot be read, or an option does not fit the others.
+    /// When a file of `--env-file` cannot be read, or an option conflicts with the others.
     pub(super) fn apply(self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         spec.labels.extend(self.labels);
         add(&mut spec.depends_on, self.depends_on, Name::eq);
@@ -274,8 +274,8 @@ impl Lists {
 }
 
 /// Finds the port that a user means by `PORT[/PROTOCOL]`. As in Docker, PORT is matched against the published port
-/// first, then against the target port. If several ports have this target, returns the port whose published port
-/// is chosen automatically.
+/// first, then against the target port. If several ports have this target, returns the one whose published port is
+/// chosen automatically, or `None` if there is no such port.
 fn named(ports: &[Port], name: HostPort) -> Option<Port> {
     let fixed = ports.iter().find(|port| port.host() == name);
     let leads_there = |port: &&Port| (port.target, port.protocol) == (name.number, name.protocol);

@@ -15,7 +15,7 @@ pub(super) struct LogTail {
     tasks: BTreeMap<Option<TaskId>, Seen>,
 }
 
-/// The lines of a task so far.
+/// A summary of the lines that one task has sent so far.
 #[derive(Debug, Default)]
 struct Seen {
     /// Number of lines that are too old to be shown.

@@ -179,8 +179,8 @@ impl LogOptions {
             many => format!("{many} tasks"),
         };
         let comes = self.follow && !entry.node_removed;
-        let gap = if comes { " until it is back" } else { "" };
-        format!("node {}: {error}; lines of {tasks} there are missing{gap}", entry.place())
+        let gap = if comes { " until the node is back" } else { "" };
+        format!("node {}: {error}; the output of {tasks} is missing{gap}", entry.place())
     }
 
     fn time(&self, entry: &LogEntry) -> String {
@@ -274,10 +274,10 @@ mod tests {
     fn a_node_that_cannot_be_read_is_named_once() {
         let gap = LogEntry { missing_tasks: 5, node_hostname_shared: true, ..entry() };
         let want = "node alpha (000000000000): it cannot be reached; \
-                    lines of 5 tasks there are missing";
+                    the output of 5 tasks is missing";
         assert_eq!(logs(false, false).gap(&gap, "it cannot be reached"), want);
         let follower = LogOptions { follow: true, ..logs(false, false) };
-        assert_eq!(follower.gap(&gap, "it cannot be reached"), format!("{want} until it is back"));
+        assert_eq!(follower.gap(&gap, "it cannot be reached"), format!("{want} until the node is back"));
         let removed = LogEntry { node_removed: true, ..gap };
         assert_eq!(follower.gap(&removed, "it cannot be reached"), want);
     }

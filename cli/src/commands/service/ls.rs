@@ -171,7 +171,7 @@ mod tests {
     fn ports_that_nodes_chose_are_shown_as_ranges() {
         let port = |published: u16, target: u16| Port {
             published,
-            ..publish::port(&format!("mode=host,target={target}")).expect("is one")
+            ..publish::port(&format!("mode=host,target={target}")).expect("is valid")
         };
         let ports = [port(8080, 80), port(0, 80), port(0, 443)];
         let chosen = [port(8080, 80), port(30_001, 80), port(30_002, 80), port(30_009, 80)];
@@ -192,7 +192,7 @@ mod tests {
                 service["Spec"]["Autoscale"] = json!({"Min": 1, "Max": 10, "CPUPercent": 70});
             }
             service["Removing"] = json!(removing);
-            ServiceRow::from(serde_json::from_value::<ServiceEntry>(service).expect("is one"))
+            ServiceRow::from(serde_json::from_value::<ServiceEntry>(service).expect("is valid"))
         };
         assert_eq!(row("Completed", false, false).replicas, "3/3");
         assert_eq!(row("Completed", true, false).replicas, "3/3 (1-10)");

@@ -54,10 +54,10 @@ pub(crate) fn with_registry_auth() -> Arg {
 #[derive(Debug, Clone, Default, Args)]
 #[command(arg(with_registry_auth()))]
 pub(super) struct TemplateOptions {
-    /// Run as user, uid, user:group or uid:gid; '' is the daemon's own user
+    /// Run as user, uid, user:group or uid:gid; '' is the image's user, or the daemon's user for a host program
     #[arg(short, long, value_name = "USER[:GROUP]", help_heading = "Process")]
     user: Option<String>,
-    /// Working directory; '' is the task's own directory
+    /// Working directory; '' is the image's working directory, or the task's own directory for a host program
     #[arg(short, long, value_name = "DIR", help_heading = "Process")]
     workdir: Option<String>,
     /// Host name of the task, at most 64 bytes; templates like web-{{.Task.Slot}} are expanded

@@ -15,7 +15,7 @@ const SHOWN: [&str; 5] = ["Name", "Mode", "Command", "Image", "Check"];
 pub(super) fn brief(service: &mut Value) {
     let Some(fields) = service.as_object_mut() else { return };
     fields.retain(|field, value| !REPEATED.contains(&field.as_str()) && *value != json!(false));
-    // `UpdateStatus` has the result of an update that has ended.
+    // An update that has ended is omitted, because `UpdateStatus` already shows its result.
     if fields.get("Update").is_some_and(|update| !update["EndedAt"].is_null()) {
         fields.remove("Update");
     }
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn an_outline_has_the_given_settings_and_no_defaults() {
-        assert!(defaults().is_object(), "the least service is valid");
+        assert!(defaults().is_object(), "the minimal service spec is invalid");
         let mut service = fake_node::service("Update", "Completed", "");
         let spec: ServiceSpec = serde_json::from_value(service["Spec"].clone()).expect("a spec");
         service["Spec"] = serde_json::to_value(spec).expect("is json");
@@ -98,7 +98,7 @@ mod tests {
                     Update Config:\n    Parallelism: 3\n";
         let text = outline(&service);
         assert!(text.contains(want), "{text}");
-        assert!(text.lines().count() < 40, "it has one screen: {text}");
+        assert!(text.lines().count() < 40, "the outline does not fit on one screen: {text}");
     }
 
     #[test]

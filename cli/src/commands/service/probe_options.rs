@@ -50,7 +50,7 @@ pub(super) struct ProbeOptions {
     /// Disable the health probe, including the image's probe
     #[arg(long)]
     no_healthcheck: bool,
-    /// No readiness probe
+    /// Remove the readiness probe
     #[arg(long)]
     no_readycheck: bool,
     /// Health probe: a shell command inside the task, healthy if its exit code is 0

@@ -33,7 +33,7 @@ pub(crate) struct Rollback {
 pub(crate) struct RollbackOptions {
     /// Name or id
     pub(crate) service: String,
-    /// A version of `swarm service history`
+    /// A version from `swarm service history`
     #[arg(long, value_name = "VERSION")]
     pub(crate) to: Option<u64>,
 }

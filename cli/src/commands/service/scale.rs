@@ -38,7 +38,7 @@ pub(crate) struct ScaleOptions {
 }
 
 impl ScaleOptions {
-    /// The services with their numbers of replicas, without duplicates.
+    /// The services with their numbers of replicas.
     ///
     /// # Errors
     /// When a service is given twice.
@@ -142,7 +142,7 @@ mod tests {
         let node = FakeNode::new(|_request| service("Update", "Completed", ""));
         for verb in ["service scale --detach", "plan service scale"] {
             let line = format!("{verb} web=3 web=5 api=2");
-            let failure = node.run(&line).await.expect_err("two numbers");
+            let failure = node.run(&line).await.expect_err("web is given twice");
             let message = "web is given twice: give one number".to_owned();
             assert_eq!(failure, Failure::new(Exit::Usage, message));
             assert!(node.changes().is_empty());

@@ -30,7 +30,7 @@ pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
     }
     let kept = spec.min_available.filter(|share| share.of(replicas as usize) >= replicas as usize);
     if let Some(share) = kept.filter(|_| replicas > min) {
-        line = format!("{line}; --min-available {share} allows no fewer tasks");
+        line = format!("{line}; --min-available {share} prevents scaling down");
     }
     Some(line)
 }
@@ -83,7 +83,7 @@ mod tests {
         let line = |change: &dyn Fn(&mut ServiceEntry)| {
             let mut entry = serde_json::from_value(web(4)).expect("is a service");
             change(&mut entry);
-            scaling_line(&entry).expect("it is scaled")
+            scaling_line(&entry).expect("is autoscaled")
         };
         let whole = "scaling of web: 4 tasks (1 to 9, at 70% of their CPU)";
         assert_eq!(line(&|_| ()), whole);
@@ -107,7 +107,7 @@ mod tests {
             let spec = std::sync::Arc::make_mut(&mut entry.service.spec);
             spec.min_available = Some("100%".parse().expect("is a share"));
         };
-        assert_eq!(line(&kept), format!("{whole}; --min-available 100% allows no fewer tasks"));
+        assert_eq!(line(&kept), format!("{whole}; --min-available 100% prevents scaling down"));
         let plain = fake_node::service("Update", "Completed", "");
         assert_eq!(scaling_line(&serde_json::from_value(plain).expect("is one")), None);
     }
@@ -122,14 +122,14 @@ mod tests {
             ServiceSpec { depends_on: vec!["db".parse().expect("a name")], ..spec(2) };
         let upon = rebase(&spec(2), &spec(7), &changed).expect("only scaled");
         assert_eq!(upon, ServiceSpec { mode: spec(7).mode, ..changed.clone() });
-        let bounds = changed.autoscale.as_mut().expect("it is scaled");
+        let bounds = changed.autoscale.as_mut().expect("is autoscaled");
         bounds.max = 5;
         let upon = rebase(&spec(2), &spec(7), &changed).expect("only scaled");
-        assert_eq!(upon.mode, spec(5).mode, "within the new bounds");
+        assert_eq!(upon.mode, spec(5).mode, "the replicas must be clamped to the new bounds");
         changed.mode = spec(4).mode;
         assert_eq!(rebase(&spec(2), &spec(7), &changed), Some(changed.clone()));
         assert_eq!(rebase(&spec(2), &spec(2), &changed), None);
-        assert_eq!(rebase(&spec(2), &changed, &changed), None, "somebody changed more");
+        assert_eq!(rebase(&spec(2), &changed, &changed), None, "more than the scale changed");
     }
 
     /// A fake node on which autoscaling changes the service `web` `steps` times before an update succeeds. If
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(node.run(line).await, Ok(()));
         assert_eq!(node.changes().len(), 3);
         let node = busy_node(1, Some("somebody"));
-        let refused = node.run(line).await.expect_err("more was changed");
+        let refused = node.run(line).await.expect_err("another user changed a label");
         assert_eq!((refused.exit, node.changes().len()), (Exit::Conflict, 1));
     }
 
@@ -204,10 +204,10 @@ mod tests {
             assert_eq!(updating.run(line).await, Ok(()));
             assert_eq!(updating.changes().len(), 3);
             let always_updating = node(99, "version_conflict");
-            assert_eq!(always_updating.run(line).await.expect_err("enough").exit, Exit::Conflict);
+            assert_eq!(always_updating.run(line).await.expect_err("gives up").exit, Exit::Conflict);
             assert_eq!(always_updating.changes().len(), 6);
             let outdated = node(2, "revision_conflict");
-            let refused = outdated.run(line).await.expect_err("as the guard says");
+            let refused = outdated.run(line).await.expect_err("a revision conflict is final");
             assert_eq!((refused.exit.code(), outdated.changes().len()), (4, 1));
         }
     }

@@ -149,7 +149,8 @@ impl ChangeOptions {
         if let Some(image) = self.image {
             container(&mut spec.task_template.runtime)?.image = image;
         }
-        // The command of a container contains only arguments, since the program is part of the image.
+        // `--args` keeps the first word of a host command, which is the program. A container's command has only
+        // arguments, since the program is part of the image.
         let kept = usize::from(spec.task_template.runtime.container().is_none());
         let process = spec.task_template.runtime.program_mut();
         if let Some(Arguments(arguments)) = self.args {
@@ -185,8 +186,8 @@ pub(super) fn set_replicas(spec: &mut ServiceSpec, number: u32) -> Result<(), Fa
     }
 }
 
-/// Writes the new spec of `entry`, prints the name, and waits for the change to complete. Fails if the service was
-/// changed in the meantime. Sets the guard to the new revision even if the wait fails.
+/// Writes the new spec of `entry`, prints the name, and waits for the change to complete. Fails if another user
+/// changed the service in the meantime. Sets the guard to the new revision even if the wait fails.
 ///
 /// # Errors
 /// When the node refuses, or the timeout expires.
@@ -319,7 +320,7 @@ mod tests {
         assert!(help("create").contains("[default: SIGTERM]"));
         let help = help("update");
         assert_eq!(help.matches("[default: ").count(), 1, "{help}");
-        assert!(help.contains("[default: 1s]"), "that of --monitor: {help}");
+        assert!(help.contains("[default: 1s]"), "the default of --monitor is missing: {help}");
     }
 
     #[test]
@@ -348,7 +349,7 @@ mod tests {
         let spec = changed(&asked).expect("is valid");
         let generic = &spec.task_template.resources.reservations.generic;
         assert_eq!((generic["device/camera"], generic["device/gpu"]), (2, 1));
-        assert_eq!(changed(&["--device-class-rm", "camera"]), Ok(old()), "a warning at most");
+        assert_eq!(changed(&["--device-class-rm", "camera"]), Ok(old()), "only causes a warning");
         let both = ["--device-class-add", "gpu", "--device-class-rm", "gpu"];
         let spec = changed(&both).expect("is valid");
         assert_eq!(spec.task_template.resources.reservations.generic["device/gpu"], 1);
@@ -428,7 +429,7 @@ mod tests {
         assert_eq!(constraints.len(), 1);
         assert_eq!(constraints[0].to_string(), "node.labels.zone!=b");
         assert_eq!(spec.depends_on.iter().map(Name::as_str).collect::<Vec<_>>(), ["db"]);
-        let failure = changed(&["--depends-on-add", "web"]).expect_err("itself");
+        let failure = changed(&["--depends-on-add", "web"]).expect_err("refers to itself");
         assert_eq!(failure.exit, Exit::Usage);
     }
 
@@ -454,10 +455,10 @@ mod tests {
         assert_eq!(spec.task_template.placement.preferences.len(), 2);
         assert_eq!(spec.task_template.placement.constraints.len(), 2);
         assert_eq!(spec.priority, Priority(70));
-        let back = changed(&["--generic-resource-rm", "licence"]).expect("a warning at most");
+        let back = changed(&["--generic-resource-rm", "licence"]).expect("only causes a warning");
         assert_eq!(back, old());
         let failure = changed(&["--placement-pref-add", "affinity=service:web"]);
-        assert_eq!(failure.expect_err("itself").exit, Exit::Usage);
+        assert_eq!(failure.expect_err("refers to itself").exit, Exit::Usage);
     }
 
     #[test]
@@ -478,7 +479,7 @@ mod tests {
             ports.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         assert_eq!(upon("--publish-rm 53/udp"), ["*:80->80/tcp"]);
-        assert_eq!(upon("--publish-rm 53").len(), 2, "of TCP there was none");
+        assert_eq!(upon("--publish-rm 53").len(), 2, "53 means 53/tcp and must not remove 53/udp");
         let again = upon("--publish-add mode=host,published=80,target=8080");
         assert_eq!(again, ["*:53->53/udp", "*:80->8080/tcp"]);
         let moved = upon("--publish-rm 80 --publish-add mode=host,published=81,target=80");
@@ -493,7 +494,7 @@ mod tests {
         let spec = spec.expect("is valid");
         assert_eq!((spec.update.parallelism, spec.update.monitor_ms), (4, 5000));
         assert_eq!((spec.rollback.parallelism, spec.rollback.monitor_ms), (1, 1000));
-        assert_eq!(spec.task_template, old().task_template, "no task is replaced for it");
+        assert_eq!(spec.task_template, old().task_template, "update rules must not change the template");
     }
 
     #[test]
@@ -512,7 +513,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let scaled = upon(&old(), "--autoscale min=3,max=9,window=1m").expect("is valid");
-        assert_eq!(number(&scaled), 3, "it had two");
+        assert_eq!(number(&scaled), 3, "the 2 replicas must be raised to the minimum");
         let moved = upon(&scaled, "--autoscale max=12 --replicas 12").expect("is valid");
         let bounds = moved.autoscale.expect("is still scaled");
         assert_eq!((bounds.min, bounds.max, bounds.window_ms), (3, 12, 60_000));
@@ -553,11 +554,11 @@ mod tests {
         let waits = probed(&["--wait-for-ready"], &old()).expect("is valid");
         assert!(waits.task_template.wait_for_ready);
         assert_eq!(probed(&["--wait-for-ready=false"], &waits), Ok(old()));
-        let refused = probed(&["--health-retries", "2"], &old()).expect_err("there is none");
+        let refused = probed(&["--health-retries", "2"], &old()).expect_err("has no probe");
         assert_eq!(refused.exit, Exit::Usage);
         let anew = probed(&["--no-healthcheck", "--health-tcp", "8"], &other).expect("is valid");
         let probe = Probe::new(Check::Tcp { port: 8 });
-        assert_eq!(anew.task_template.health, Some(probe), "the old settings are gone");
+        assert_eq!(anew.task_template.health, Some(probe), "the old probe's settings were kept");
     }
 
     #[test]
@@ -575,7 +576,7 @@ mod tests {
         let hook = process(&other).pre.clone().expect("is kept");
         assert_eq!((hook.command.len(), hook.timeout_ms), (2, 60_000));
         assert_eq!(changed(&["--pre", "", "--post", ""]), Ok(old()));
-        let refused = changed(&["--post-timeout", "1s"]).expect_err("there is none");
+        let refused = changed(&["--post-timeout", "1s"]).expect_err("has no hook");
         assert_eq!(refused.exit, Exit::Usage);
     }
 
@@ -583,7 +584,7 @@ mod tests {
     fn sidecars_are_added_replaced_and_removed() {
         let mut with = old();
         let process = with.task_template.runtime.program_mut();
-        process.sidecars = ["a=one", "b=two"].map(|text| sidecar(text).expect("is one")).into();
+        process.sidecars = ["a=one", "b=two"].map(|text| sidecar(text).expect("is valid")).into();
         let line = ["swarm", "service", "update", "--sidecar-add", "a=three x", "--sidecar-rm"];
         let cli = crate::args::Cli::try_parse_from([&line[..], &["b", "web"]].concat());
         let crate::args::Command::Service(super::super::Service::Update(update)) =
@@ -592,7 +593,7 @@ mod tests {
             unreachable!("the line says service update")
         };
         let spec = update.options.changed(&with).expect("is valid");
-        assert_eq!(self::process(&spec).sidecars, [sidecar("a=three x").expect("is one")]);
+        assert_eq!(self::process(&spec).sidecars, [sidecar("a=three x").expect("is valid")]);
     }
 
     #[test]
@@ -619,7 +620,7 @@ mod tests {
     #[test]
     fn options_of_jobs_are_refused_for_other_services() {
         for options in [["--max-concurrent", "2"], ["--job-deadline", "1s"], ["--keep-runs", "2"]] {
-            let failure = changed(&options).expect_err("is no job");
+            let failure = changed(&options).expect_err("is not a job");
             assert_eq!(failure.exit, Exit::Usage);
         }
     }

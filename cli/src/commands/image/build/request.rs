@@ -15,10 +15,10 @@ use crate::output::{self, escape};
 
 /// The file names that are tried if the user names no Dockerfile.
 const NAMES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
-/// Number of lines that a quiet build shows if it fails.
+/// Number of last output lines that a quiet build shows if it fails.
 const KEPT: usize = 50;
 
-/// A build.
+/// A request to build an image: its options and the location of its files.
 #[derive(Debug)]
 pub(crate) struct Request {
     /// If `options.text` is set, no Dockerfile is read.

@@ -33,7 +33,7 @@ pub(super) fn secret(text: &str) -> Result<SecretSource, String> {
     if is_variable && source.variable.is_none() {
         source.variable = source.file.take().or_else(|| Some(source.id.clone()));
     }
-    if source.id.is_empty() { Err("it needs id=ID".to_owned()) } else { Ok(source) }
+    if source.id.is_empty() { Err("id=ID is missing".to_owned()) } else { Ok(source) }
 }
 
 impl SecretSource {

@@ -159,13 +159,13 @@ impl Registry<'_> {
             Refusal(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "UNKNOWN",
-                "the node has not answered".to_owned(),
+                "the node's answer is incomplete or invalid".to_owned(),
             )
         })
     }
 }
 
-/// The response that reports that an upload has `size` bytes.
+/// The response for an upload that has received `size` bytes so far.
 fn upload(repository: &str, id: &str, size: u64) -> Reply {
     let (place, range) =
         (format!("/v2/{repository}/blobs/uploads/{id}"), format!("0-{}", size.saturating_sub(1)));
@@ -176,7 +176,8 @@ fn upload(repository: &str, id: &str, size: u64) -> Reply {
     )
 }
 
-/// The response to a request that stored content with the digest `found` under `path`.
+/// The response to a request that stored content with the digest `found` under `path`. Fails if the client named a
+/// different digest in `named`.
 fn created(path: &str, named: Option<Digest>, found: Digest) -> Result<Reply, Refusal> {
     if named.is_some_and(|named| named != found) {
         return Err(invalid("DIGEST_INVALID", format!("the content has the digest {found}")));
