@@ -51,12 +51,12 @@ impl Register {
         let name = &self.name;
         match (seen, floor) {
             (None, None) => Ok(()),
-            (None, Some(floor)) => Err(format!("{name} is gone, {floor} was acknowledged")),
+            (None, Some(floor)) => Err(format!("{name} is gone, but {floor} was acknowledged")),
             (Some(seen), Some(floor)) if seen < floor => {
-                Err(format!("{name} is {seen}, {floor} was acknowledged"))
+                Err(format!("{name} is {seen}, but {floor} was acknowledged"))
             }
             (Some(seen), _) if seen > tried => {
-                Err(format!("{name} is {seen}, only {tried} was ever written"))
+                Err(format!("{name} is {seen}, but nothing above {tried} was written"))
             }
             (Some(_), _) => Ok(()),
         }
@@ -102,7 +102,7 @@ mod tests {
         assert!(register.check(None, register.acknowledged()).is_err(), "lost");
         register.trying(1);
         assert!(register.check(Some(0), register.acknowledged()).is_ok());
-        assert!(register.check(Some(1), register.acknowledged()).is_ok(), "open");
+        assert!(register.check(Some(1), register.acknowledged()).is_ok(), "not yet answered");
         register.acknowledge();
         assert!(register.check(Some(0), register.acknowledged()).is_err(), "went back");
         assert!(register.check(Some(2), register.acknowledged()).is_err(), "never written");

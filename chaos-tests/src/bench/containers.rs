@@ -41,7 +41,7 @@ const UPDATED: u32 = 50;
 const UPDATED_AT_ONCE: u32 = 10;
 /// Maximum time for the update, not counting the monitor time of its tasks.
 const UPDATE: Duration = Duration::from_secs(3);
-/// Number of starts whose CPU time is measured together, because the clock counts in steps of 10 ms.
+/// Number of starts whose CPU time is measured together, because the kernel reports CPU time in steps of 10 ms.
 const STARTS: u32 = 40;
 const PROCESSOR: Duration = Duration::from_millis(15);
 /// Maximum CPU time, as a multiple of the CPU time of `runc`.
@@ -114,7 +114,7 @@ async fn memory(cluster: &Cluster, report: &mut Report) -> Result<()> {
     let zygote = median(zygotes).map_or(0, |share| share >> 10);
     report.add(Row {
         what: "memory of each of ten containers on a node, besides its program (PSS)".to_owned(),
-        figure: format!("{} KiB, and {zygote} KiB a node", share >> 10),
+        figure: format!("{} KiB, and {zygote} KiB per node", share >> 10),
         target: format!("≤ {} KiB", MEMORY >> 10),
         met: Some(share <= MEMORY),
         ..Row::default()
@@ -180,7 +180,7 @@ impl Bare {
         drop(runtime);
         let processor = (used()? - before) / STARTS;
         let runc = runc::measure(&scratch.join("bundle"), layer, STARTS);
-        let runc = runc.inspect_err(|error| tracing::warn!(%error, "no runc"));
+        let runc = runc.inspect_err(|error| tracing::warn!(%error, "could not measure runc"));
         Ok(Self { wall: walls.median(), processor, runc: runc.ok() })
     }
 }
@@ -204,7 +204,7 @@ fn started(bare: &Bare, report: &mut Report) {
 /// CPU time of this process and of all its descendants that have exited.
 pub(super) fn used() -> Result<Duration> {
     let stat = fs::read_to_string("/proc/self/stat")?;
-    let fields = stat.rsplit_once(')').context("no name")?.1.split_whitespace().skip(11).take(4);
+    let fields = stat.rsplit_once(')').context("no program name")?.1.split_whitespace().skip(11).take(4);
     let ticks = fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?;
     Ok(Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second()))
 }

@@ -77,7 +77,7 @@ pub(super) async fn of(cluster: &Cluster, number: usize, spec: &ServiceSpec) -> 
     Ok(elapsed)
 }
 
-/// Waits until no node has tasks left.
+/// Waits until no task process is left on any node.
 pub(super) async fn gone(cluster: &Cluster) -> Result<()> {
     wait_until("all processes of the service have ended", PATIENCE, async || {
         let left = cluster.nodes().iter().map(|node| node.task_processes().map(|it| it.len()));
@@ -86,7 +86,7 @@ pub(super) async fn gone(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Starts `count` processes directly.
+/// Measures the time to start `count` processes directly, without a cluster.
 fn bare(count: u32) -> Result<Duration> {
     let [program, argument] = spec::STAYS;
     let watch = Stopwatch::start();

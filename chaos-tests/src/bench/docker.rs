@@ -64,7 +64,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
             report.add(Row { target: String::new(), met: None, ..Row::alone(&what, own, own) });
         }
     }
-    let pid = cluster.nodes()[0].pid().context("the node does not run")?;
+    let pid = cluster.nodes()[0].pid().context("the node is not running")?;
     for load in [Load::Steady, Load::Updating] {
         report.add(waiting(pid, &connect, load).await?);
     }
@@ -152,7 +152,8 @@ async fn force_update(client: &mut Client, service: &str) -> Result<()> {
     Ok(())
 }
 
-/// Clients read the service, its tasks and the nodes in turn, as `docker service create` does while it waits.
+/// Measures the daemon's CPU use while clients read the service, its tasks and the nodes in turn, as `docker
+/// service create` does while it waits.
 async fn waiting(daemon: i32, connect: &impl Fn() -> Client, load: Load) -> Result<Row> {
     let id = create(&mut connect(), "awaited", IMAGE).await?;
     if load == Load::Updating {

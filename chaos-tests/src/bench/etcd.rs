@@ -104,7 +104,7 @@ impl Drop for Etcd {
     fn drop(&mut self) {
         for member in &mut self.members {
             if let Err(error) = member.kill().and_then(|()| member.wait().map(drop)) {
-                tracing::error!(%error, "an etcd member may be left");
+                tracing::error!(%error, "an etcd member may still be running");
             }
         }
     }
@@ -182,7 +182,7 @@ fn varint(to: &mut Vec<u8>, mut number: u64) {
     to.push(u8::try_from(number).expect("seven bits"));
 }
 
-/// Appends a field with bytes.
+/// Appends a length-delimited protobuf field.
 fn field(to: &mut Vec<u8>, tag: u8, bytes: &[u8]) -> Result<()> {
     to.push(tag << 3 | 2);
     varint(to, u64::try_from(bytes.len())?);
@@ -210,7 +210,7 @@ fn decode(mut from: &[u8]) -> Result<Vec<(u64, Value<'_>)>> {
                 from = rest;
                 Value::Bytes(bytes)
             }
-            kind => bail!("field of kind {kind}"),
+            kind => bail!("unsupported wire type {kind}"),
         };
         fields.push((key >> 3, value));
     }
@@ -227,7 +227,7 @@ fn read_varint(from: &mut &[u8]) -> Result<u64> {
             return Ok(number);
         }
     }
-    bail!("a number without end")
+    bail!("a varint is longer than 64 bits")
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Writes with one client at each node except `without`, until the first write is acknowledged.
+/// Starts one writer at each node except `without`, and returns the time until the first write is acknowledged.
 async fn first_write(cluster: &Cluster, without: usize, name: &str) -> Result<Duration> {
     let watch = Stopwatch::start();
     let others = (0..cluster.len()).filter(|number| *number != without);

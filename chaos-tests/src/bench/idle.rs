@@ -25,7 +25,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     let pids: Vec<i32> = cluster
         .nodes()
         .iter()
-        .map(|node| node.pid().context("the node does not run"))
+        .map(|node| node.pid().context("the node is not running"))
         .collect::<Result<_>>()?;
     let look = || pids.iter().map(|pid| processes::usage(*pid)).collect::<Result<Vec<_>>>();
     let before = look()?;

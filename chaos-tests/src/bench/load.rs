@@ -29,7 +29,8 @@ pub(super) struct Load {
     pub(super) latencies: Samples,
 }
 
-/// Lets all `writers` write for `time`. Keys start with `prefix`. Returns the writers for the next round.
+/// Lets all `writers` write for `time`, after a warm-up. Keys start with `prefix`. Returns the writers for the
+/// next round, and the results.
 pub(super) async fn drive<W: Writer>(
     writers: Vec<W>,
     prefix: &str,

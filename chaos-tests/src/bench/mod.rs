@@ -1,4 +1,4 @@
-//! Benchmarks of the real binary, one per file. Each result is compared with a baseline measured in the same run.
+//! Benchmarks of the real binary, one per file. Where a baseline exists, it is measured in the same run.
 
 mod build;
 mod containers;
@@ -80,6 +80,6 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "lost" => Box::pin(lost::run(runs, report)).await,
         "rolling" => Box::pin(rolling::run(runs, report)).await,
         "idle" => Box::pin(idle::run(report)).await,
-        _ => bail!("no benchmark is called {name}: choose of {}", NAMES.join(", ")),
+        _ => bail!("no benchmark is called {name}: choose one of {}", NAMES.join(", ")),
     }
 }

@@ -60,7 +60,7 @@ pub(super) fn layer(scratch: &Path, size: u64) -> Result<(Vec<u8>, Vec<u8>)> {
          tar -c -f {0} -T - 2>/dev/null; gzip -1 -k {0}",
         archive.display()
     );
-    ensure!(Command::new("sh").args(["-c", &script]).status()?.success(), "no layer was made");
+    ensure!(Command::new("sh").args(["-c", &script]).status()?.success(), "cannot pack a layer");
     let read = |path: &Path| fs::read(path).with_context(|| format!("read {}", path.display()));
     Ok((read(&packed)?, read(&archive)?))
 }

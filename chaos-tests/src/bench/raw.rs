@@ -30,7 +30,7 @@ impl RawWriter {
         thread::Builder::new().name("committer".to_owned()).spawn(move || {
             // Clients notice the error because the channel closes.
             if let Err(error) = commit(file, appends) {
-                tracing::error!(%error, "the raw file fails");
+                tracing::error!(%error, "could not write the baseline file");
             }
         })?;
         Ok(Self { queue })

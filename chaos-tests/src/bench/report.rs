@@ -23,7 +23,7 @@ pub struct Row {
 }
 
 impl Row {
-    /// A row for a duration that must not exceed `target`, compared with the minimum time that the machine needs.
+    /// A row for a duration that must not exceed `target`. `raw` is the name and the duration of the baseline.
     pub fn span(what: &str, figure: Duration, raw: (&str, Duration), target: Duration) -> Self {
         let ratio = figure.as_secs_f64() / raw.1.as_secs_f64().max(1e-9);
         Self {

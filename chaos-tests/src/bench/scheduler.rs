@@ -15,7 +15,7 @@ const SIZES: [(u32, u32, f64); 2] = [(1_000, 10_000, 100_000.0), (5_000, 150_000
 const FULL: u32 = 5_000;
 /// Number of nodes in a smaller cluster that is equally full. The cost of a change must not grow with the cluster.
 const SMALL: u32 = 1_000;
-/// Maximum cost of a single change in the large cluster.
+/// Maximum time for a single change in the cluster of [`FULL`] nodes.
 const SINGLE_MOST: Duration = Duration::from_millis(1);
 /// Number of measurements of each single change per run.
 const SINGLES: u32 = 20;

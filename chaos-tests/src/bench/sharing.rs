@@ -15,7 +15,7 @@ use crate::real::{Cluster, Registry, Stopwatch, Swarm, wait_until};
 const SIZE: u64 = 20_000_000;
 /// Maximum time until all nodes have the image.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Managers and workers.
+/// The numbers of managers and workers.
 const NODES: (usize, usize) = (3, 7);
 
 /// Adds the rows to the report.

@@ -24,7 +24,7 @@ struct Background<'a>(&'a Path);
 impl Drop for Background<'_> {
     fn drop(&mut self) {
         if let Err(error) = processes::kill_all(self.0) {
-            tracing::error!(%error, "a daemon may be left");
+            tracing::error!(%error, "a daemon may still be running");
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn run(report: &mut Report) -> Result<()> {
     let bytes = (processes::usage(own)?.rss - before) / u64::try_from(view.tasks.len())?;
     report.add(Row {
         what: format!("view of {TASKS} tasks on {NODES} nodes"),
-        figure: format!("{bytes} B a task"),
+        figure: format!("{bytes} B per task"),
         target: format!("≤ {TARGET} B"),
         met: Some(bytes <= TARGET),
         ..Row::default()

@@ -29,7 +29,7 @@ fn options() -> Result<Options> {
             }
             "--markdown" => options.markdown = true,
             name if NAMES.contains(&name) => chosen.push(argument),
-            other => bail!("\"{other}\": choose of {}, --runs N, --markdown", NAMES.join(", ")),
+            other => bail!("\"{other}\": choose from {}, --runs N, --markdown", NAMES.join(", ")),
         }
     }
     let is_chosen = |name: &&str| chosen.is_empty() || chosen.iter().any(|one| one == name);

@@ -105,7 +105,7 @@ async fn quic_flood(ask: Ask) -> Result<Sheet> {
     let changes = stage.watch.leaders_since(began).len();
     stage.sheet.no_more("elections", u64::try_from(changes)?, 0);
     let more = after.saturating_sub(before) / (1024 * 1024);
-    stage.sheet.no_more("more memory of the leader, MiB", more, 64);
+    stage.sheet.no_more("growth of the leader's memory, MiB", more, 64);
     stage.slots(from, 95.0);
     stage.heals().await?;
     stage.finish().await
@@ -148,7 +148,7 @@ struct Taken {
     most_children: u64,
     /// The largest stored output of a task.
     most_log_kib: u64,
-    /// Number of tasks that were ended by a resource limit.
+    /// Number of failed tasks. They are assumed to have hit a resource limit.
     ended: usize,
 }
 

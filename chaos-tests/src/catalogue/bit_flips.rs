@@ -26,7 +26,7 @@ pub(super) const ALL: [Scenario; 1] = [Scenario {
 
 /// Time for tasks to run again after a start.
 const RUNS_WITHIN: Duration = Duration::from_secs(30);
-/// Files that are skipped: texts for users, files without relevant content, and files of tasks.
+/// Files that are skipped: logs, files without relevant content, and files of tasks.
 const PASSED_OVER: [&str; 7] =
     ["daemon.log", "logs", "swarm.pid", "lock", "reserve", "exit.new", "layer"];
 /// Unpacked image layers. Damage to them is detected later, not when the node starts: see
@@ -47,7 +47,7 @@ const WAYS_OUT: [&str; 5] = ["restore", "join", "`swarm", "remove", "backup"];
 
 /// The result of a start on a damaged file.
 enum Start {
-    /// The node has all its data. `named` tells whether its log names the file.
+    /// The node started and passed the checks. `named` tells whether its log or `image save` reported the damage.
     Whole { named: bool },
     /// The node refused to start, with this message.
     Refused(String),
@@ -141,7 +141,7 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
     fs::write(node.log_file(), "")?;
     node.restart()?;
     if node.serving().await.is_err() {
-        ensure!(!node.is_running(), "the daemon neither serves nor ends: {}", node.log_end());
+        ensure!(!node.is_running(), "the daemon neither serves nor exits: {}", node.log_end());
         return Ok(Start::Refused(node.log_end()));
     }
     for service in ["web", "box"] {
@@ -164,7 +164,7 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
         said.ok().ok()
     });
     let said = said.await.map_err(|error| error.context(last))?;
-    ensure!(said == "one", "the container has another file: {said:?}");
+    ensure!(said == "one", "/version in the container has changed: {said:?}");
     // Saving the image reads all of its blobs.
     let saved = cluster.scratch().join("saved.tar");
     let save = ["image", "save", "-o", &saved.to_string_lossy(), "app:one"];
@@ -179,7 +179,7 @@ fn is_named(path: &Path, text: &str) -> bool {
     path.file_name().is_some_and(|name| text.contains(&format!("/{}", name.to_string_lossy())))
 }
 
-/// Flips a bit of a file, ignoring any trailing zeros. Returns the position of the bit.
+/// Flips a random bit of a file, but none in its trailing zeros. Returns the position of the bit.
 fn flip(path: &Path, chance: &mut Chance) -> Result<u32> {
     let bytes = fs::read(path)?;
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(bytes.len(), |last| last + 1);

@@ -13,7 +13,7 @@ use crate::real::{Cluster, Disk, Stopwatch, wait_until};
 use crate::sim::chance::Chance;
 
 const MANAGERS: usize = 3;
-/// Large enough for a run, but small enough to be filled quickly.
+/// Size of a node's disk: large enough for a run, but small enough to be filled quickly.
 const SMALL_MIB: u64 = 96;
 
 pub(super) const ALL: [Scenario; 3] = [
@@ -28,7 +28,7 @@ pub(super) const ALL: [Scenario; 3] = [
     Scenario {
         number: 33,
         name: "disk-full",
-        injects: "the disk of a follower, of the leader, of all full, 15 s each; 3 managers, tmpfs",
+        injects: "a full disk on a follower, on the leader, on all nodes, 15 s each; 3 managers, tmpfs",
         figure: "a write ≤ 30 s after there is space again",
         needs: &[Requirement::SmallDisks],
         run: Run::Real(|ask| Box::pin(disk_full(ask))),

@@ -239,7 +239,7 @@ fn kept(done: &Done, finals: &BTreeMap<String, Vec<Option<Held>>>) -> Result<()>
             ensure!(held.version >= revision, "{key} at node {node} is {held:?}, lost: {write:?}");
             ensure!(
                 held.version > revision || Some(held.value) == write.value,
-                "{key} at node {node} is {held:?}, not what was acknowledged: {write:?}"
+                "{key} at node {node} is {held:?}, but the acknowledged write is {write:?}"
             );
         }
     }
@@ -250,7 +250,7 @@ fn kept(done: &Done, finals: &BTreeMap<String, Vec<Option<Held>>>) -> Result<()>
 fn alive(sheet: &mut Sheet, cluster: &mut Cluster, watched: &Watched) -> Result<()> {
     for number in 0..cluster.len() {
         let node = cluster.node(number);
-        ensure!(node.is_running(), "A: the daemon of node {number} ended: {}", node.log_end());
+        ensure!(node.is_running(), "A: the daemon of node {number} exited: {}", node.log_end());
     }
     let Watched { looks, leaders, rss } = watched;
     sheet.fact("E M T", format!("{looks} polls of nodes, {leaders} terms with one leader each"));

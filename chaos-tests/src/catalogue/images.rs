@@ -100,13 +100,13 @@ async fn mount_missing(ask: Ask) -> Result<Sheet> {
         let create = ["service", "create", "-d", "--replicas", "6", "--name", &name];
         let create = [&create[..], &["--mount", &mount, "app:1", "/bin/app"]].concat();
         stage.command(&create).await?;
-        wait_until("the missing directory is named", PATIENCE, async || {
+        wait_until("`service ps` reports the missing directory", PATIENCE, async || {
             let shown = stage.command(&["service", "ps", "--no-trunc", &name]).await.ok()?;
             shown.contains("does not exist on this node").then_some(())
         })
         .await?;
         sleep(ask.seconds(10, 5)).await;
-        stage.sheet.injected("mount without its directory", 6);
+        stage.sheet.injected("mount with a missing source", 6);
         fs::create_dir(&data)?;
         stage.recovers(&name, "all tasks run after the directory exists").await?;
         fs::remove_dir(&data)?;

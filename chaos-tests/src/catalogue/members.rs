@@ -33,14 +33,14 @@ pub(super) const ALL: [Scenario; 7] = [
         number: 41,
         name: "join-killed",
         injects: "a joining manager killed after 0..0.45 s, then it joins again, ×30",
-        figure: "a ready member ≤ 30 s, and no second one",
+        figure: "a ready member ≤ 30 s, and no duplicate",
         needs: &[],
         run: Run::Real(|ask| Box::pin(join_killed(ask))),
     },
     Scenario {
         number: 42,
         name: "two-removals",
-        injects: "two managers removed in the same moment through two nodes",
+        injects: "two managers removed at the same moment through two nodes",
         figure: "both removed, all others recovered",
         needs: &[],
         run: Run::Real(|ask| Box::pin(two_removals(ask))),
@@ -48,7 +48,7 @@ pub(super) const ALL: [Scenario; 7] = [
     Scenario {
         number: 43,
         name: "promote-demote",
-        injects: "a worker promoted and demoted under load, ×50",
+        injects: "two workers promoted and demoted under load, ×50",
         figure: "≥ 99 % of the seconds with an acknowledged write",
         needs: &[],
         run: Run::Real(|ask| Box::pin(promote_demote(ask))),
@@ -162,7 +162,7 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         std::fs::remove_dir_all(&gone.dir)?;
         stage.heals().await?;
     }
-    stage.sheet.fact("nodes of first tries that had to be removed", ghosts.to_string());
+    stage.sheet.fact("nodes left by killed joins and removed", ghosts.to_string());
     stage.sheet.fact("killed before it served", format!("{amid} of {rounds}"));
     if amid * 3 < rounds {
         return Err(invalid("most joins were over before the kill"));
@@ -217,7 +217,7 @@ async fn promote_demote(ask: Ask) -> Result<Sheet> {
     let (a, b) = (stage.id(3).await?, stage.id(4).await?);
     let from = stage.load.journal().now_us();
     for _ in 0..ask.rounds(50, 5) {
-        // Two managers at a time are promoted and demoted, so three voters become five and three again.
+        // Two workers at a time are promoted and demoted, so three voters become five and then three again.
         for role in [Role::Manager, Role::Worker] {
             set_role(&stage, a, role).await?;
             set_role(&stage, b, role).await?;

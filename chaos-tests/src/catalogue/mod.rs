@@ -41,7 +41,7 @@ use swarm_model::similar::by_similarity;
 pub enum Run {
     /// On a real cluster.
     Real(fn(Ask) -> LocalBoxFuture<'static, Result<Sheet>>),
-    /// By other tests, which are listed.
+    /// Not by `chaos`: the listed tests cover the fault instead.
     Elsewhere(&'static [Place]),
 }
 
@@ -149,10 +149,10 @@ mod tests {
     #[test]
     fn unknown_name_is_refused_with_similar_names() {
         assert_eq!(find("leader-killed").expect("the scenario exists").number, 17);
-        assert_eq!(find("17").expect("by number").name, "leader-killed");
-        let error = find("leader-kiled").expect_err("a slip").to_string();
+        assert_eq!(find("17").expect("the number exists").name, "leader-killed");
+        let error = find("leader-kiled").expect_err("the name has a typo").to_string();
         assert!(error.contains("similar names: leader-killed"), "{error}");
-        let error = find("paused").expect_err("no name, a part of one").to_string();
+        let error = find("paused").expect_err("it is only part of a name").to_string();
         assert!(error.contains("leader-paused"), "{error}");
     }
 }

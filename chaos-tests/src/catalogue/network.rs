@@ -40,7 +40,7 @@ pub(super) const ALL: [Scenario; 10] = [
     Scenario {
         number: 3,
         name: "each-alone",
-        injects: "each node cut off alone, one after the other",
+        injects: "each node isolated in turn",
         figure: "a write is acknowledged ≤ 5 s after each cut",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(each_alone(ask))),
@@ -49,7 +49,7 @@ pub(super) const ALL: [Scenario; 10] = [
         number: 4,
         name: "one-way",
         injects: "one-way links: a follower that only sends, a follower that only receives",
-        figure: "terms +≤ 2 each",
+        figure: "the term rises by ≤ 2 each time",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(one_way(ask))),
     },
@@ -168,7 +168,7 @@ async fn each_alone(ask: Ask) -> Result<Sheet> {
         let outage = stage.outage().await?;
         stage.sheet.say(format!("node {number} alone: a write after {} ms", outage.as_millis()));
         outages.push(outage);
-        stage.during("node cut off alone", cut, CUT).await?;
+        stage.during("node isolated", cut, CUT).await?;
         stage.heals().await?;
     }
     stage.sheet.at_most("write outage, worst", percentile(&outages, 100), NEW_LEADER);
@@ -261,7 +261,8 @@ async fn flapping(ask: Ask) -> Result<Sheet> {
     stage.finish().await
 }
 
-/// Applies a fault for some time, and then checks that at least `least` percent of the writes succeeded.
+/// Keeps a fault active for `time`, heals it, and records whether at least `least` percent of the writes succeeded
+/// meanwhile.
 async fn writes_succeed(
     stage: &mut Stage,
     what: &str,

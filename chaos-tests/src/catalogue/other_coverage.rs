@@ -109,7 +109,7 @@ pub(super) const ALL: [Scenario; 32] = [
         38,
         "old-copy",
         "an old copy of the data directory",
-        "does not vote before it has its records again",
+        "does not vote until it has recovered its records",
         &[
             Place::Test(LOST_REPLICA, "a_node_detects_that_its_data_directory_is_an_old_copy"),
             Place::Simulated("old-copy"),
@@ -286,7 +286,7 @@ pub(super) const ALL: [Scenario; 32] = [
         67,
         "volumes-cut",
         "daemons killed and machines lost while volumes are written, filled and imported",
-        "all data of the volumes remain, and no part of an import",
+        "the volumes keep all their data; no partial import is left",
         &[
             Place::Test(
                 VOLUMES,
@@ -383,7 +383,7 @@ pub(super) const ALL: [Scenario; 32] = [
         75,
         "drain-while-paused",
         "a node is drained while a failed update is paused",
-        "the version that works replaces its tasks",
+        "its tasks are replaced with the working version",
         &[
             Place::Simulated("drained-while-an-update-is-paused"),
             Place::Test(
@@ -427,7 +427,7 @@ mod tests {
     #[test]
     fn every_listed_test_exists() {
         let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let root = own.parent().expect("the crate lies in the workspace");
+        let root = own.parent().expect("the crate is in the workspace");
         for entry in ALL {
             let Run::Elsewhere(places) = entry.run else { continue };
             assert!(!places.is_empty(), "{} is tested nowhere", entry.name);

@@ -142,7 +142,7 @@ async fn no_daemons(ask: Ask) -> Result<Sheet> {
     }
     keep_using(&shop, &mut connections, Duration::from_secs(8))
         .await
-        .context("the daemons start")?;
+        .context("while the daemons start")?;
     shop.cluster.settled().await?;
     all_answer(&mut connections)?;
     none_failed(&mut sheet, &clients.stop()?);

@@ -15,7 +15,7 @@ use crate::sim::chance::Chance;
 /// Size of each node's disk.
 const DISK_MIB: u64 = 192;
 const NEEDS: &[Requirement] = &[Requirement::PowerCuts(5 * DISK_MIB)];
-/// A file that is never synced. If it survives, the power was not cut.
+/// A file that is never synced. A power cut usually loses it, which shows that the cut worked.
 const UNSYNCED: &str = "never-synced";
 
 pub(super) const ALL: [Scenario; 3] = [
@@ -75,7 +75,7 @@ async fn cut(stage: &mut Stage, hit: &[usize], dark: Duration) -> Result<usize> 
     Ok(lost)
 }
 
-/// Checks that the cuts lost unsynced files, as real power cuts do.
+/// Checks that at least half of the cuts lost the unsynced file, as real power cuts do.
 fn were_cuts(lost: usize, cuts: usize) -> Result<()> {
     if lost * 2 < cuts {
         return Err(invalid(format!(
@@ -122,7 +122,7 @@ async fn power_all(ask: Ask, managers: usize, full: usize) -> Result<Sheet> {
         let outage = stage.outage().await?;
         stage
             .sheet
-            .say(format!("round {round}: a write {} ms after all serve", outage.as_millis()));
+            .say(format!("round {round}: a write {} ms after all are up", outage.as_millis()));
         outages.push(outage);
     }
     were_cuts(lost, rounds * managers)?;

@@ -99,14 +99,14 @@ async fn starved(ask: Ask) -> Result<Sheet> {
     for limit in limits {
         let throttled = limit.throttled()?;
         if throttled == 0 {
-            return Err(invalid("the CPU limit never held the daemon back"));
+            return Err(invalid("the CPU limit never throttled the daemon"));
         }
         stage.sheet.injected("daemon starved of CPU", 1);
-        stage.sheet.injected("time held back", throttled);
+        stage.sheet.injected("period throttled", throttled);
     }
     let downs = stage.watch.downs();
     let others = downs.keys().filter(|id| !ids.contains(*id)).count();
-    stage.sheet.fact("nodes without CPU time reported as down", (downs.len() - others).to_string());
+    stage.sheet.fact("starved nodes reported as down", (downs.len() - others).to_string());
     stage.sheet.no_more("other nodes reported as down", u64::try_from(others)?, 0);
     stage.heals().await?;
     stage.finish().await

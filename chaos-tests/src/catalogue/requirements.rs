@@ -130,13 +130,13 @@ fn no_mount(what: &str, disk: impl Fn(&Path) -> Result<Disk>) -> Option<String> 
     if !is_root() {
         return Some("root is needed".to_owned());
     }
-    let tried = tempfile::tempdir().context("a temporary directory");
+    let tried = tempfile::tempdir().context("create a temporary directory");
     let tried = tried.and_then(|scratch| disk(&scratch.path().join("tried")).map(drop));
     tried.err().map(|error| format!("{what} is needed: {error:#}"))
 }
 
 fn too_little(place: &Path, least: u64) -> Result<Option<String>> {
-    let found = rustix::fs::statvfs(place).with_context(|| format!("look at {place:?}"))?;
+    let found = rustix::fs::statvfs(place).with_context(|| format!("statvfs {place:?}"))?;
     let free = found.f_bavail.saturating_mul(found.f_frsize) / (1024 * 1024);
     let told = || format!("{} has {free} MiB free, {least} are needed", place.display());
     Ok((free < least).then(told))
@@ -154,7 +154,7 @@ mod tests {
         assert_eq!(verdict.code(), 4);
         assert!(verdict.to_string().contains("MiB free"), "{verdict}");
         let refused = || Err(anyhow::anyhow!("no loop device"));
-        let told = no_mount("ext4", |_at| refused()).expect("a missing requirement is a reason");
+        let told = no_mount("ext4", |_at| refused()).expect("the mount fails with a reason");
         assert!(told == "root is needed" || told == "ext4 is needed: no loop device", "{told}");
     }
 

@@ -73,7 +73,7 @@ pub async fn soak(ask: Ask, time: Duration) -> Result<Sheet> {
     cluster.client(0).post::<Written>("/v1/services/create", &steady).await?;
     cluster.converged(0, STEADY, PATIENCE).await?;
     let mut sheet = Sheet::default();
-    sheet.say(format!("faults of this machine: {faults:?}"));
+    sheet.say(format!("faults that this machine can inject: {faults:?}"));
     let (clock, mut outages) = (Stopwatch::start(), Vec::new());
     let mut parts = 0_u64;
     while clock.elapsed() < time {
@@ -101,7 +101,7 @@ pub async fn soak(ask: Ask, time: Duration) -> Result<Sheet> {
     Ok(sheet)
 }
 
-/// Injects the fault, measures how long writes are unavailable from then on, and heals the fault.
+/// Injects the fault and heals it. Returns how long writes were unavailable.
 async fn hurt(stage: &mut Stage, fault: Fault, chance: &mut Chance) -> Result<Duration> {
     let leader = stage.cluster.leader().await?;
     let mut numbers: Vec<_> = (0..MANAGERS).collect();

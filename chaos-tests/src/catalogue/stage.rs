@@ -133,11 +133,11 @@ impl Stage {
         sleep(time).await;
         let hit = cut.hit()?;
         if hit == 0 {
-            return Err(invalid(format!("{what}: no packet was hit")));
+            return Err(invalid(format!("{what}: no packet was affected")));
         }
         drop(cut);
         self.sheet.injected(what, 1);
-        self.sheet.injected("packet hit", hit);
+        self.sheet.injected("packet affected", hit);
         Ok(())
     }
 

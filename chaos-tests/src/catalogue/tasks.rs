@@ -24,7 +24,7 @@ const MANAGERS: usize = 5;
 const WORKERS: usize = 2;
 /// Number of tasks that are being placed when the leader is killed.
 const PLACED: u32 = 200;
-/// Number of the first worker.
+/// Index of the first worker.
 const WORKER: usize = MANAGERS;
 
 pub(super) const ALL: [Scenario; 7] = [
@@ -48,7 +48,7 @@ pub(super) const ALL: [Scenario; 7] = [
         number: 25,
         name: "killed-replying",
         injects: "the leader killed between commit and reply, the request repeated, ×20",
-        figure: "applied once each",
+        figure: "each request applied exactly once",
         needs: &[],
         run: Run::Real(|ask| Box::pin(killed_replying(ask))),
     },
@@ -101,7 +101,7 @@ async fn udp_blocked(ask: Ask) -> Result<Sheet> {
     let within = pids(&programs(&stage.cluster, STEADY)?);
     ensure!(before == within, "tasks were changed: {before:?}, then {within:?}");
     let healed = stage.heals().await?;
-    stage.sheet.at_most("whole again", healed, Duration::from_secs(30));
+    stage.sheet.at_most("recovered after the heal", healed, Duration::from_secs(30));
     let after = pids(&programs(&stage.cluster, STEADY)?);
     let touched = before.difference(&after).count();
     stage.sheet.no_more("tasks that ended", u64::try_from(touched)?, 0);
@@ -211,8 +211,8 @@ async fn killed_replying(ask: Ask) -> Result<Sheet> {
         stage.heals().await?;
     }
     stage.sheet.fact("requests without an answer", open.to_string());
-    stage.sheet.fact("of all, applied before the kill", applied.to_string());
-    stage.sheet.fact("of those, without an answer", between.to_string());
+    stage.sheet.fact("requests applied before the kill", applied.to_string());
+    stage.sheet.fact("requests applied but not answered", between.to_string());
     stage.sheet.no_more("requests not applied exactly once", wrong, 0);
     if between == 0 {
         return Err(invalid("the leader never died between commit and reply"));

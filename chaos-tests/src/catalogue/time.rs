@@ -77,7 +77,7 @@ fn newest_stamp(log: &str) -> Option<Timestamp> {
 
 /// Waits until the log of a daemon proves that its clock is shifted.
 async fn proves(node: &NodeProcess, shift: Shift) -> Result<()> {
-    let shown = wait_until("a log under the other clock", LOGS_WITHIN, async || {
+    let shown = wait_until("the log shows the shifted clock", LOGS_WITHIN, async || {
         let log = fs::read_to_string(node.log_file()).ok()?;
         shift.shows(newest_stamp(&log)?, SystemClock.now()).then_some(())
     });
@@ -92,7 +92,7 @@ fn shifted(by: &str) -> Result<Vec<(String, String)>> {
     wrong_clock(by).ok_or_else(|| skipped("libfaketime is needed"))
 }
 
-/// Restarts a daemon with a shifted clock.
+/// Restarts a daemon with the environment variables in `clock`. An empty list restores the correct clock.
 async fn under(
     leftovers: &mut ClockLeftovers,
     stage: &mut Stage,

@@ -40,7 +40,7 @@ impl Verdict {
             },
             Ok(sheet) if !sheet.missed().is_empty() => {
                 let missed: Vec<_> = sheet.missed().iter().map(|it| it.what.as_str()).collect();
-                Self::Violated(format!("over the limit: {}", missed.join(", ")))
+                Self::Violated(format!("limits not met: {}", missed.join(", ")))
             }
             Ok(sheet) if sheet.faults().values().all(|count| *count == 0) => {
                 Self::Invalid("no fault happened".to_owned())

@@ -57,7 +57,7 @@ struct Seen {
     wrong: Vec<String>,
 }
 
-/// The observations.
+/// A summary of what the observer saw.
 #[derive(Debug)]
 pub struct Watched {
     /// Number of polls that got a response.
@@ -121,11 +121,11 @@ impl Watch {
     pub async fn stop(mut self) -> Result<Watched> {
         self.stop.cancel();
         while let Some(ended) = self.looking.join_next().await {
-            ended.context("a watch panicked")?;
+            ended.context("an observer task panicked")?;
         }
         let seen = self.seen();
         if !seen.wrong.is_empty() {
-            bail!("seen while faults happened: {}", seen.wrong.join("; "));
+            bail!("violations during the run: {}", seen.wrong.join("; "));
         }
         if seen.looks == 0 {
             bail!("no node ever answered the observer");

@@ -70,7 +70,7 @@ pub fn feed(target: &Target, input: &[u8]) -> Result<(bool, usize), String> {
     let taken = taken.map_err(|panic| format!("panicked: {}", message(&*panic)))?;
     let most = BASE + FACTOR * input.len();
     if held > most {
-        return Err(format!("{held} bytes of memory for {} of input", input.len()));
+        return Err(format!("{held} bytes of memory for {} bytes of input", input.len()));
     }
     let took = begun.elapsed();
     if took > PATIENCE {

@@ -16,8 +16,8 @@ const TERM: Term = Term(1);
 pub(super) const TARGETS: &[Target] = &[Target::new("state.apply", apply, || {
     let framed = |op| {
         let command = Command { request: None, ..sample::command(op) };
-        let bytes = codec::encode_command(&command).expect("is small");
-        let length = u16::try_from(bytes.len()).expect("is short");
+        let bytes = codec::encode_command(&command).expect("sample commands are small");
+        let length = u16::try_from(bytes.len()).expect("sample commands are small");
         [&length.to_be_bytes()[..], &bytes].concat()
     };
     let all: Vec<_> = sample::ops().into_iter().map(framed).collect();
@@ -76,8 +76,8 @@ fn apply(mut bytes: &[u8]) -> bool {
     for service in services {
         let _why = explain(machine.view(), service, now);
     }
-    let snapshot = machine.snapshot().expect("is small");
-    let restored = Machine::restore(&snapshot).expect("was just written");
+    let snapshot = machine.snapshot().expect("the state is small");
+    let restored = Machine::restore(&snapshot).expect("the snapshot was just written");
     assert_eq!(
         restored.snapshot().ok(),
         Some(snapshot),

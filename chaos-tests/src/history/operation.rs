@@ -45,7 +45,7 @@ pub struct History {
 }
 
 impl Operation {
-    /// The time of the response. An operation without a response never ends.
+    /// The time of the response, or `u64::MAX` if the operation failed or has an unknown outcome.
     pub fn ended(&self) -> u64 {
         match self.outcome {
             Outcome::Ok { at, .. } => at,
@@ -107,7 +107,7 @@ impl History {
             }
             let begun = under_way.remove(&process).map(|at| &mut operations[at]);
             let Some(operation) = begun.filter(|begun| begun.f == f && begun.key == *key) else {
-                return Err(format!("p{process} ended what it never began: {record:?}"));
+                return Err(format!("p{process} ended an operation that it never began: {record:?}"));
             };
             operation.outcome = match kind {
                 Kind::Ok => Outcome::Ok { at: t_us, revision },

@@ -28,6 +28,6 @@ impl OneLeaderATerm {
     /// Names two leaders of the same term.
     pub fn led(&mut self, term: Term, leader: NodeId) -> Result<(), String> {
         let known = *self.leaders.entry(term).or_insert(leader);
-        if known == leader { Ok(()) } else { Err(format!("{known} and {leader} lead term {term}")) }
+        if known == leader { Ok(()) } else { Err(format!("{known} and {leader} both lead term {term}")) }
     }
 }

@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// The state of one node at one moment.
 #[derive(Debug, Clone)]
 pub struct Look {
-    /// The node itself and its leader.
+    /// The node's id, term and leader.
     pub info: Info,
     /// The revision of `tasks`.
     pub revision: Revision,
@@ -47,13 +47,13 @@ impl Observer {
         Self { watching, stop }
     }
 
-    /// Stops polling and returns the number of polls.
+    /// Stops polling and returns the number of polls that got a response.
     ///
     /// # Errors
     /// The first violation. Also fails if no node ever answered.
     pub async fn stop(mut self) -> Result<usize> {
         self.stop.cancel();
-        let looks = self.watching.join_next().await.context("no watch")?.context("panicked")??;
+        let looks = self.watching.join_next().await.context("no observer")?.context("it panicked")??;
         if looks == 0 {
             bail!("no node ever answered the observer");
         }

@@ -12,7 +12,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// Waits until no program and no sidecar of the service is left.
 ///
 /// # Errors
-/// When a program or sidecar is still running.
+/// When a program or sidecar is still running after 30 seconds.
 pub async fn removed_services_are_gone(cluster: &Cluster, service: &str) -> Result<()> {
     wait_until(&format!("the programs of {service} end"), WITHIN, async || {
         let left = [programs(cluster, service).ok()?, sidecars(cluster, service).ok()?];

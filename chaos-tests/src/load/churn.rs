@@ -146,7 +146,7 @@ impl Churned {
     /// Removes the services whose existence is unknown.
     ///
     /// # Errors
-    /// When a service can neither be found nor removed.
+    /// When a service cannot be removed and may still exist.
     pub async fn settle(&mut self, client: &mut Client) -> Result<()> {
         for name in std::mem::take(&mut self.open) {
             remove(client, &name).await?;
@@ -160,7 +160,7 @@ impl Churned {
     /// Removes the kept services.
     ///
     /// # Errors
-    /// When a service can neither be found nor removed.
+    /// When a service cannot be removed and may still exist.
     pub async fn clear(&mut self, client: &mut Client) -> Result<()> {
         while let Some((name, _may_be)) = self.kept.pop_first() {
             remove(client, &name).await?;
@@ -176,13 +176,13 @@ impl Churned {
     /// the service.
     pub fn check(&self, there: &BTreeMap<String, Arc<ServiceSpec>>) -> Result<(), String> {
         if let Some(back) = self.removed.iter().find(|name| there.contains_key(*name)) {
-            return Err(format!("{back} is there, though its removal was acknowledged"));
+            return Err(format!("{back} exists, although its removal was acknowledged"));
         }
         for (name, may_be) in &self.kept {
             match there.get(name) {
                 None => return Err(format!("{name} is gone, although it was not removed")),
                 Some(spec) if !may_be.contains(spec) => {
-                    return Err(format!("{name} is {spec:?}, acknowledged was {:?}", may_be[0]));
+                    return Err(format!("{name} is {spec:?}, but {:?} was acknowledged", may_be[0]));
                 }
                 Some(_) => {}
             }
@@ -228,7 +228,7 @@ mod tests {
         let mut done = Churned::default();
         done.kept.insert("kept".to_owned(), vec![scaled(3), scaled(4)]);
         assert!(done.check(&there(3)).is_ok(), "acknowledged");
-        assert!(done.check(&there(4)).is_ok(), "asked for without an answer");
+        assert!(done.check(&there(4)).is_ok(), "requested but not answered");
         assert!(done.check(&there(2)).is_err(), "an acknowledged change is lost");
         assert!(done.check(&BTreeMap::new()).is_err(), "an acknowledged service is lost");
         done.kept.clear();

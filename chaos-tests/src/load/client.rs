@@ -26,7 +26,7 @@ const WRITES_EVERY: u64 = 2;
 /// when its own node is unavailable.
 const COMES_HOME_EVERY: u64 = 16;
 
-/// A client, and how to reach all nodes.
+/// A client of the load. It has the sockets of all nodes, and prefers the node with the index `home`.
 pub(super) struct Worker {
     pub(super) number: usize,
     pub(super) home: usize,
@@ -75,7 +75,7 @@ impl Worker {
         }
     }
 
-    /// Runs one operation. Returns whether the node was not available.
+    /// Runs one operation. Returns true if the client could not connect to the node.
     async fn one(&self, turn: u64, at: usize, client: &mut Client) -> bool {
         let is_write = turn.is_multiple_of(WRITES_EVERY);
         let process = u32::try_from(self.number).unwrap_or(u32::MAX);
@@ -162,7 +162,7 @@ fn refused(error: ClientError) -> Result<End, std::io::Error> {
             Ok(End::of(Kind::Fail))
         }
         other => {
-            tracing::debug!(error = %other, "unknown");
+            tracing::debug!(error = %other, "the outcome of a write is unknown");
             Ok(End::of(Kind::Unknown))
         }
     }

@@ -54,7 +54,7 @@ impl Journal {
         self.lock().ran = Some(self.watch.elapsed());
     }
 
-    /// All registers with records.
+    /// The keys of all registers that have at least one record.
     pub fn keys(&self) -> BTreeSet<String> {
         self.lock().records.iter().map(|record| record.key.clone()).collect()
     }
@@ -94,7 +94,7 @@ impl Journal {
         spans(&inner.records[first..])
     }
 
-    /// Returns all records and completes the file.
+    /// Flushes the file, and takes all records out of the journal.
     ///
     /// # Errors
     /// When the file could not be written.

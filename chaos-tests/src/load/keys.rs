@@ -8,7 +8,7 @@ const WIDTH: u64 = 8;
 /// Number of operations per register. It is small enough for the Wing-Gong linearizability search.
 const OPERATIONS: u64 = 500;
 
-/// Assigns registers and values.
+/// Hands out the keys of registers, and unique values.
 #[derive(Debug)]
 pub(super) struct Keys {
     prefix: String,

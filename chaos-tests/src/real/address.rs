@@ -87,11 +87,11 @@ mod tests {
         let long = Block::take();
         let all =
             |block: &Block| (0..15).map(|number| block.ip(number)).collect::<Result<Vec<_>>>();
-        let first = all(&long).expect("in it");
+        let first = all(&long).expect("a block has 15 addresses");
         assert!(first.iter().all(Ipv4Addr::is_loopback));
         assert!(long.ip(15).is_err());
         for _ in 0..40 {
-            let short = all(&Block::take()).expect("in it");
+            let short = all(&Block::take()).expect("a block has 15 addresses");
             assert!(short.iter().all(|ip| !first.contains(ip)));
         }
     }

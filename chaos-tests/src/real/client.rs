@@ -69,7 +69,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// Parses the body of a success, or the error of a refusal.
+    /// Parses the body of a successful response. A refusal becomes [`ClientError::Refused`].
     ///
     /// # Errors
     /// When the request was refused, or the body cannot be parsed.

@@ -33,7 +33,7 @@ fn fake_time() -> Option<PathBuf> {
 pub struct ClockLeftovers(Vec<i32>);
 
 impl ClockLeftovers {
-    /// Remembers a daemon with a wrong clock.
+    /// Remembers the process id of a daemon with a wrong clock.
     pub fn of(&mut self, pid: Option<i32>) {
         self.0.extend(pid);
     }

@@ -259,15 +259,15 @@ impl Cluster {
                 return Ok(number);
             }
         }
-        bail!("no running node is {id}")
+        bail!("no running node has the id {id}")
     }
 
-    /// The number of the leader, as confirmed by a majority of the running nodes.
+    /// The number of the node that considers itself the leader, once a majority of all nodes agrees.
     ///
     /// # Errors
     /// When there is no such leader in time.
     pub async fn leader(&self) -> Result<usize> {
-        wait_until("a leader that says so itself", SETTLES_WITHIN, async || {
+        wait_until("a leader that a majority follows", SETTLES_WITHIN, async || {
             for (number, node) in self.nodes.iter().enumerate() {
                 let Ok(info) = node.info().await else { continue };
                 if info.leader == Some(info.node_id) && self.followed(info.node_id).await {
@@ -337,7 +337,7 @@ impl Cluster {
         })
     }
 
-    /// The wanted tasks of a service according to the node's own copy.
+    /// The tasks of a service whose desired state is Running, read from the replica of the node with this number.
     ///
     /// # Errors
     /// When the node does not answer.
@@ -355,7 +355,7 @@ impl Cluster {
         let mut client = self.client(number);
         let target = format!("/v1/services/{service}?stale=true");
         let mut last = String::new();
-        wait_until(&format!("{service} runs in full"), within, async || {
+        wait_until(&format!("all tasks of {service} run"), within, async || {
             let counts = client.get::<ServiceEntry>(&target).await.ok()?.service_status;
             last = format!("{counts:?}");
             (counts.running_tasks == counts.desired_tasks).then_some(())

@@ -27,10 +27,10 @@ pub struct Output {
 }
 
 impl Output {
-    /// The output on stdout if the command succeeded.
+    /// Returns stdout if the command succeeded.
     ///
     /// # Errors
-    /// The output if the command failed.
+    /// When the exit code is not 0. The message contains stderr and stdout.
     pub fn ok(self) -> Result<String> {
         if self.code != 0 {
             bail!("exit code {}: {}{}", self.code, self.stderr.trim_end(), self.stdout.trim_end());
@@ -79,7 +79,7 @@ impl Swarm {
         let both = async { tokio::join!(child.wait_with_output(), feed).0 };
         let output = timeout(PATIENCE, both)
             .await
-            .with_context(|| format!("{}: no end within {PATIENCE:?}", what()))?
+            .with_context(|| format!("{}: did not exit within {PATIENCE:?}", what()))?
             .with_context(what)?;
         Ok(Output {
             code: output.status.code().unwrap_or(-1),

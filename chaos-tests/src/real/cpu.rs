@@ -89,7 +89,7 @@ impl Drop for CpuLimit {
             let _gone = fs::write(self.parent.join("cgroup.procs"), pid);
         }
         if let Err(error) = fs::remove_dir(&self.dir) {
-            tracing::error!(dir = %self.dir.display(), %error, "the CPU limit may still be there");
+            tracing::error!(dir = %self.dir.display(), %error, "could not remove the CPU cgroup");
         }
     }
 }

@@ -139,7 +139,7 @@ impl Filler {
         dd.args(["if=/dev/zero", "bs=4096", "status=none", "oflag=append", "conv=notrunc"]);
         dd.arg(format!("of={}", self.0.display()));
         let full = dd.stderr(Stdio::null()).status().context("run dd")?;
-        ensure!(!full.success(), "the disk of {} did not get full", self.0.display());
+        ensure!(!full.success(), "the disk of {} did not fill up", self.0.display());
         Ok(())
     }
 }
@@ -157,12 +157,12 @@ impl Drop for Disk {
         if self.mounted
             && let Err(error) = self.unmount()
         {
-            tracing::error!(at = %self.at.display(), %error, "may still be mounted");
+            tracing::error!(at = %self.at.display(), %error, "could not unmount the disk");
         }
         if let Some(image) = &self.image
             && let Err(error) = fs::remove_file(image)
         {
-            tracing::error!(image = %image.display(), %error, "the image may be left");
+            tracing::error!(image = %image.display(), %error, "could not remove the disk image");
         }
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn remove_all(dir: &Path) {
     }
 }
 
-/// The groups in the launch record of a task.
+/// The cgroups that the launch record of a task names.
 fn groups(task: &Path) -> Vec<PathBuf> {
     let record = fs::read(task.join("launch")).unwrap_or_default();
     let record: Value = serde_json::from_slice(&record).unwrap_or_default();
@@ -33,7 +33,7 @@ fn groups(task: &Path) -> Vec<PathBuf> {
     joined.chain([&group["unified"]]).filter_map(Value::as_str).map(PathBuf::from).collect()
 }
 
-/// Whether the group does not exist any more.
+/// Tries to remove a cgroup and its child groups. Returns whether the cgroup is gone.
 fn remove(group: &Path) -> bool {
     // Sidecars and additional programs have child groups in the task's group.
     for part in fs::read_dir(group).into_iter().flatten().flatten() {

@@ -46,7 +46,7 @@ impl NodeProcess {
     /// When the daemon is already running or cannot be started.
     pub fn spawn(&mut self, arguments: &[&str]) -> Result<()> {
         if self.daemon.is_some() {
-            bail!("the daemon of {} was started already", self.dir.display());
+            bail!("the daemon of {} is already started", self.dir.display());
         }
         let log = File::options().create(true).append(true).open(self.log_file())?;
         let binary = binary::swarm()?;
@@ -101,7 +101,7 @@ impl NodeProcess {
         });
         match served.await {
             Ok(Ok(_pong)) => Ok(()),
-            Ok(Err(status)) => bail!("the daemon ended ({status}): {}", self.log_end()),
+            Ok(Err(status)) => bail!("the daemon exited ({status}): {}", self.log_end()),
             Err(error) => Err(error.context(self.log_end())),
         }
     }
@@ -183,7 +183,7 @@ impl NodeProcess {
     /// When the daemon does not exit in time.
     pub async fn ended(&mut self) -> Result<std::process::ExitStatus> {
         let mut child = self.daemon.take().context("no daemon runs")?;
-        let ended = wait_until("the daemon ends", STOPS_WITHIN, async || child.try_wait().ok()?);
+        let ended = wait_until("the daemon exits", STOPS_WITHIN, async || child.try_wait().ok()?);
         let ended = ended.await;
         if ended.is_err() {
             self.daemon = Some(child);
@@ -233,7 +233,7 @@ impl Drop for NodeProcess {
         // The error is ignored, since most nodes have no container networks.
         Networks::new(&self.dir.join(DATA_PLANE)).ask(&Request::Remove, STOPS_WITHIN).ok();
         if let Err(error) = self.lose_machine() {
-            tracing::error!(dir = %self.dir.display(), %error, "processes may be left");
+            tracing::error!(dir = %self.dir.display(), %error, "could not kill all processes");
         }
         groups::remove_all(&self.dir);
     }

@@ -97,7 +97,7 @@ impl Partition {
 impl Drop for Partition {
     fn drop(&mut self) {
         if let Err(error) = nft(&format!("delete table ip {}", self.table)) {
-            tracing::error!(%error, "the partition may still be there");
+            tracing::error!(%error, "could not remove the partition");
         }
     }
 }

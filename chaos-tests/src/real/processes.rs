@@ -1,7 +1,7 @@
 //! Finds the processes of a node in `/proc`, reads their resource use, and sends signals to them.
 //!
 //! A process belongs to a node if its command line or working directory contains the data directory or the node's
-//! in-memory directory. The children of such a process belong to the node as well.
+//! in-memory directory. If such a process is a supervisor, its children belong to the node as well.
 
 use std::collections::BTreeMap;
 use std::fs;

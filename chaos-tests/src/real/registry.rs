@@ -60,8 +60,8 @@ const LOGIN: &str = "authorization: basic bwu6c3dvcmrmaxno";
 /// The only program in the images of these tests.
 pub const BUSYBOX: &str = "/bin/busybox";
 
-/// Creates an archive with three files: busybox, `/bin/app` with the content `script`, and `/version` with the
-/// content `name`.
+/// Creates a tar archive with busybox and a few links to it, the shell script `/bin/app` with the body `script`,
+/// and the file `/version` with the content `name`.
 ///
 /// # Errors
 /// When the archive cannot be created.
@@ -114,7 +114,7 @@ impl Registry {
                 let serving = serving.clone();
                 thread::spawn(move || {
                     if let Err(error) = serving.answer(stream) {
-                        tracing::debug!(%error, "a pull went away");
+                        tracing::debug!(%error, "could not answer a pull");
                     }
                 });
             }

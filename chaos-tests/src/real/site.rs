@@ -71,7 +71,8 @@ impl Site {
         ip(&format!("-n {own} addr add {addr}/24 dev lan"))
     }
 
-    /// Starts the next node on the next machine.
+    /// Starts the next node on the next machine. The node joins with `role`, or creates the cluster if `role` is
+    /// `None`.
     ///
     /// # Errors
     /// When the node does not start to serve requests.
@@ -97,7 +98,7 @@ impl Drop for Site {
         let machines = (0..self.machines).map(|number| number.to_string());
         for part in machines.chain(["switch".to_owned()]) {
             if let Err(error) = ip(&format!("netns del {}", self.network(&part))) {
-                tracing::error!(%error, "a network is left");
+                tracing::error!(%error, "could not remove a network namespace");
             }
         }
     }

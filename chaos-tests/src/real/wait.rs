@@ -23,7 +23,7 @@ pub async fn wait_until<T>(
             return Ok(seen);
         }
         if Instant::now() >= end {
-            bail!("waited {deadline:?} in vain: {what}");
+            bail!("timed out after {deadline:?} waiting for: {what}");
         }
         sleep(LOOK_PAUSE).await;
     }

@@ -20,7 +20,7 @@ pub struct SimClock {
 }
 
 impl SimClock {
-    /// A clock that starts at the epoch.
+    /// A clock that starts at 1 January 2026.
     pub fn start() -> Self {
         Self { origin: Instant::now(), wrong_by_ms: AtomicI64::new(0) }
     }

@@ -195,7 +195,7 @@ impl Cluster {
         self.machines.last_key_value().map_or(1, |(number, _)| number + 1)
     }
 
-    /// The address of the next node.
+    /// The initial address of the node on the machine with this number.
     fn next_address(number: u32) -> SocketAddr {
         let [_, b, c, d] = number.to_be_bytes();
         SocketAddr::from(([10, b, c, d], 2377))
@@ -288,7 +288,7 @@ impl Cluster {
         self.machines.insert(number, machine);
     }
 
-    /// Starts the daemon of a machine, possibly with the disk of an earlier run.
+    /// Starts the daemon of a machine. Its disk may hold the data of earlier incarnations.
     ///
     /// # Errors
     /// When the daemon does not start although its disk is intact.
@@ -408,7 +408,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Reads the tables on a machine's disk while its daemon runs.
+    /// Opens the tables on a copy of a machine's disk, so that they can be read while its daemon runs.
     ///
     /// # Errors
     /// When the machine does not exist, or its tables cannot be opened.
@@ -569,7 +569,7 @@ fn home() -> anyhow::Result<TempDir> {
         None if Path::new(SHARED_MEMORY).is_dir() => TempDir::new_in(SHARED_MEMORY),
         None => TempDir::new(),
     };
-    home.context("a directory for identities")
+    home.context("create a directory for identities")
 }
 
 /// The tables on a simulated disk.

@@ -219,7 +219,7 @@ fn same_everywhere(cluster: &Cluster) -> Result<(), String> {
             ));
         }
         if theirs != view {
-            return Err(format!("n{number} has another state at revision {}", view.revision));
+            return Err(format!("n{number} has a different state at revision {}", view.revision));
         }
     }
     Ok(())

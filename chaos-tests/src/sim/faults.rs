@@ -19,14 +19,14 @@ use super::workload;
 const DOWN_MAX_MS: u32 = 12_000;
 /// Time limit for all replicas to take part in consensus again after the faults.
 const TRUSTED_WITHIN: Duration = Duration::from_secs(60);
-/// Time for a daemon to exit after its disk has failed.
+/// Time for disk operations that are still in progress to report an injected failure.
 const LAST_FAILURE: Duration = Duration::from_millis(100);
 
 /// The faults of a run.
 #[derive(Debug)]
 pub struct Faults {
     chance: Chance,
-    /// When machines restart.
+    /// The time at which each stopped machine restarts.
     back: BTreeMap<u32, Instant>,
     heals_at: Option<Instant>,
 }
@@ -69,7 +69,7 @@ impl Faults {
         self.restart_stopped(cluster).await
     }
 
-    /// Restarts daemons that have exited because their disk failed.
+    /// Finds the daemons that a disk failure has stopped, cuts their power, and schedules their restart.
     async fn restart_stopped(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for (number, up) in cluster.world.up() {
             let core = up.node.core();
@@ -239,7 +239,7 @@ impl Faults {
         });
     }
 
-    /// Ends all faults: all links work, and all machines run and accept tasks.
+    /// Ends all faults: all links and disks work, all daemons run, and all replicas take part in consensus.
     ///
     /// # Errors
     /// When a node does not start again.
@@ -274,7 +274,7 @@ async fn until_trusted(cluster: &mut Cluster) -> anyhow::Result<()> {
         let shut = up.iter().find(|(_, up)| !up.node.core().consensus.gate().is_open());
         let Some((number, up)) = shut else { return Ok(()) };
         let reason = up.node.core().quarantine.borrow().clone().unwrap_or_default();
-        ensure!(Instant::now() < end, "n{number} takes no part after {TRUSTED_WITHIN:?}: {reason}");
+        ensure!(Instant::now() < end, "n{number} is not in consensus after {TRUSTED_WITHIN:?}: {reason}");
         sleep(Duration::from_millis(50)).await;
     }
 }

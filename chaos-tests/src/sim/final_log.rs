@@ -52,7 +52,8 @@ impl FinalLog {
     }
 }
 
-/// The register that a command wrote, and the written value. `None` if the command was refused or was a duplicate.
+/// The register that a command wrote, and the written value. `None` if the command writes no config or service,
+/// was refused, or was a duplicate.
 fn written(command: &Command, events: &[Event]) -> Option<(String, Option<u64>)> {
     let labels = match &command.op {
         Op::CreateConfig { spec, .. } | Op::UpdateConfig { spec, .. } => Some(&spec.labels),

@@ -105,8 +105,8 @@ async fn old_copy(run: &mut Run) -> anyhow::Result<()> {
     run.cluster.boot(victim).await
 }
 
-/// At least one machine keeps its address. If all machines changed their addresses, the nodes would need
-/// broadcasts to find each other, and the simulated network has no broadcasts.
+/// Gives some machines new addresses. At least one machine keeps its address. If all machines changed their
+/// addresses, the nodes would need broadcasts to find each other, and the simulated network has no broadcasts.
 async fn moved(run: &mut Run) -> anyhow::Result<()> {
     let most = run.cluster.numbers().len() - 1;
     let moving = some(run, most);
@@ -126,7 +126,8 @@ async fn moved(run: &mut Run) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Either all machines are off, or only some are. Any machines that stay on renew their certificates in time.
+/// Keeps one machine or all machines off until their certificates have expired. Any machines that stay on renew
+/// their certificates in time.
 async fn off_for_a_season(run: &mut Run) -> anyhow::Result<()> {
     let numbers = run.cluster.numbers();
     let off = if run.chance.percent(50) { numbers.clone() } else { some(run, 1) };

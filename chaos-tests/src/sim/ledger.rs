@@ -114,7 +114,7 @@ impl Ledger {
     pub fn verify(&self, page: &Page, view: &View) -> Result<u64, String> {
         if view.revision < page.newest {
             return Err(format!(
-                "D: revision {} was acknowledged, a later read shows {}",
+                "D: revision {} was acknowledged, but a later read shows {}",
                 page.newest, view.revision
             ));
         }
@@ -127,7 +127,7 @@ impl Ledger {
             let shown = shown(name, view);
             if shown != then.value {
                 return Err(format!(
-                    "D: {name} was acknowledged as {:?}, a read at revision {} shows {shown:?}",
+                    "D: {name} was acknowledged as {:?}, but a read at revision {} shows {shown:?}",
                     then.value, view.revision
                 ));
             }

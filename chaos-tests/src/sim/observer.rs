@@ -34,7 +34,7 @@ struct Observer {
     views: BTreeMap<u32, Arc<View>>,
 }
 
-/// Polls until `stop`.
+/// Polls until `stop` is cancelled or an invariant is violated.
 pub async fn run(world: World, stop: CancellationToken) {
     let mut observer = Observer::default();
     while !stop.is_cancelled() {
@@ -149,7 +149,8 @@ fn seen(up: &Up, status: &Status) -> Seen {
     }
 }
 
-/// A hash of everything in the view except keys, which are truly random and differ between runs.
+/// A hash of the nodes, services, tasks and objects in the view. It leaves out keys, which are truly random and
+/// differ between runs.
 fn digest(view: &View) -> u64 {
     let mut hash = Hash::default();
     let text = |hash: &mut Hash, item: &dyn std::fmt::Debug| {

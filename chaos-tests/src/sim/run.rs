@@ -27,7 +27,7 @@ const LAST_ANSWERS: Duration = Duration::from_secs(60);
 /// Time until all members of a new cluster follow its leader.
 const STARTED_WITHIN: Duration = Duration::from_secs(10);
 
-/// The actions of a scenario.
+/// The function that performs a scenario.
 pub type Body = for<'a> fn(&'a mut Run) -> BoxFuture<'a, anyhow::Result<()>>;
 
 /// A run in progress.

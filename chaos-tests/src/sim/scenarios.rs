@@ -238,7 +238,7 @@ async fn agree(run: &mut Run, op: Op) -> anyhow::Result<Revision> {
     let world = run.cluster.world.clone();
     match workload::propose(&world, &mut run.chance, op).await {
         Settled::Applied(at, _) => Ok(at),
-        other => anyhow::bail!("not agreed on: {other:?}"),
+        other => anyhow::bail!("the command was not applied: {other:?}"),
     }
 }
 
@@ -263,7 +263,7 @@ fn leader_of(run: &Run) -> anyhow::Result<u32> {
     leader(&run.cluster).context("there is no leader")
 }
 
-/// Waits until one of the machines in `numbers` is the leader, other than the machine `not`.
+/// Waits until the leader is one of the machines in `numbers` and is not the machine `not`.
 async fn new_leader(run: &Run, numbers: &[u32], not: u32, seconds: u64) -> anyhow::Result<()> {
     let limit = Duration::from_secs(seconds);
     wait_until(&run.cluster, "a new leader", limit, || match leader(&run.cluster) {
@@ -344,7 +344,7 @@ fn leader_in_the_minority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         new_leader(run, &majority, old, 5).await?;
         let acknowledged = run.ledger.acknowledged();
         sleep(Duration::from_secs(10)).await;
-        ensure!(run.ledger.acknowledged() > acknowledged + 5, "the majority took no writes");
+        ensure!(run.ledger.acknowledged() > acknowledged + 5, "the majority took few writes");
         heal_and_settle(run).await
     }
     .boxed()
@@ -364,7 +364,7 @@ fn leader_in_the_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.cluster.heal();
         until_settled(run, 30).await?;
         let now = run.cluster.node(old)?.core().consensus.status_now();
-        ensure!(now.is_leader() && now.term == term, "the leader changed without need");
+        ensure!(now.is_leader() && now.term == term, "the leader changed needlessly");
         run.settle().await
     }
     .boxed()
@@ -516,7 +516,7 @@ fn quorum_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         sleep(Duration::from_millis(100)).await;
         let acknowledged = run.ledger.acknowledged();
         sleep(run.chance.millis(5000, 20_000)).await;
-        ensure!(run.ledger.acknowledged() == acknowledged, "acknowledged without a majority");
+        ensure!(run.ledger.acknowledged() == acknowledged, "a write succeeded without a majority");
         ensure!(before.is_subset(&running(run)), "tasks were changed without a majority");
         for number in [1, 2] {
             run.cluster.boot(number).await?;
@@ -555,7 +555,7 @@ fn behind_a_snapshot(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let before = run.cluster.node(leader_of(run)?)?.view().revision;
         run.start_clients(5);
         let limit = Duration::from_secs(120);
-        wait_until(&run.cluster, "a cut log", limit, || {
+        wait_until(&run.cluster, "a truncated log", limit, || {
             let leader = leader(&run.cluster).ok_or("there is no leader")?;
             let node = run.cluster.node(leader).map_err(|error| error.to_string())?;
             let snapshot = node.core().consensus.status_now().snapshot.unwrap_or_default();
@@ -626,7 +626,7 @@ fn one_way_links(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let down = view.nodes.values().find(|n| n.status.reachability != Reachability::Ready);
         ensure!(down.is_none(), "a node that answers is recorded as down");
         let after = run.cluster.node(leader_of(run)?)?.core().consensus.status_now().term.0;
-        ensure!(after <= before + 2, "terms went from {before} to {after}");
+        ensure!(after <= before + 2, "the term rose from {before} to {after}");
         run.settle().await
     }
     .boxed()

@@ -16,7 +16,7 @@ use crate::traffic::{Namespace, PATIENCE};
 /// How long data flows, and the number of bytes per read or write call.
 const FLOW: Duration = Duration::from_millis(1500);
 const PART: usize = 256 << 10;
-/// The number of small datagrams.
+/// The number of round trips in one measurement.
 const PINGS: usize = 2000;
 
 /// The CPU time of a thread. `thread` is its directory in `/proc`.

@@ -17,7 +17,7 @@ use crate::real::{Stopwatch, swarm};
 use crate::traffic::{ARGUMENT, Namespace, PATIENCE};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1);
-/// The port for frames.
+/// The UDP port on which the data planes exchange frames.
 const PORT: u16 = 4789;
 
 /// How programs on two hosts reach each other. The discriminant is the second byte of the IP addresses that the
@@ -73,7 +73,7 @@ impl Host {
             self.address(Way::Overlay).to_string(),
         ]);
         let mut task = task.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        task.stdout.take().context("no output")?.read_exact(&mut [0]).context("the task starts")?;
+        task.stdout.take().context("no output")?.read_exact(&mut [0]).context("start the task")?;
         self.children.push(task);
         Ok(())
     }
@@ -173,6 +173,6 @@ pub(super) fn connected(home: &Path) -> Result<[Host; 2]> {
 fn hello(told: Response) -> Result<Hello> {
     match told {
         Response::Hello(hello) => Ok(hello),
-        other => bail!("the data plane answers {other:?}"),
+        other => bail!("expected a hello from the data plane, got {other:?}"),
     }
 }

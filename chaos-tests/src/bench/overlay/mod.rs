@@ -28,7 +28,8 @@ const SPEED: f64 = 3.0;
 /// Maximum amount by which the round-trip time may exceed that of veth.
 const ROUND_TRIP: Duration = Duration::from_micros(80);
 const ANSWER: Duration = Duration::from_millis(1);
-/// The numbers of services and tasks, and the time limits for creating their rules and names.
+/// The number of services, the tasks per service, and the time limits for loading all services and for replacing
+/// one task.
 const SERVICES: u32 = 1000;
 const TASKS: u32 = 10;
 const LOAD: Duration = Duration::from_millis(150);
@@ -89,8 +90,8 @@ fn micros(time: Duration) -> String {
     format!("{} µs", time.as_micros())
 }
 
-/// Loads many services, and then replaces their tasks one by one. Measures how long the daemon would wait for the
-/// data plane to apply each change.
+/// Loads many services, and then replaces one task in each of 40 services. Measures how long the daemon would wait
+/// for the data plane to apply each change.
 fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()> {
     let (mut loads, mut changes) = (Samples::new(), Samples::new());
     let timed = |ask: Request| {
@@ -109,7 +110,7 @@ fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()>
         let old = std::mem::replace(&mut tasks[0].address, new);
         let node = next.remote.remove(&old).context("the task has no node")?;
         next.remote.insert(new, node);
-        let change = Change::between(&now, &next).context("it is no change of tasks")?;
+        let change = Change::between(&now, &next).context("more than the tasks has changed")?;
         // The daemon batches changes for this long.
         std::thread::park_timeout(Duration::from_millis(20));
         changes.push(timed(Request::Change(Box::new(change)))?);

@@ -55,7 +55,7 @@ fn parse(mut given: impl Iterator<Item = String>) -> Result<Args> {
             "--out" => args.out = value()?.into(),
             "--short" => args.short = true,
             "-h" | "--help" => args.words = vec!["help".to_owned()],
-            option if option.starts_with('-') => bail!("{option} is no option"),
+            option if option.starts_with('-') => bail!("unknown option {option}"),
             _ => args.words.push(word),
         }
     }
@@ -86,7 +86,7 @@ fn main() -> ExitCode {
             Err(error) => skipped(&error),
         },
         Some((&"soak", [])) => in_own_network(|| soak(&args)),
-        _ => wrong_usage(&anyhow::anyhow!("one of list, run NAME and soak is needed")),
+        _ => wrong_usage(&anyhow::anyhow!("expected list, run NAME or soak")),
     }
 }
 
@@ -179,8 +179,8 @@ fn worst(verdicts: &[Verdict]) -> u8 {
     [1, 3, 4].into_iter().find(|code| codes.contains(code)).unwrap_or(0)
 }
 
-/// Runs `work` until it completes or the user presses Ctrl-C. On Ctrl-C, `work` is dropped, which removes
-/// everything that it created.
+/// Runs `work` until it completes, or until SIGINT (Ctrl-C) or SIGTERM arrives. On a signal, `work` is dropped,
+/// which removes everything that it created.
 fn until_interrupted(work: impl Future<Output = u8>) -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
@@ -190,7 +190,7 @@ fn until_interrupted(work: impl Future<Output = u8>) -> ExitCode {
         let (interrupt, terminate) =
             (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
         let (Ok(mut interrupt), Ok(mut terminate)) = (interrupt, terminate) else {
-            println!("cannot listen to signals");
+            println!("cannot install the signal handlers");
             return ExitCode::FAILURE;
         };
         tokio::select! {

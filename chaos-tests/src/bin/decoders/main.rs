@@ -54,7 +54,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> anyhow::Result<Args> {
             "--seed" => args.seed = value()?.parse()?,
             "--target" => args.target = Some(value()?),
             "--list" => args.list = true,
-            _ => bail!("{word} is no option"),
+            _ => bail!("unknown option {word}"),
         }
     }
     Ok(args)
@@ -72,7 +72,7 @@ fn all(args: &Args) -> anyhow::Result<bool> {
         chosen.iter().for_each(|target| println!("{}", target.name));
         return Ok(true);
     }
-    anyhow::ensure!(measure(|| vec![1u8; 9]).1 >= 9, "the allocator does not count");
+    anyhow::ensure!(measure(|| vec![1u8; 9]).1 >= 9, "allocations are not counted");
     panic::set_hook(Box::new(|_told_by_the_report| {}));
     let each = args.cases.get().div_ceil(chosen.len() as u64);
     println!("target                      cases/s    taken  memory  of input  per byte   slowest");

@@ -10,16 +10,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 static STATE: AtomicU64 = AtomicU64::new(0x5eed);
 
-/// Runs `act` in a separate thread, so that the random numbers drawn by `act` do not affect the simulated run.
-/// Logging is initialised in this way.
+/// Runs `act` in a separate thread and then restores the generator's state, so that the random numbers drawn by
+/// `act` do not affect the simulated run. Logging is initialised in this way.
 ///
 /// # Errors
-/// When no thread can be started.
+/// When no thread can be started, or `act` panics.
 pub(crate) fn apart(act: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
     let before = STATE.load(Ordering::Relaxed);
     let done = std::thread::Builder::new().spawn(act)?.join();
     STATE.store(before, Ordering::Relaxed);
-    done.map_err(|_panic| std::io::Error::other("the thread ended early"))
+    done.map_err(|_panic| std::io::Error::other("the thread panicked"))
 }
 
 /// Replaces the system call. It returns the same bytes in each run (SplitMix64, Steele et al. 2014).

@@ -72,7 +72,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> anyhow::Result<Args> {
             "--twice" => args.twice = true,
             "--list" => args.list = true,
             "--mistakes" => args.mistakes = true,
-            _ => bail!("{word} is no option"),
+            _ => bail!("unknown option {word}"),
         }
     }
     Ok(args)
@@ -98,7 +98,7 @@ fn run(args: Args) -> anyhow::Result<bool> {
             let (from, twice, seeds) = (args.from, args.twice, seeds.get());
             many::run(&Runs { from, seeds, scenario: args.scenario.as_deref(), twice })
         }
-        _ => bail!("one of --seed, --seeds and --list is needed"),
+        _ => bail!("expected one of --seed, --seeds, --list and --mistakes"),
     }
 }
 
@@ -149,7 +149,7 @@ fn log() -> anyhow::Result<()> {
         let lines = lines.with_timer(Simulated).with_target(false);
         tracing_subscriber::registry().with(lines.with_filter(filter)).init();
     };
-    entropy::apart(show).context("show the log")
+    entropy::apart(show).context("set up logging")
 }
 
 /// Formats the time of tokio's clock.

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use swarm_model::clock::Clock;
 use swarm_node::clock::SystemClock;
 
-/// Maximum size of the report that is printed for a failed run.
+/// Maximum number of characters that are printed from the end of a failed run's output.
 const PRINTED: usize = 8000;
 /// A directory name that makes all paths of the second run longer.
 const LONGER: &str = "another-place-with-a-much-longer-name-than-the-first-one-had";
@@ -126,13 +126,13 @@ fn command(seed: u64, runs: &Runs<'_>) -> anyhow::Result<Command> {
 
 /// Repeats the run in another directory with longer paths and another environment.
 fn elsewhere(seed: u64, runs: &Runs<'_>) -> anyhow::Result<Output> {
-    let home = tempfile::TempDir::new().context("a folder for the second run")?;
+    let home = tempfile::TempDir::new().context("create the second run's directory")?;
     let place = home.path().join(LONGER);
     std::fs::create_dir(&place)?;
     let mut command = command(seed, runs)?;
     command.env("SWARM_SIM_HOME", &place).env("TMPDIR", &place).env("LANG", "C.UTF-8");
     command.env("SURROUNDINGS", LONGER.repeat(40)).current_dir(Path::new("/"));
-    command.output().context("start a run once more")
+    command.output().context("start the second run")
 }
 
 impl Sum {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Evidence, Written};
 use crate::history::{F, Operation, Outcome};
 
-/// The results from the log.
+/// What the log reveals about the unanswered writes.
 #[derive(Debug, Default)]
 pub(super) struct Resolved {
     /// Indexes of the unanswered writes that took effect.
@@ -38,7 +38,7 @@ pub(super) fn resolve(
                 return Err(format!("failed, yet it is in the log at r{revision}: {operation}"));
             }
             (Outcome::Ok { revision: Some(answered), .. }, Some(logged)) if answered != logged => {
-                return Err(format!("in the log at r{logged}: {operation}"));
+                return Err(format!("the log has another revision, r{logged}: {operation}"));
             }
             (Outcome::Ok { revision: Some(answered), .. }, None) if answered >= from => {
                 return Err(format!("lost: acknowledged and not in the log: {operation}"));

@@ -1,15 +1,15 @@
-//! Explicitly written histories: all known kinds of wrong answers, and correct answers that look wrong.
+//! Hand-written histories: all known kinds of wrong answers, and correct answers that look wrong.
 
 use super::notation::{history, log};
 use super::{blindly, by_log, by_revision};
 use crate::history::{History, Kind, Record, wing_gong};
 
-/// Requires the same result from both checks.
+/// Asserts that both checks accept the history if `linearizable` is true, and that both reject it otherwise.
 fn check(operations: &[&str], linearizable: bool) {
     let history = history(operations);
     let (ordered, blind) = (by_revision(&history), blindly(&history));
     assert_eq!(ordered.is_ok(), linearizable, "by revision: {operations:?}: {ordered:?}");
-    assert_eq!(blind.is_ok(), linearizable, "blindly: {operations:?}: {blind:?}");
+    assert_eq!(blind.is_ok(), linearizable, "without revisions: {operations:?}: {blind:?}");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn log_reveals_lost_invented_and_repeated_writes() {
     assert_eq!(by_log(&two, &log(&["x=1@3", "x=2@4"])), Ok(()));
     for (wrong, why) in [
         (log(&["x=1@3"]), "lost"),
-        (log(&["x=1@3", "x=2@5"]), "elsewhere"),
+        (log(&["x=1@3", "x=2@5"]), "at another revision"),
         (log(&["x=1@3", "x=2@4", "x=1@5"]), "applied twice"),
         (log(&["x=1@3", "x=2@4", "x=9@5"]), "invented"),
     ] {
@@ -101,12 +101,12 @@ fn log_reveals_lost_invented_and_repeated_writes() {
 fn log_determines_the_outcome_of_writes_without_an_answer() {
     let seen = history(&["x w1 0-5 @3", "x w2 6-?", "x r2 9-10 @8"]);
     assert_eq!(by_log(&seen, &log(&["x=1@3", "x=2@7"])), Ok(()));
-    assert!(by_log(&seen, &log(&["x=1@3", "x=2@9"])).is_err(), "seen before it happened");
-    assert!(by_log(&seen, &log(&["x=1@3"])).is_err(), "seen and never happened");
+    assert!(by_log(&seen, &log(&["x=1@3", "x=2@9"])).is_err(), "read before it was applied");
+    assert!(by_log(&seen, &log(&["x=1@3"])).is_err(), "read but never applied");
     let unseen = history(&["x w1 0-5 @3", "x w2 6-?", "x r1 9-10 @8"]);
-    assert!(by_log(&unseen, &log(&["x=1@3", "x=2@7"])).is_err(), "happened and was not seen");
+    assert!(by_log(&unseen, &log(&["x=1@3", "x=2@7"])).is_err(), "applied but not read");
     let early = history(&["x w1 0-5 @3", "x w2 6-?"]);
-    assert!(by_log(&early, &log(&["x=1@3", "x=2@2"])).is_err(), "happened before it was asked");
+    assert!(by_log(&early, &log(&["x=1@3", "x=2@2"])).is_err(), "applied before its request");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn invalid_records_are_refused() {
     let other = Record { key: "y".to_owned(), ..read.answered(2, None, 1) };
     assert!(History::new(&[read, other]).is_err());
     let twice = history(&["x w1 0-5 @3", "x w1 6-8 @4"]);
-    assert!(by_revision(&twice).is_err(), "values must tell writes apart");
+    assert!(by_revision(&twice).is_err(), "a value must not be written twice");
 }
 
 #[test]

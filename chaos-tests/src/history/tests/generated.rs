@@ -27,7 +27,7 @@ struct Service {
     values: u64,
     holds: BTreeMap<String, u64>,
     pending: BTreeMap<u32, Pending>,
-    /// Writes of clients that gave up.
+    /// Writes that their clients have given up on. They may still take effect later.
     stray: Vec<Record>,
     next_process: u32,
     records: Vec<Record>,
@@ -104,7 +104,7 @@ fn answered(history: &History, f: F) -> Vec<usize> {
     all.filter(|(_, o)| o.f == f && o.revision().is_some()).map(|(at, _)| at).collect()
 }
 
-/// A read, and a write whose value had already been replaced when the read began.
+/// The indexes of a read, and of a write whose value had already been replaced when the read began.
 fn overwritten(operations: &[Operation]) -> Option<(usize, usize)> {
     let write = |o: &&Operation| o.f == F::Write && o.revision().is_some();
     operations.iter().enumerate().find_map(|(read, it)| {
@@ -152,11 +152,11 @@ proptest! {
         let (value, at) = (history.operations[older].value, history.operations[read].ended());
         let fresh = history.operations[read].outcome;
         history.operations[read].value = value;
-        prop_assert!(blindly(&history).is_err(), "blindly");
+        prop_assert!(blindly(&history).is_err(), "without revisions");
         prop_assert!(by_revision(&history).is_err(), "at the revision of the read");
         let revision = history.operations[older].revision();
         history.operations[read].outcome = Outcome::Ok { at, revision };
-        prop_assert!(by_revision(&history).is_err(), "at its own revision: {fresh:?}");
+        prop_assert!(by_revision(&history).is_err(), "at the old write's revision: {fresh:?}");
     }
 
     #[test]

@@ -21,6 +21,6 @@ fn by_log(history: &History, writes: &[Written]) -> Result<(), String> {
 /// The result of the check without revisions.
 fn blindly(history: &History) -> Result<(), String> {
     let checked = wing_gong::check(history)?;
-    assert_eq!(checked.given_up, 0, "small histories are judged");
+    assert_eq!(checked.given_up, 0, "the check gave up on a small history");
     Ok(())
 }

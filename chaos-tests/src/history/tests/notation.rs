@@ -9,7 +9,7 @@ use crate::history::{History, Kind, Record};
 pub(super) fn history(operations: &[&str]) -> History {
     let mut records = Vec::new();
     for (process, text) in operations.iter().enumerate() {
-        records.extend(operation(u32::try_from(process).expect("few"), text));
+        records.extend(operation(u32::try_from(process).expect("few operations"), text));
     }
     History::new(&records).expect("a well-formed history")
 }

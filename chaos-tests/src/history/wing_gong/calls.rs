@@ -3,7 +3,7 @@
 
 use crate::history::Operation;
 
-/// The list. Position 0 is the head and has no element.
+/// The doubly linked list of requests and answers. The first and the last position are sentinels.
 #[derive(Debug)]
 pub(super) struct Calls {
     moments: Vec<Moment>,

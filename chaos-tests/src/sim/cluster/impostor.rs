@@ -46,7 +46,7 @@ impl Cluster {
             }
         }
         self.world.count("fault: certificate forged");
-        self.world.note(&format!("somebody appears as {id}"));
+        self.world.note(&format!("an impostor appears as {id}"));
         Ok(transport)
     }
 }

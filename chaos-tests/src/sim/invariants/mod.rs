@@ -17,5 +17,5 @@ pub use progress::{Progress, Seen};
 pub use slots::{Running, Slots};
 pub use tasks::Tasks;
 
-/// The violation, as text.
+/// The result of a check. The error describes the violation.
 pub type Verdict = Result<(), String>;

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::Verdict;
 
-/// Number of polls after which a state that a node has reported must be on disk. This many polls take longer than
-/// two syncs.
+/// Number of polls after which a state that a node has reported must be on disk. Together, these polls take longer
+/// than two syncs.
 const LOOKS_TO_DISK: usize = 3;
 
 /// The progress of a node at one poll.
@@ -56,7 +56,7 @@ impl Progress {
             past.recent.clear();
             if now.last_log < past.durable.applied {
                 return Err(format!(
-                    "M: n{number} had applied revision {}, after a restart its log ends at {}",
+                    "M: n{number} had applied revision {}, but after a restart its log ends at {}",
                     past.durable.applied, now.last_log
                 ));
             }
@@ -110,8 +110,8 @@ mod tests {
 
     #[test]
     fn a_forgotten_term_or_record_is_found_once_it_must_be_on_disk() {
-        assert_eq!(after(1).see(1, seen(2, 2, 5, 5)), Ok(()), "the state was only just shown");
-        assert_eq!(after(9).see(1, seen(2, 3, 5, 7)), Ok(()), "un-applied records may go");
+        assert_eq!(after(1).see(1, seen(2, 2, 5, 5)), Ok(()), "it may not be on disk yet");
+        assert_eq!(after(9).see(1, seen(2, 3, 5, 7)), Ok(()), "unapplied records may be lost");
         assert!(after(9).see(1, seen(2, 2, 5, 7)).is_err(), "a vote was forgotten");
         assert!(after(9).see(1, seen(2, 3, 3, 6)).is_err(), "a committed record was lost");
     }

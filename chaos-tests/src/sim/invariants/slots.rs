@@ -82,7 +82,7 @@ mod tests {
         assert_eq!(slots.see(0, &double), Ok(()));
         assert_eq!(slots.see(10_000, &single), Ok(()));
         assert_eq!(slots.see(11_000, &double), Ok(()));
-        assert_eq!(slots.see(20_000, &double), Ok(()), "counted from the second time");
+        assert_eq!(slots.see(20_000, &double), Ok(()), "the second overlap is timed anew");
         assert!(slots.see(30_000, &double).is_err());
     }
 }

@@ -21,7 +21,7 @@ impl Tasks {
     /// Checks the view of a node. A view is ignored if a newer view has already been checked.
     ///
     /// # Errors
-    /// When the state of a task has gone back.
+    /// When a task's state has gone back, its node or slot has changed, or a deleted task is back.
     pub fn see(&mut self, view: &Arc<View>) -> Verdict {
         if view.revision <= self.newest.revision {
             return Ok(());

@@ -136,7 +136,7 @@ pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow
         let transport = run.cluster.impersonate(&first, thief)?;
         for to in run.cluster.numbers() {
             let answer = call(&*transport, run.cluster.id(to)?, Method::Incarnation).await;
-            ensure!(!is_served(&answer), "the first CA's key opens n{to}: {answer:?}");
+            ensure!(!is_served(&answer), "n{to} accepts the first CA's key: {answer:?}");
         }
         run.cluster.network.stop(thief);
         until_settled(run, 30).await?;
@@ -155,7 +155,7 @@ pub(super) fn replaced_and_recovered(run: &mut Run) -> BoxFuture<'_, anyhow::Res
         let managers: Vec<u32> = run.cluster.numbers().into_iter().take(3).collect();
         let leading = leader_of(run)?;
         let followers: Vec<u32> = managers.into_iter().filter(|it| *it != leading).collect();
-        let [survivor, other] = followers[..] else { anyhow::bail!("three managers") };
+        let [survivor, other] = followers[..] else { anyhow::bail!("expected three managers") };
         let is_absent = run.chance.percent(50);
         if is_absent {
             run.cluster.kill(survivor, Kill::Process).await?;
@@ -229,7 +229,7 @@ fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
     }
     for node in others(run, absent) {
         let id = run.cluster.id(node).map_err(text)?;
-        let member = view.nodes.get(&id).ok_or_else(|| format!("n{node} is no member"))?;
+        let member = view.nodes.get(&id).ok_or_else(|| format!("n{node} is not a member"))?;
         if member.certificate.ca != number {
             return Err(format!("n{node} has a certificate of CA {}", member.certificate.ca));
         }

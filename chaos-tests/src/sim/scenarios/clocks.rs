@@ -22,8 +22,7 @@ use super::{create, leader_of, new_leader, others, until_exact, until_settled};
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
-/// Kills the leader several times, so that every machine's clock serves as the leader's clock. Tasks crash
-/// meanwhile.
+/// Kills the leader `times` times, so that leaders with different clocks take turns. Tasks crash meanwhile.
 async fn change_leaders(run: &mut Run, times: u32) -> anyhow::Result<()> {
     for _ in 0..times {
         sleep(run.chance.millis(1000, 4000)).await;

@@ -55,7 +55,7 @@ async fn until_ended(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let extra = run.chance.wide();
     create(run, &format!("extra-{extra:x}"), 5).await?;
     let node = run.cluster.node(number)?;
-    wait_until(&run.cluster, "the daemon ends after a disk error", ENDS_WITHIN, || {
+    wait_until(&run.cluster, "the daemon exits after a disk error", ENDS_WITHIN, || {
         let core = node.core();
         match core.broken_disk.is_cancelled() || core.consensus.status_now().fault.is_some() {
             true => Ok(()),

@@ -53,7 +53,7 @@ async fn fall_ill_unseen(run: &mut Run, number: u32) -> anyhow::Result<()> {
     };
     run.cluster.kill(number, Kill::Process).await?;
     let before = machine(run)?.runtime.running();
-    ensure!(!before.is_empty(), "machine {number} has no tasks that could fall ill");
+    ensure!(!before.is_empty(), "machine {number} runs no tasks to make unhealthy");
     condition(run, Some(number), SLOW, &Condition::Ill);
     sleep(run.chance.millis(100, 900)).await;
     ensure!(

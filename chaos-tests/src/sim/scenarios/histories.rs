@@ -33,7 +33,7 @@ pub(super) fn disk_of_a_clone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         let victim = take_disk_of_a_clone(run).await?;
         until_well(run).await?;
         let loss = run.cluster.node(victim)?.core().loss.clone();
-        ensure!(loss.is_some(), "n{victim} does not report the other history");
+        ensure!(loss.is_some(), "n{victim} does not report its diverged history");
         run.settle().await
     }
     .boxed()
@@ -177,7 +177,7 @@ pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<
         }
     }
     let loss = until_told(run, leading).await?;
-    ensure!(loss.from <= first && loss.to >= last, "{first} to {last} are lost: {loss:?}");
+    ensure!(loss.from <= first && loss.to >= last, "{loss:?} does not cover {first} to {last}");
     world.count("fault: a majority went back");
     until_well(run).await
 }
@@ -221,11 +221,12 @@ async fn write(run: &mut Run, name: &str) -> anyhow::Result<Revision> {
     let world = run.cluster.world.clone();
     match write_config(&world, &mut run.chance, name).await {
         Settled::Applied(at, _) => Ok(at),
-        other => anyhow::bail!("{name} is not agreed on: {other:?}"),
+        other => anyhow::bail!("the write of {name} was not applied: {other:?}"),
     }
 }
 
-/// Kills a machine whose disk will be lost, and waits until the other machines have applied all records so far.
+/// Kills a machine whose disk will be lost, and waits until the other machines have applied every record that
+/// existed at that moment.
 pub(in crate::sim) async fn kill_replaceable(
     cluster: &mut Cluster,
     number: u32,

@@ -46,7 +46,7 @@ pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Res
             let all = others(run, &[leading]).into_iter().filter(is_manager);
             anyhow::Ok(all.collect::<Vec<_>>())
         };
-        let [removed, victim] = managers(run)?[..] else { anyhow::bail!("three managers") };
+        let [removed, victim] = managers(run)?[..] else { anyhow::bail!("expected three managers") };
         let stolen = run.cluster.steal_ca(removed)?;
         let (own, other) = (run.cluster.id(removed)?, run.cluster.id(victim)?);
         agree(run, Op::RemoveNode { id: own, force: true }).await?;

@@ -43,7 +43,7 @@ pub(super) fn spec(name: &str, completions: u32, max_concurrent: u32) -> Box<Ser
     Box::new(spec)
 }
 
-/// Sets the behaviour of the program on all machines.
+/// Makes the program exit successfully after the duration `after`, on all machines.
 pub(super) fn program(run: &Run, after: Duration) {
     for machine in run.cluster.world.machines().values() {
         machine.runtime.program(WORK, Behaviour::Exits { after, code: 0 });

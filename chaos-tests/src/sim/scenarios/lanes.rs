@@ -31,16 +31,16 @@ pub(super) fn gossip(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let id = run.cluster.node(number)?.core().id;
         let view = run.cluster.node(leading)?.view();
         let member = view.nodes.get(&id).context("the node is not a member")?;
-        ensure!(member.status.reachability == Reachability::Down, "the lane was not cut");
+        ensure!(member.status.reachability == Reachability::Down, "the node is not recorded as down");
         let status = run.cluster.node(leading)?.core().consensus.status_now();
-        ensure!(status.is_leader() && status.term == term, "the leader changed without need");
+        ensure!(status.is_leader() && status.term == term, "the leader changed needlessly");
         heal_and_settle(run).await
     }
     .boxed()
 }
 
 /// A leader whose Raft lane is blocked is replaced, although the other nodes still see it as alive. Blocking a
-/// follower's Raft lane has no effect.
+/// follower's Raft lane does not stop writes.
 pub(super) fn raft(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

@@ -154,7 +154,7 @@ pub(super) fn without_a_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
             anyhow::bail!("the damaged node did not wait for a majority");
         };
         ensure!(reason.contains("swarm recover"), "the reason does not say what to do: {reason}");
-        ensure!(run.ledger.acknowledged() == acknowledged, "acknowledged without a majority");
+        ensure!(run.ledger.acknowledged() == acknowledged, "a write succeeded without a majority");
         run.cluster.boot(down).await?;
         until_well(run).await?;
         run.settle().await
@@ -172,7 +172,7 @@ pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         sleep(run.chance.millis(0, 3000)).await;
         run.cluster.empty(victim)?;
         run.cluster.boot(victim).await?;
-        ensure!(quarantined(&run.cluster).len() == 1, "an emptied node participated");
+        ensure!(quarantined(&run.cluster).len() == 1, "the emptied node is not in quarantine");
         until_well(run).await?;
         run.settle().await
     }
@@ -273,7 +273,7 @@ pub(super) fn killed_at_each_step(run: &mut Run) -> BoxFuture<'_, anyhow::Result
                 if reached {
                     break;
                 }
-                ensure!(Instant::now() < end, "{step}: not within {limit:?}");
+                ensure!(Instant::now() < end, "step {step} was not reached within {limit:?}");
                 sleep(Duration::from_millis(1)).await;
             }
             run.cluster.world.count("fault: killed while it comes back");
@@ -323,13 +323,13 @@ async fn until_voters(
     wanted: impl Fn(&BTreeSet<u32>) -> bool,
 ) -> anyhow::Result<BTreeSet<u32>> {
     let mut found = BTreeSet::new();
-    wait_until(&run.cluster, "other voters", Duration::from_secs(90), || {
+    wait_until(&run.cluster, "the expected voters", Duration::from_secs(90), || {
         let leader = leader(&run.cluster).ok_or("there is no leader")?;
         let leader = run.cluster.node(leader).map_err(|error| error.to_string())?;
         let ids = leader.core().consensus.status_now().voters;
         let of = |number: &u32| run.cluster.id(*number).is_ok_and(|id| ids.contains(&id));
         found = run.cluster.numbers().into_iter().filter(of).collect();
-        if wanted(&found) { Ok(()) } else { Err(format!("{found:?} vote")) }
+        if wanted(&found) { Ok(()) } else { Err(format!("the voters are {found:?}")) }
     })
     .await?;
     Ok(found)

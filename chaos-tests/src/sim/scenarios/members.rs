@@ -125,7 +125,7 @@ async fn votes(run: &Run, managers: u32) -> anyhow::Result<()> {
         let number = leader(&run.cluster).ok_or("there is no leader")?;
         let node = run.cluster.node(number).map_err(|error| error.to_string())?;
         let voters = node.core().consensus.status_now().voters.len();
-        if voters == wanted as usize { Ok(()) } else { Err(format!("{voters} vote")) }
+        if voters == wanted as usize { Ok(()) } else { Err(format!("{voters} nodes vote")) }
     })
     .await?;
     goes_on(run, 3, 5, &format!("with {wanted} voters")).await
@@ -154,7 +154,7 @@ async fn leave(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let node = run.cluster.node(number)?;
     let id = node.core().id;
     let left = node.leave(Actor { node: id, uid: Some(0) }, false).await;
-    left.with_context(|| format!("n{number} leaves"))?;
+    left.with_context(|| format!("n{number} could not leave"))?;
     run.cluster.world.count("fault: member left");
     run.cluster.bury(number).await.map(drop)
 }

@@ -33,7 +33,7 @@ pub(super) fn cut_off(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
                     let shown = cut_off.view().revision;
                     ensure!(
                         shown >= newest,
-                        "L: n{victim}, cut off, read at {revision} and shows {shown} after {newest}"
+                        "L: isolated n{victim} read at {revision} and shows {shown}, older than {newest}"
                     );
                 }
                 sleep(UNTIL_DEPOSED).await;

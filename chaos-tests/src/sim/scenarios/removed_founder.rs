@@ -38,7 +38,7 @@ pub(super) fn takes_over_nobody(run: &mut Run) -> BoxFuture<'_, anyhow::Result<(
         let reported = || {
             let mut up = run.cluster.world.up().into_iter();
             let is_reported = up.any(|(_, up)| up.node.facts().rival.is_some());
-            is_reported.then_some(()).ok_or_else(|| "no member reports it".to_owned())
+            is_reported.then_some(()).ok_or_else(|| "no member reports the rival".to_owned())
         };
         wait_until(&run.cluster, "a report of the other cluster", MET_WITHIN, reported).await?;
         sleep(run.chance.millis(10_000, 20_000)).await;

@@ -42,7 +42,7 @@ fn service(run: &Run, id: ServiceId) -> anyhow::Result<Service> {
 /// Waits until the service has `count` tasks and all of them run.
 async fn until_tasks(run: &Run, id: ServiceId, count: u32) -> anyhow::Result<()> {
     let limit = Duration::from_secs(90);
-    wait_until(&run.cluster, "the number of tasks", limit, || {
+    wait_until(&run.cluster, "the expected number of tasks", limit, || {
         let view = leading_view(run).map_err(|error| error.to_string())?;
         let mode = view.services.get(&id).map(|service| service.spec.mode);
         let tasks = view.tasks_of(id).filter(|task| task.is_active());
