@@ -115,7 +115,7 @@ fn an_archive_of_an_older_docker_version_is_loaded() {
     assert_eq!(loaded[0].digest, loaded[1].digest);
     assert_eq!(loaded[1].name, Some(name("host:5000/app:2")));
     let image = images.image(loaded[0].digest).unwrap();
-    assert_eq!(image.layers.len(), 1, "overlayfs takes no directory twice");
+    assert_eq!(image.layers.len(), 1, "overlayfs does not accept the same directory twice");
     assert_eq!(image.config.cmd, ["/a"]);
     let listed = images.list();
     assert_eq!(listed.len(), 1);

@@ -53,8 +53,8 @@ fn with(network: &Network, services: Vec<Service>) -> Network {
 }
 
 impl Change {
-    /// The change from `old` to `new`; `None` if the two topologies differ in their networks, nodes or ports, or
-    /// in the number of services.
+    /// The change from `old` to `new`; `None` if the two topologies differ in their networks, peers, host ports or
+    /// IPv6 settings, or in the number of services or forwards.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6 } = new;
         let on_host =

@@ -25,8 +25,8 @@ use crate::{Change, device};
 const SOCKET: &str = "socket";
 /// Maximum size of a message. This size is enough for a topology with tens of thousands of tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
-/// Maximum number of pauses while a task waits for the socket. Together, the pauses and the wait for the response
-/// stay within the 10 s limit for a task's start.
+/// Maximum number of pauses while a task waits for the data plane's socket. Together, the pauses and the wait for
+/// the response stay within the 10 s limit for a task's start.
 const PAUSES_MAX: u32 = 150;
 /// Why a node cannot run the containers of networks with IPv6.
 pub(crate) const NO_IPV6: &str =
@@ -41,7 +41,7 @@ pub enum Request {
     Measure,
     /// Replaces the topology.
     Set(Box<Topology>),
-    /// Changes the last topology.
+    /// Applies a change to the current topology.
     Change(Box<Change>),
     /// Gives the network namespace of the caller an interface with the task's addresses.
     Attach {
@@ -98,7 +98,7 @@ pub struct Status {
     pub port: u16,
     /// The nodes that this data plane exchanges frames with.
     pub peers: BTreeMap<NodeId, PeerStatus>,
-    /// Packets without a known destination.
+    /// The number of packets without a known destination.
     pub lost_packets: u64,
     /// The steps that currently fail. The data plane retries them until they succeed.
     pub problems: Vec<String>,
@@ -170,7 +170,7 @@ impl From<Error> for io::Error {
     }
 }
 
-/// A client of the data plane with this directory. All calls block.
+/// A client of a data plane. All calls block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Client {
     socket: PathBuf,
@@ -266,7 +266,7 @@ impl Client {
     }
 }
 
-/// Writes a message with its length.
+/// Writes a message, prefixed with its length.
 pub(crate) fn write(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
     let body = serde_json::to_vec(message)?;
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);

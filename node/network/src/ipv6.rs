@@ -19,7 +19,7 @@ pub const LABEL: &str = "swarm.ipv6";
 pub struct Ipv6 {
     /// The prefix of all IPv6 addresses in these networks.
     pub prefix: Prefix,
-    /// Their ids.
+    /// The ids of the networks.
     pub networks: BTreeSet<ObjectId>,
 }
 
@@ -28,7 +28,7 @@ pub struct Ipv6 {
 pub struct Prefix([u8; Prefix::BYTES]);
 
 impl Prefix {
-    /// Its length.
+    /// The length of the prefix.
     pub(crate) const BYTES: usize = 12;
     const BITS: u8 = 96;
 

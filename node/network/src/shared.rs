@@ -69,12 +69,12 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// All names.
+    /// The DNS names of the newest topology.
     pub(crate) fn zone(&self) -> Arc<Zone> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).zone.clone()
     }
 
-    /// All DNS names. Waits up to `timeout` for the address `asker` to become known.
+    /// Like [`Self::zone`], but first waits up to `timeout` until a local container has the address `asker`.
     pub(crate) fn zone_for(&self, asker: Ipv4Addr, timeout: Duration) -> Arc<Zone> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let is_missing = |_: &mut Vec<TaskId>| !self.zone().knows(asker);
@@ -93,7 +93,7 @@ impl Shared {
         self.current.read().unwrap_or_else(PoisonError::into_inner).networks.clone()
     }
 
-    /// A number that grows with each call.
+    /// A number that grows with each call. It is used to rotate the records of DNS answers.
     pub(crate) fn turn(&self) -> usize {
         self.turns.fetch_add(1, Ordering::Relaxed)
     }

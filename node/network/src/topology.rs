@@ -35,7 +35,7 @@ pub struct Topology {
     pub ipv6: Option<Ipv6>,
 }
 
-/// UDP ports of nodes.
+/// The UDP ports of nodes, which containers must not reach.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Closed {

@@ -37,9 +37,9 @@ pub(super) enum Answer {
 pub(super) enum Record {
     Address(Ipv4Addr),
     Ipv6Address(Ipv6Addr),
-    /// The name of an address.
+    /// A PTR record: the name that belongs to an address.
     Name(String),
-    /// A port, and the name of its host.
+    /// An SRV record: a port, and the name of its host.
     Service(u16, String),
 }
 
@@ -61,9 +61,10 @@ impl Record {
 }
 
 impl Question {
-    /// The message with an answer.
+    /// Encodes the response to this question.
     pub(super) fn answer(&self, answer: &Answer) -> Vec<u8> {
-        /// Offsets of the counts of answers, authorities and additional records.
+        /// Offsets in the header: of the answer count, and of the low bytes of the authority count and the
+        /// additional count.
         const ANSWERS: usize = 6;
         const AUTHORITIES: usize = 9;
         const ADDITIONAL: usize = 11;

@@ -7,7 +7,7 @@ use swarm_model::fuzz::Target;
 use super::answer::{Answer, Record};
 use super::message::{HEADER, Question, TYPE_A, TYPE_SERVICE, Transport, question, refused};
 
-/// Questions of containers.
+/// Queries from containers.
 pub(crate) const QUESTION: Target = Target::new("network.question", read, || {
     let names = ["web", "_80._tcp.Tasks.web.shop", "4.3.2.1.in-addr.arpa", ""];
     let sizes = [None, Some(0), Some(4096)];
@@ -47,11 +47,11 @@ fn read(message: &[u8]) -> bool {
 
 fn asked() -> Question {
     let message = question("example.org", TYPE_A, Some(1232));
-    Question::read(&message, Transport::Udp).expect("is a question")
+    Question::read(&message, Transport::Udp).expect("the message is a valid question")
 }
 
 fn accept(answer: &[u8]) -> bool {
     let is_accepted = asked().is_answered_by(answer);
-    assert!(!is_accepted || Question::read(answer, Transport::Udp).is_none(), "a question answers");
+    assert!(!is_accepted || Question::read(answer, Transport::Udp).is_none(), "a query passes as an answer");
     is_accepted
 }

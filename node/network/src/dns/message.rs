@@ -49,7 +49,7 @@ pub(super) struct Question {
     /// The name in lower case, without the last dot.
     pub(super) name: String,
     pub(super) wanted: Wanted,
-    /// The question exactly as the client sent it, including the preceding header.
+    /// The header and the question section, exactly as the client sent them.
     pub(super) asked: Vec<u8>,
     /// The longest answer that the client accepts.
     pub(super) longest: usize,
@@ -118,7 +118,7 @@ pub(super) fn code(response: &[u8]) -> u8 {
     response.get(3).map_or(0, |bits| bits & 15)
 }
 
-/// A name as labels with their lengths.
+/// Encodes a name as labels, each prefixed with its length.
 pub(super) fn encoded(name: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(name.len() + 2);
     for label in name.split('.').filter(|label| !label.is_empty()) {
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn requests_are_refused_and_responses_ignored() {
         let mut message = question("web", TYPE_A, None);
-        // An update.
+        // Opcode 5 is a dynamic update.
         message[2] = 5 << 3;
         assert_eq!(Question::read(&message, Transport::Udp), None);
         assert_eq!(refused(&message).map(|answer| (answer.len(), code(&answer))), Some((12, 4)));
@@ -222,7 +222,7 @@ mod tests {
         };
         assert!(with(&|_| ()));
         assert!(with(&|answer| answer[13..].make_ascii_lowercase()));
-        assert!(!with(&|answer| answer[0] += 1), "another number");
+        assert!(!with(&|answer| answer[0] += 1), "another id");
         assert!(!with(&|answer| answer[2] = 0), "a question");
         assert!(!with(&|answer| answer[14] += 1), "another name");
         let kind = read.asked.len() - 3;

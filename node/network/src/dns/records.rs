@@ -136,7 +136,7 @@ fn add(names: &mut Names, domain: &str, at: usize, service: &Service) {
     }
 }
 
-/// The port and the rest of a name like `_80._tcp.web`.
+/// Splits a name like `_80._tcp.web` into its protocol and port, and the remaining name.
 fn service(name: &str) -> Option<((Protocol, u16), &str)> {
     let (port, rest) = name.strip_prefix('_')?.split_once("._")?;
     let (protocol, name) = rest.split_once('.')?;

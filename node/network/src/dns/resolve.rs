@@ -87,7 +87,7 @@ impl Zone {
             (Some(address), _) => self.reverse(member, address, question.wanted),
             (None, Some(address)) => Some(self.reverse_ipv6(member, address, question.wanted)),
             (None, None) => match member.links.get(&question.name) {
-                // An alias is never looked up upstream, even if its target is gone.
+                // A link is never looked up upstream, even if its target is gone.
                 Some(name) => self.forward(member, name, question.wanted).or(Some(Answer::Missing)),
                 None => self.forward(member, &question.name, question.wanted),
             },
@@ -289,7 +289,7 @@ mod tests {
         assert_eq!(ask_in(&Zone::new(&topology), OUTSIDE, "store", TYPE_A), "missing");
     }
 
-    /// The answer in words.
+    /// The answer as text.
     fn ask(asker: Ipv4Addr, name: &str, kind: u16) -> String {
         ask_in(&zone(), asker, name, kind)
     }
@@ -410,7 +410,7 @@ mod tests {
         assert_eq!(ask(OUTSIDE, "example.org", TYPE_A), "others");
         assert_eq!(ask(INSIDE, "example.org", TYPE_A), "missing");
         assert_eq!(ask(INSIDE, "8.8.8.8.in-addr.arpa", TYPE_POINTER), "missing");
-        // The names of other networks do not exist.
+        // A container cannot resolve the names of networks that it is not in.
         assert_eq!(ask(INSIDE, "web", TYPE_A), "missing");
         assert_eq!(ask([10, 0, 1, 1].into(), "example.org", TYPE_A), "unknown");
     }

@@ -26,7 +26,7 @@ const STACK: usize = 128 << 10;
 const UPSTREAM_TIMEOUT: Duration = Duration::from_millis(1900);
 /// Time limit for the next question on a TCP connection, and for sending an answer.
 const IDLE: Duration = Duration::from_secs(10);
-/// The longest question over UDP.
+/// Maximum size in bytes of a query over UDP.
 const QUESTION_MAX: usize = 4096;
 
 /// The sockets of the server.
@@ -122,7 +122,8 @@ impl Server {
         }
     }
 
-    /// Runs `work` for a client on its own thread. Returns false if the client has too many threads.
+    /// Runs `work` for a client on a new thread. Returns false if the client has too many threads, or if the
+    /// thread cannot be started.
     fn spawn_for(&self, client: Ipv4Addr, work: impl FnOnce(Permit) + Send + 'static) -> bool {
         let Some(permit) = self.quota.take(client) else { return false };
         let thread = thread::Builder::new().name("names-other".to_owned()).stack_size(STACK);

@@ -36,7 +36,8 @@ fn servers(list: &str) -> Vec<IpAddr> {
     list.lines().filter_map(server).collect()
 }
 
-/// Forwards a question unchanged, and returns the first useful answer. `None` if no server answers before `until`.
+/// Forwards a question unchanged, and returns the first useful answer, or else a server's error response. `None`
+/// if no server responds before `until`.
 pub(super) fn ask(
     servers: &[IpAddr],
     question: &Question,
@@ -140,7 +141,7 @@ fn by_udp(
                     }
                     Verdict::Noise => true,
                 },
-                // Nothing listens there.
+                // The server is unreachable, or nothing listens on its port.
                 Err(_) => false,
             });
             if answer.is_some() {

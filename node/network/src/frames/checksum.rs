@@ -1,6 +1,6 @@
 //! Checksums of IP, TCP, UDP and ICMP (RFC 1071). Pure.
 
-/// The sum of all pairs of bytes.
+/// The sum of all big-endian 16-bit words. An odd last byte is padded with zero.
 pub(super) fn sum(bytes: &[u8]) -> u32 {
     let pair = |pair: &[u8]| {
         let second = pair.get(1).copied().unwrap_or_default();

@@ -28,7 +28,7 @@ pub(crate) const CONTENTS: Target = Target::new("network.contents", join, || {
     packets(6, 400).map(segments).into_iter().chain([answer]).collect()
 });
 
-/// Packets of containers, after the header of the TUN device.
+/// Packets from containers, each prefixed with the TUN header.
 pub(crate) const PACKET: Target = Target::new("network.packet", split, || {
     let all = [(6, 400), (17, 400), (17, 1400), (44, 400), (58, 1400)].into_iter();
     let all = all.flat_map(|(protocol, length)| packets(protocol, length));
@@ -45,7 +45,7 @@ fn packets(protocol: u8, length: usize) -> [Vec<u8>; 3] {
     [ipv4, ipv6, with_options]
 }
 
-/// The bytes of the source and the destination.
+/// The source and destination addresses of an IP packet, as bytes.
 fn both(packet: &[u8]) -> Option<&[u8]> {
     let ipv4 = addresses(packet).map(|_| &packet[12..20]);
     ipv4.or_else(|| ipv6_addresses(packet).map(|_| &packet[8..40]))
@@ -62,7 +62,7 @@ fn split(input: &[u8]) -> bool {
             assert!(all.iter().all(|it| it.len() <= MOST), "a fragment is too large");
         }
         Some(Oversized::Refusal(answer)) => {
-            assert!(both(&answer).is_some() && answer.len() <= 1280, "the error is invalid");
+            assert!(both(&answer).is_some() && answer.len() <= 1280, "the ICMP error is invalid");
         }
         None => cut(*header, packet, MOST, |parts| {
             let content = parts.concat();
@@ -89,8 +89,8 @@ fn join(mut all: &[u8]) -> bool {
     let (mut joined, mut counter, mut messages, mut packets) = (Joined::default(), 0, 0, 0);
     let mut give = |header: [u8; TUN_HEADER], packet: &[u8]| {
         let sum = usize::from(header[6]) + usize::from(header[8]);
-        assert!(header[0] == 0 || sum + 2 <= packet.len(), "the checksum is outside");
-        assert!(both(packet).is_some(), "it is no packet");
+        assert!(header[0] == 0 || sum + 2 <= packet.len(), "the checksum field ends past the packet");
+        assert!(both(packet).is_some(), "the result is not an IP packet");
         let fixed = if addresses(packet).is_some() { 20 } else { 40 };
         assert!(header[0] == 0 || sum >= fixed, "the checksum would change the addresses");
         packets += 1;

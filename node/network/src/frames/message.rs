@@ -53,6 +53,6 @@ mod tests {
             assert_eq!(Message::decode(&padded), Some(message));
             assert_eq!(Message::decode(&padded[..LENGTH - 1]), None);
         }
-        assert_eq!(Message::decode(&[0x80; 60]), None, "the part of a packet");
+        assert_eq!(Message::decode(&[0x80; 60]), None, "a segment of a packet is not a message");
     }
 }

@@ -8,7 +8,7 @@ use super::{checksum, ipv6};
 use crate::kernel::TUN_HEADER;
 
 const HEADER: usize = 20;
-/// Flags beside the fragment offset in the IPv4 header.
+/// The flags that share a field with the fragment offset in the IPv4 header.
 const MORE_FRAGMENTS: u16 = 0x2000;
 const DONT_FRAGMENT: u16 = 0x4000;
 const ICMP: u8 = 1;
@@ -156,7 +156,7 @@ mod tests {
                 prop_assert_eq!(usize::from((offset & !MORE_FRAGMENTS) - start) * 8, joined.len());
                 joined.extend(&one[HEADER..]);
             }
-            // The kernel has written the sum of the addresses to the checksum field.
+            // The original checksum field stands for the sum of the pseudo-header, which the kernel writes there.
             let addresses = u32::from(u16::from_be_bytes([content[6], content[7]]));
             prop_assert_eq!(checksum::fold(checksum::sum(&joined) + addresses), u16::MAX);
             joined[6..8].copy_from_slice(&content[6..8]);

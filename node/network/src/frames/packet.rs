@@ -16,7 +16,7 @@ pub(crate) const OFFLOAD_LENGTH: usize = 4;
 const MTU: usize = 1420;
 /// Maximum size of a packet that is joined from several frames.
 const JOINED_MAX: usize = 65_500;
-/// The shortest header of IPv4, and of TCP.
+/// The minimum length of an IPv4 header, and of a TCP header.
 const SHORTEST: usize = 20;
 pub(super) const TCP: u8 = 6;
 /// `VIRTIO_NET_HDR_F_NEEDS_CSUM`, `VIRTIO_NET_HDR_GSO_TCPV4` and `VIRTIO_NET_HDR_GSO_TCPV6`.
@@ -96,7 +96,7 @@ impl Offload {
     }
 }
 
-/// A number in the header of the TUN device.
+/// The little-endian 16-bit field at offset `at` of the TUN header.
 pub(super) fn word(header: &[u8; TUN_HEADER], at: usize) -> usize {
     usize::from(u16::from_le_bytes([header[at], header[at + 1]]))
 }
@@ -152,11 +152,11 @@ pub(crate) fn cut(
 pub(crate) struct Joined {
     packet: Vec<u8>,
     offload: Offload,
-    /// Length of the segments.
+    /// Payload length of the first segment. Later segments must not be longer.
     size: usize,
     /// The ticket number and the counter that the next frame must have in order to continue this packet.
     next: (u32, u64),
-    /// Whether a shorter segment has arrived, which marks the end of the packet.
+    /// Whether nothing more can be appended: a shorter segment has arrived, or the packet is not a TCP segment.
     is_complete: bool,
 }
 
@@ -191,7 +191,7 @@ impl Joined {
         self.next = (ticket, counter.wrapping_add(1));
     }
 
-    /// Passes on the last packet.
+    /// Passes the pending packet to `give`, if there is one.
     pub(crate) fn finish(&mut self, give: &mut impl FnMut([u8; TUN_HEADER], &[u8])) {
         if self.packet.is_empty() {
             return;
@@ -324,7 +324,7 @@ mod tests {
                 }
             }
             for frame in frames(header, &forged, 150) {
-                prop_assert!(Offload::split(&frame).is_some(), "the receiver accepts it");
+                prop_assert!(Offload::split(&frame).is_some(), "the receiver would reject the frame");
             }
         }
     }
@@ -358,6 +358,6 @@ mod tests {
         let sequence = |packet: &[u8]| u32::from_be_bytes(packet[24..28].try_into().unwrap());
         assert_eq!([sequence(&arrived[0].1), sequence(&arrived[1].1)], [u32::MAX, 299]);
         let flags = [arrived[0].1[33], arrived[1].1[33]];
-        assert_eq!(flags, [0b1_0000, 0b1_1000], "the data is pushed at its end");
+        assert_eq!(flags, [0b1_0000, 0b1_1000], "only the last packet has the PSH flag");
     }
 }

@@ -68,7 +68,7 @@ mod tests {
         let mut window = Window::default();
         assert!(window.take(0) && !window.take(0));
         assert!(window.take(5) && window.take(3) && !window.take(3));
-        assert!(window.take(5000) && !window.take(2951), "2048 behind");
+        assert!(window.take(5000) && !window.take(2951), "2951 is outside the window");
         assert!(window.take(2953) && !window.take(2953));
         assert!(!window.take(u64::MAX));
     }

@@ -112,7 +112,7 @@ impl Sealer {
         self.ticket == *ticket
     }
 
-    /// The number of frames so far.
+    /// The number of frames that this sealer has encrypted.
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
@@ -153,7 +153,7 @@ impl Opener {
         Self { count: AtomicU64::new(0), state }
     }
 
-    /// Whether no frame with a higher counter was opened.
+    /// Whether `counter` is the highest counter of all frames that were opened.
     pub(crate) fn is_newest(&self, counter: u64) -> bool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).1.is_newest(counter)
     }
@@ -171,7 +171,8 @@ impl Opener {
         (head[0] == KIND && long_enough).then_some(number)
     }
 
-    /// The counter and the content of a frame. `None` if the frame is not authentic or is a replay.
+    /// Decrypts a frame in place, and returns its counter and content. `None` if the frame is not authentic or is
+    /// a replay.
     pub(crate) fn open<'a>(&self, datagram: &'a mut [u8]) -> Option<(u64, &'a [u8])> {
         let (head, body) = datagram.split_at_mut_checked(HEAD)?;
         let counter = u64::from_be_bytes(*head.last_chunk()?);

@@ -26,13 +26,13 @@ const NUMBER: u16 = 1;
 /// A kind of conntrack entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flows {
-    /// Those of UDP.
+    /// UDP entries.
     Datagrams,
     /// Entries of any protocol that have not seen a reply.
     Unanswered,
 }
 
-/// The connections of the network namespace in which this value was created.
+/// The conntrack table of the network namespace in which this value was created.
 #[derive(Debug)]
 pub(crate) struct Connections(Netlink, Family);
 

@@ -13,7 +13,7 @@ use super::netlink::Attributes;
 const FIRST_REGISTER: u32 = 8;
 /// The verdict register.
 const VERDICT: u32 = 0;
-/// The marks of packets and connections.
+/// The keys that select the packet's mark in `meta`, and the connection's mark in `ct`.
 const MARK: u32 = 3;
 const CONNECTION_MARK: u32 = 3;
 
@@ -66,7 +66,7 @@ pub(crate) enum Reply {
 /// One expression of a rule. `at` is the number of a register, from 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Expression {
-    /// Reads a value.
+    /// Loads a field into a register.
     Read { what: Field, at: u32 },
     /// Loads a constant of four bytes.
     Load { value: [u8; 4], at: u32 },
@@ -74,7 +74,7 @@ pub(crate) enum Expression {
     LoadPrefix { value: [u8; 12], at: u32 },
     /// Sets the packet's mark, which selects a different routing table.
     Mark { at: u32 },
-    /// Marks its connection.
+    /// Sets the mark of the packet's connection.
     MarkConnection { at: u32 },
     /// Sets the conntrack zone of the original direction to the first two bytes of the register. Replies have no
     /// zone, so the kernel changes the source port if two connections would have the same reply tuple.
@@ -99,8 +99,8 @@ pub(crate) enum Expression {
     Random { below: u32, at: u32 },
     /// A hash of `length` bytes at `from`, modulo `below`. Every node computes the same hash.
     Hash { from: u32, length: u32, below: u32, at: u32 },
-    /// Redirects the connection to the address in register `at`. With `has_port`, the next register holds the new
-    /// destination port.
+    /// Redirects the connection to the address that begins in register `at`. With `has_port`, the register after
+    /// the address holds the new destination port.
     Dnat { at: u32, has_port: bool },
     /// Replaces the source address by that of the outgoing interface.
     Masquerade,
@@ -240,7 +240,7 @@ fn verdict(code: u32) -> (&'static str, Attributes) {
 }
 
 fn refuse(reply: Reply, family: Family) -> (&'static str, Attributes) {
-    // ICMP's codes for a destination that cannot be reached.
+    // The kind of reply (0 is ICMP "destination unreachable", 1 is a TCP reset), and the ICMP code.
     let (kind, code) = match (reply, family) {
         (Reply::Reset, _) => (1, 0),
         (Reply::Unreachable, Family::Ipv4) => (0, 1),

@@ -145,7 +145,8 @@ impl Table {
         Ok(())
     }
 
-    /// Whether the last change has succeeded.
+    /// Whether the table's content in the kernel is known: this process has written it, the last update succeeded,
+    /// and no change by another program was reported.
     pub(crate) fn is_known(&self) -> bool {
         self.content.is_some()
     }
@@ -216,7 +217,7 @@ impl Firewall {
         })
     }
 
-    /// Adds the messages that replace part or all of this content. Chains are added but never deleted.
+    /// Adds the messages that replace `before` with `after` to a transaction. Chains are added but never deleted.
     fn exchange(&self, before: &Self, after: &Self, all: &mut Transaction<'_>) {
         for chain in after.chains.iter().filter(|chain| !self.has(chain)) {
             all.chain(chain);

@@ -99,7 +99,7 @@ fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Re
     thread::scope(|scope| {
         let thread =
             thread::Builder::new().name("namespace".to_owned()).spawn_scoped(scope, work)?;
-        thread.join().unwrap_or_else(|_panic| Err(io::Error::other("its thread ended")))
+        thread.join().unwrap_or_else(|_panic| Err(io::Error::other("the namespace thread panicked")))
     })
 }
 

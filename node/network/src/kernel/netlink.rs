@@ -17,11 +17,11 @@ const ACKNOWLEDGE: u16 = 4;
 const DUMP: u16 = 0x300;
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
-/// The attribute contains other attributes.
+/// The flag of an attribute that contains other attributes.
 const NESTED: u16 = 0x8000;
 /// The kernel sends lists in parts of this size.
 const LIST_BYTES: usize = 32 << 10;
-/// Room for the transaction that loads the rules of a thousand services.
+/// Size of the send buffer in bytes: enough for the transaction that loads the rules of a thousand services.
 const SEND_BUFFER: usize = 64 << 20;
 
 /// Attributes: numbered values, which may contain other attributes.
@@ -135,7 +135,7 @@ impl Netlink {
     /// that the kernel has to acknowledge.
     ///
     /// # Errors
-    /// The first refusal.
+    /// The first error that the kernel reports.
     pub(super) fn perform(&mut self, requests: &mut [Request], last: usize) -> io::Result<()> {
         let first = self.sequence + 1;
         for (at, request) in requests.iter_mut().enumerate() {
@@ -195,7 +195,7 @@ impl Netlink {
     }
 }
 
-/// A message of the kernel.
+/// A message from the kernel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Message<'a> {
     pub(super) kind: u16,
@@ -282,7 +282,7 @@ mod tests {
         });
         assert_eq!((attribute(&all.0, 3), number(&all.0, 4)), (Some(&b"lo\0"[..]), Some(7)));
         assert_eq!((attribute(&all.0, 18).map(<[u8]>::len), attribute(&all.0, 5)), (Some(8), None));
-        assert_eq!(attribute(&all.0[..10], 4), None, "the rest is missing");
+        assert_eq!(attribute(&all.0[..10], 4), None, "the attribute is truncated");
     }
 
     #[test]
@@ -304,7 +304,7 @@ mod tests {
         let both = [message(1, -17), message(2, 0)].concat();
         assert_eq!(results(&both), [(1, Some(17)), (2, None)]);
         assert_eq!(results(&both[..40]), [(1, Some(17))]);
-        assert_eq!(results(&both[..20]), [(1, Some(17))], "the end of an error is not needed");
+        assert_eq!(results(&both[..20]), [(1, Some(17))], "a truncated error is still read");
         assert_eq!(results(&[0; 64]), []);
     }
 }

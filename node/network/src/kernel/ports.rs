@@ -93,15 +93,15 @@ mod tests {
     #[test]
     fn a_port_is_reserved_or_belongs_to_a_program() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-        let port = listener.local_addr().expect("it is bound").port();
-        let refused = Reservation::new(Family::Ipv4, Protocol::Tcp, port).expect_err("it is taken");
+        let port = listener.local_addr().expect("the listener is bound").port();
+        let refused = Reservation::new(Family::Ipv4, Protocol::Tcp, port).expect_err("port in use");
         assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);
-        let (_, process) = holder(Family::Ipv4, Protocol::Tcp, port).expect("this process has it");
+        let (_, process) = holder(Family::Ipv4, Protocol::Tcp, port).expect("the port has a holder");
         assert_eq!(process, std::process::id());
         assert_eq!(holder(Family::Ipv4, Protocol::Udp, port), None);
         drop(listener);
-        let reservation = Reservation::new(Family::Ipv4, Protocol::Tcp, port).expect("it is free");
-        assert!(TcpListener::bind(("127.0.0.1", port)).is_err(), "it is reserved");
+        let reservation = Reservation::new(Family::Ipv4, Protocol::Tcp, port).expect("the port is free");
+        assert!(TcpListener::bind(("127.0.0.1", port)).is_err(), "the port is reserved");
         drop(reservation);
         assert!(TcpListener::bind(("127.0.0.1", port)).is_ok());
     }

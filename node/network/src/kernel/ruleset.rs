@@ -5,8 +5,8 @@ use std::io;
 
 use super::netlink::{Attributes, Netlink, Request, attribute};
 
-/// Kinds of requests, and the number of the forward hook. From `include/uapi/linux/netfilter/nf_tables.h` and
-/// `netfilter.h`.
+/// Kinds of requests, the number of the forward hook, and the verdict `drop`. From
+/// `include/uapi/linux/netfilter/nf_tables.h` and `netfilter.h`.
 const GET_CHAINS: u16 = 10 << 8 | 4;
 const GET_RULES: u16 = 10 << 8 | 7;
 const FORWARD: u32 = 2;

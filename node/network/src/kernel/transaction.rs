@@ -21,7 +21,7 @@ const BEGIN: u16 = 16;
 const END: u16 = 17;
 const CREATE: u16 = 0x400;
 const APPEND: u16 = 0x800;
-/// An attribute has at most 64 KiB.
+/// The size at which a list of elements is split, because an attribute holds at most 64 KiB.
 const ELEMENTS_BYTES: usize = 60_000;
 
 /// The messages of one transaction about one table.

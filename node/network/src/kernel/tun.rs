@@ -37,7 +37,7 @@ impl Tun {
     }
 }
 
-/// Length of the Ethernet header, and its last field: the type of the packet.
+/// Length of the Ethernet header, and the values of its last field (EtherType) for IPv4 and IPv6.
 const LINK_HEADER: usize = 14;
 const IPV4: [u8; 2] = [8, 0];
 const IPV6: [u8; 2] = [0x86, 0xdd];

@@ -53,7 +53,7 @@ impl Watch {
         loop {
             match recv(&self.socket, &mut *buffer, RecvFlags::empty()) {
                 Ok((length, _)) => is_changed |= self.concerns(&buffer[..length.min(buffer.len())]),
-                // Changes were lost.
+                // The socket's buffer overflowed, so notifications were lost.
                 Err(Errno::NOBUFS) => is_changed = true,
                 Err(_none) => return is_changed,
             }

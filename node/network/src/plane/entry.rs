@@ -15,7 +15,7 @@ use crate::kernel::{Ethernet, PolicyRoute};
 
 /// The interface for the packets of connections that entered through another node.
 pub(super) const INTERFACE: &str = "ingress";
-/// Its own address.
+/// The MAC address of [`INTERFACE`].
 pub(super) const OWN: Ethernet = [2, 0, 0, 0, 0, 1];
 /// A node's number also serves as the IPv4 address of a next hop, so the numbers lie in the reserved range
 /// 240.0.0.0/5.

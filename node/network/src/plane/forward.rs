@@ -20,9 +20,9 @@ use super::peers::{Destination, Peers};
 use crate::frames::{Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, cut, oversized};
 use crate::kernel::{TUN_HEADER, allow_fragments, forbid_fragments};
 
-/// The most bytes that the kernel sends in one call.
+/// Maximum number of bytes in one send call.
 const BATCH: usize = 65_000;
-/// The largest packet with its headers.
+/// Maximum size of a packet from a device, including its headers.
 const PACKET: usize = 64 + 65_536;
 /// Size of the socket's buffers in bytes, which is enough for bursts.
 const SOCKET_BUFFER: usize = 8 << 20;
@@ -188,7 +188,7 @@ impl Forwarder {
         next
     }
 
-    /// Sends a probe with "don't fragment". Returns whether this host can send a datagram of that size.
+    /// Sends a probe with "don't fragment". Returns false if the probe is too large for this host's link.
     fn ask(&self, peer: &Peer, probe: Probe) -> bool {
         // Other threads may send frames on the socket while "don't fragment" is set. The flag has no effect on
         // frames that fit the MTU.

@@ -78,7 +78,7 @@ impl Settings {
     }
 }
 
-/// An interface can disappear at any moment.
+/// Ignores the error for a missing interface, because an interface can disappear at any moment.
 fn unless_gone(done: io::Result<()>) -> io::Result<()> {
     done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

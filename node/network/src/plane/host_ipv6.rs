@@ -192,7 +192,7 @@ impl HostIpv6 {
         Ok(())
     }
 
-    /// Undoes all changes of the host.
+    /// Undoes all changes to the host.
     pub(super) fn turn_off(&mut self) -> io::Result<()> {
         self.reserved.clear();
         self.taken.clear();
@@ -209,7 +209,7 @@ impl HostIpv6 {
         Ok(())
     }
 
-    /// The rules of the host.
+    /// The host's nftables table for IPv6.
     pub(super) fn table(&self) -> &Table {
         &self.table
     }

@@ -43,7 +43,7 @@ fn is_stale(
 #[derive(Debug)]
 pub(super) struct HostPorts {
     connections: Connections,
-    /// The published ports for UDP at the last call of [`HostPorts::redirect`].
+    /// The bindings of the published UDP ports at the last call of [`HostPorts::redirect`].
     datagrams: Bindings,
     reserved: BTreeMap<(Protocol, u16), Reservation>,
     taken: Vec<TakenPort>,

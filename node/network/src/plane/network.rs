@@ -50,7 +50,7 @@ const OFF: [&str; 9] = [
     "route_localnet",
     "send_redirects",
 ];
-/// The table of nftables in the containers' network.
+/// The name of the nftables tables in the containers' network.
 const TABLE: &str = "swarm";
 
 /// A callback that takes the description and the result of a step.
@@ -227,7 +227,8 @@ impl ContainerNetwork {
         &self.host_ipv6
     }
 
-    /// Whether the host's rules can stay as they are after this part of the topology has changed.
+    /// Whether the host's rules can stay as they are. `part` is the changed part of the topology, after the
+    /// change.
     pub(super) fn fits_host(&self, part: &Topology) -> bool {
         let mut ports = part.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         ports.all(|port| self.host_ipv6.is_unchanged(part, port))
@@ -260,7 +261,7 @@ impl ContainerNetwork {
         self.host_ports.taken()
     }
 
-    /// The rules of the host.
+    /// The host's nftables table for IPv4.
     pub(super) fn host_table(&self) -> &Table {
         &self.host_table
     }

@@ -13,7 +13,7 @@ use crate::control::PeerStatus;
 use crate::frames::{Sealer, Ticket};
 use crate::time::now;
 
-/// A frame counts as large if it is within this many bytes of the path's limit.
+/// A frame counts as large if it is within this many bytes of the path's limit, or if it exceeds [`path::LEAST`].
 const NEARLY: usize = 64;
 
 /// The keys for frames to a node.
@@ -248,6 +248,6 @@ mod tests {
         peer.expect_at(old);
         assert_eq!(peer.place(), heard);
         peer.expect_at(told);
-        assert_eq!(peer.place(), told, "it is not silent yet, and no other news may follow");
+        assert_eq!(peer.place(), told, "a new address in the cluster state applies at once");
     }
 }

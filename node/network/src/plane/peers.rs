@@ -17,7 +17,7 @@ use crate::ipv6::Prefix;
 use crate::time::now;
 use crate::topology::Topology;
 
-/// The number of tickets for one node that are valid at the same time.
+/// Maximum number of tickets for one node that are valid at the same time.
 const TICKETS_MAX: usize = 4;
 /// How long a replaced ticket stays valid. Two tickets that are issued less than this time apart do not replace
 /// each other. The reason is that two nodes may start a key exchange at the same moment, and the tickets can then
@@ -48,7 +48,7 @@ pub(super) struct Routes {
     prefix: Option<Prefix>,
     /// The tickets by their numbers.
     issued: HashMap<u32, Issued>,
-    /// The numbers of `issued`, the oldest first.
+    /// The ticket numbers in `issued`, oldest first.
     order: Vec<u32>,
 }
 
@@ -150,7 +150,7 @@ impl Peers {
     /// Generates the [`Start`] of this process.
     ///
     /// # Errors
-    /// When the machine has no randomness.
+    /// When the machine's random number generator fails.
     pub(super) fn new() -> Result<Self, String> {
         Ok(Self { start: Start(random()?), routes: RwLock::default() })
     }
@@ -330,7 +330,7 @@ mod tests {
         peers
     }
 
-    /// Sends one frame from `from` to `to`.
+    /// Sends one frame from `from` to `to`, whose id is `node`. Returns whether `to` accepts the frame.
     fn send(from: &Peers, to: &Peers, node: NodeId) -> bool {
         let mut frame = Vec::new();
         let routes = from.routes();
@@ -393,7 +393,7 @@ mod tests {
         let routes = peers.routes();
         let place = |from, to| routes.place(&routes.peers[&a], (from, to));
         assert_eq!(place(of_a, local), Some(Destination::Containers));
-        assert_eq!(place(of_a, outside), Some(Destination::Containers), "the answer to a client");
+        assert_eq!(place(of_a, outside), Some(Destination::Containers), "a reply to a client");
         for node in [a, b] {
             let place = routes.place(&routes.peers[&node], (outside, local));
             let Some(Destination::Entered(number)) = place else { panic!("{place:?}") };
@@ -428,7 +428,7 @@ mod tests {
         at_a.accept(b, &answer).unwrap();
         let restarted = knowing(a);
         let _late = restarted.answer(a, &offer).unwrap();
-        assert!(!send(&restarted, &at_a, a), "the repeated ticket leads to another key");
+        assert!(!send(&restarted, &at_a, a), "the same ticket gives another key after a restart");
     }
 
     #[test]
@@ -438,7 +438,7 @@ mod tests {
         let answers = [(); 2].map(|()| at_b.answer(a, &at_a.offer(b).unwrap()).unwrap());
         for answer in [&answers[0], &answers[1], &answers[0]] {
             at_a.accept(b, answer).unwrap();
-            assert!(send(&at_a, &at_b, b), "the receiver has seen this counter");
+            assert!(send(&at_a, &at_b, b), "a counter was reused, so the frame counts as a replay");
         }
     }
 
@@ -451,10 +451,10 @@ mod tests {
         at_b.change(|routes| routes.issued.values_mut().for_each(|it| it.at -= OVERLAP));
         let new = answer();
         assert_eq!(at_b.retire(now() + 9 * OVERLAP), None);
-        assert!(send(&at_a, &at_b, b), "the new key has not arrived");
+        assert!(send(&at_a, &at_b, b), "the old key is valid until the new one is used");
         at_a.accept(b, &new).unwrap();
         assert!(send(&at_a, &at_b, b));
-        let end = at_b.retire(now()).expect("frames with the old key may be on their way");
+        let end = at_b.retire(now()).expect("the old key stays valid for frames in flight");
         assert_eq!(at_b.routes().issued.len(), 2);
         assert_eq!(at_b.retire(end), None);
         assert_eq!(at_b.routes().order, [new.ticket.number]);

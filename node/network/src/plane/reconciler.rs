@@ -67,8 +67,8 @@ fn needs_forwarding(topology: &Topology) -> bool {
     !topology.tasks.is_empty() || !topology.ports.is_empty()
 }
 
-/// Runs `work`, and returns the DNS names of a topology. The two jobs take about the same time, so for a large
-/// topology the names are computed on another thread.
+/// Runs `work`, and returns the DNS zone of `topology`. Both take about the same time, so the zone of a large
+/// topology is computed on another thread.
 fn with_zone(topology: &Topology, work: impl FnOnce()) -> Zone {
     let zone = || Zone::new(topology);
     thread::scope(|scope| {

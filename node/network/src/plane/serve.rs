@@ -23,7 +23,7 @@ use crate::shared::Shared;
 
 /// How long a client may take for its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a container waits until the daemon has reported its addresses.
+/// How long a starting container waits for the daemon to add its task to the topology.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
 /// The parts of a data plane.

@@ -116,7 +116,7 @@ impl Sweeper {
         self.update(|state| state.silent.extend(there.map(|(address, _)| *address)));
     }
 
-    /// The failure of the last search.
+    /// The error of the last search, if that search failed.
     pub(super) fn problem(&self) -> Option<String> {
         self.lock().problem.clone()
     }

@@ -63,7 +63,7 @@ fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
         return None;
     }
     if name == "firewalld" && has("filter_FORWARD") {
-        // The last rule of firewalld refuses packets from all other interfaces.
+        // This chain has no `drop` policy, but its last rule rejects packets from interfaces that no rule names.
         return Some(HostFirewall::Firewalld);
     }
     let chain = table.dropping.as_ref()?;

@@ -25,7 +25,7 @@ pub struct Missing {
 /// Tries all features that networks need, in a temporary network namespace.
 ///
 /// # Errors
-/// When this process cannot have a network namespace, for example without root.
+/// When this process cannot create a network namespace, for example without root.
 pub fn missing() -> io::Result<Vec<Missing>> {
     in_new_namespace(|| {
         let mut tried = vec![

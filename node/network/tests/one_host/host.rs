@@ -191,6 +191,7 @@ fn id(network: u8) -> ObjectId {
 }
 
 /// The network `shop` with two services: `web`, which has tasks 1 and 2, and `many`, which has no virtual address.
+/// The internal network `back` has no services.
 fn topology() -> Topology {
     let service = |name: &str, address, place, count| {
         let endpoint = |slot: u8| Endpoint {

@@ -1,4 +1,4 @@
-//! Tests the containers' DNS server with clients that misbehave.
+//! Tests the containers' DNS server with clients and upstream servers that misbehave.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
@@ -113,7 +113,7 @@ fn a_connection_serves_several_questions_and_no_endless_one() {
         stream.read_exact(&mut answer).unwrap();
         assert_eq!((answer[0], answer.last()), (number, Some(&last)), "{name}");
     }
-    // A response is not a query, so the server does not answer it.
+    // A response is not a query, so the server closes the connection without an answer.
     stream.write_all(&[0, 12, 0, 0, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
     assert_eq!(stream.read(&mut [0]).unwrap(), 0);
 }

@@ -1,4 +1,4 @@
-//! Resolvers of C libraries and languages.
+//! Tests the containers' DNS server with the resolvers of glibc, musl, Go and Java.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use super::host::{Host, MANY, is_able};
 use super::servers::{Behaviour, Upstream};
 
-/// The sources of programs that resolve the name in their argument, and print one address per line.
+/// The directory with the sources of programs that resolve the name in their argument and print one address per
+/// line.
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/one_host");
 
 /// A program that resolves a name.
@@ -73,7 +74,7 @@ fn all_resolvers_find_names_without_delay() {
             ("web.9", "", 0),
         ] {
             // A resolver that has to retry takes at least 2.5 s on every run. A busy machine is that slow only on
-            // some runs.
+            // some runs, so one quick run out of five is enough.
             let is_quick = (0..5).any(|_| {
                 let began = Instant::now();
                 let mut command = container.command(&file, &resolver.program);

@@ -37,7 +37,8 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     let [client, local, remote, far_client] = plan.tasks[..] else { panic!() };
     a.serves(local, "one");
     b.serves(remote, "two");
-    // Servers start, and the virtual address forwards to each of them in turn.
+    // Retry until the expected answer arrives: the servers need time to start, and the virtual address picks a
+    // task at random.
     let expect = |host: &Host, task, server, expected: &str| {
         eventually(&format!("{server}: {expected}"), || match host.gets(task, server) {
             answer if answer == expected => Ok(()),
@@ -69,7 +70,7 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     };
     assert_eq!(outside(&a, "10.99.0.2:8080"), "two for 10.99.0.1");
     assert!(outside(&b, "127.0.0.1:8080").starts_with("two for 169.254."));
-    // The containers' own addresses are unknown outside.
+    // The containers' own addresses cannot be reached from the outside.
     assert_eq!(outside(&a, "10.77.0.3:80"), "");
     // Containers reach the outside, with their host's address as the source.
     let server = on(&b.name, &program()).args(["serve", "99", "host"]).spawn();
@@ -97,7 +98,7 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
         let output = on(&inside, Path::new(BUSYBOX)).args(["sh", "-c", script]).output().unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    // Hosts with virtual addresses on their loopback interface have this setting, and namespaces copy it.
+    // Hosts with virtual addresses on their loopback interface have this setting, and new namespaces inherit it.
     in_network("echo 8 >/proc/sys/net/ipv4/conf/all/arp_ignore");
     a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
     a.wait_for_plane();

@@ -127,7 +127,8 @@ fn no_container_starts_without_the_rules_that_isolate_it() {
     let home = tempfile::tempdir().unwrap();
     let [a, b] = two_hosts(home.path());
     let plan = Plan::new();
-    // The kernel refuses changes of this table while its owner runs.
+    // Create a table with the `owner` flag. While this `nft` process runs, the kernel refuses the data plane's
+    // changes to that table.
     let nft = || on(&a.inside(), "nft".as_ref());
     let mut owner = nft().arg("-i").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     let mut commands = owner.stdin.take().unwrap();

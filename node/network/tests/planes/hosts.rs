@@ -215,7 +215,7 @@ pub(crate) fn exchange_keys([a, b]: [&Host; 2]) {
     a.client.ask(&Request::Accept(b.node, answer), PATIENCE).unwrap();
 }
 
-/// Tasks by number: the first two run on the first host.
+/// Four tasks and a service for two hosts. The first two tasks run on the first host, the others on the second.
 pub(crate) struct Plan {
     pub(crate) tasks: Vec<(TaskId, Ipv4Addr)>,
     pub(crate) virtual_address: Ipv4Addr,

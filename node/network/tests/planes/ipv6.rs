@@ -19,7 +19,8 @@ use crate::hosts::{
 };
 use crate::sockets::{Place, ip, receives};
 
-/// Tasks 1 and 2 of a network are on the first host, 3 and 4 on the second. `SHOP` and `OTHER` have IPv6.
+/// Each network is identified by the second byte of its addresses. `SHOP` and `OTHER` have IPv6. Tasks 1 and 2 of
+/// a network are on the first host, 3 and 4 on the second.
 pub(crate) const SHOP: u8 = 77;
 const OTHER: u8 = 78;
 pub(crate) const PLAIN: u8 = 79;
@@ -40,7 +41,8 @@ pub(crate) fn address(network: u8, number: u8) -> Ipv6Addr {
     prefix().address(task(network, number).1)
 }
 
-/// `serving` are positions in [`Plan::tasks`].
+/// The topology for `host`, with all three networks. `serving` holds the positions of the service's tasks in
+/// [`Plan::tasks`].
 pub(crate) fn topology(plan: &Plan, host: &Host, other: &Host, serving: &[usize]) -> Topology {
     let mut topology = plan.topology(host, other, serving);
     for number in [OTHER, PLAIN] {
@@ -230,7 +232,7 @@ fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
         let length = socket.recv(&mut text).unwrap_or_default();
         assert_eq!(String::from_utf8_lossy(&text[..length]), "");
     }
-    assert_eq!(b.status().peers[&a.node].refused_frames, 2, "the kernel refuses the third");
+    assert_eq!(b.status().peers[&a.node].refused_frames, 2, "nftables drops the third packet");
     assert_eq!(prints(&plain, "ip -6 address show scope global"), "");
     assert_eq!(prints(&router, "ip -6 address show scope link"), "");
     assert_eq!(prints(&host, &format!("ip -6 address show dev {}", a.inside())), "");

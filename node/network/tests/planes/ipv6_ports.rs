@@ -21,7 +21,7 @@ const DOOR: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0, 1);
 /// The outside client. Its address has the same last bytes as the address of the task on the second host.
 const CLIENT: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0x0a4d, 3);
 
-/// Two hosts, and a client that only reaches the first one.
+/// Two hosts, and a client that can reach only the first host.
 struct Site {
     hosts: [Host; 2],
     client: Place,
@@ -86,7 +86,8 @@ fn a_port_leads_to_tasks_on_all_hosts_which_see_the_ipv6_client() {
     old.send_to(b"answer", from).unwrap();
     assert_eq!((from.ip(), receives(&asking, "answer")), (CLIENT.into(), (DOOR, 81).into()));
 
-    // Programs of the host are clients, too. At `::1` they are refused at once, and can use IPv4.
+    // Programs on the host can be clients, too. Their connections to `::1` are refused at once, so they can fall
+    // back to IPv4.
     let host = Place::named(&a.name);
     let _own = connect(&host, DOOR, 81).unwrap();
     assert_eq!(at_far.accept().unwrap().1.ip(), DOOR);
@@ -179,7 +180,7 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
     asking.send_to(b"last", (DOOR, 81)).unwrap();
     server.send_to(b"reply", receives(&server, "last")).unwrap();
     receives(&asking, "reply");
-    // A host that forwards everything also forwards to the second host.
+    // Without `force_forwarding`, the first host forwards all packets, so the second host's socket is not checked.
     for socket in others.iter().enumerate().filter(|(at, _)| *at != 1 || can_force()).map(|it| it.1)
     {
         socket.set_nonblocking(true).unwrap();
@@ -248,7 +249,8 @@ fn ipv6_forwarding_returns_after_a_reload_of_the_sysctls() {
     set([a, b], &[1]);
     let server = listen(&Place::container(a, task(SHOP, 2)));
     reaches(client, &server);
-    // The value is 0 already, so the kernel reports no change. The client repeats its first packet.
+    // The value is 0 already, so the kernel reports no change. The client retransmits its first packet until the
+    // periodic check has restored forwarding.
     let reload = "echo 0 >/proc/sys/net/ipv6/conf/all/forwarding";
     assert_eq!(prints(&Place::named(&a.name), reload), "");
     reaches(client, &server);

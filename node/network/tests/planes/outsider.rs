@@ -26,7 +26,7 @@ impl Outsider {
         Self(name)
     }
 
-    /// A socket for datagrams.
+    /// A UDP socket on this machine.
     pub(crate) fn socket(&self, port: u16) -> UdpSocket {
         Place::named(&self.0).socket(&format!("{}:{port}", Self::ADDRESS))
     }

@@ -12,7 +12,7 @@ use crate::hosts::{
 use crate::outsider::Outsider;
 use crate::sockets::Place;
 
-/// The path from one host to the other.
+/// Measures the path from one host to the other.
 fn path(from: &Host, to: &Host) -> PeerStatus {
     match from.client.ask(&Request::Measure, PATIENCE).unwrap() {
         Response::Status(status) => status.peers[&to.node],
@@ -49,16 +49,16 @@ fn large_packets_pass_a_path_that_only_takes_smaller_ones() {
         got if got == answer => Ok(()),
         got => Err(format!("{} bytes of {}", got.len(), answer.len())),
     };
-    eventually("Ethernet", passes);
-    eventually("its size", || match (path(&a, &b).mtu, path(&b, &a).mtu) {
+    eventually("a transfer with an MTU of 1500", passes);
+    eventually("the path MTU", || match (path(&a, &b).mtu, path(&b, &a).mtu) {
         (Some(1500), Some(1500)) => Ok(()),
         both => Err(format!("{both:?}")),
     });
 
     // The link still carries packets of the size that the mesh needs, and silently drops larger packets.
     narrow(&b, "1310");
-    eventually("a smaller path", passes);
-    eventually("its size", || match path(&a, &b).mtu {
+    eventually("a transfer with a smaller MTU", passes);
+    eventually("the path MTU", || match path(&a, &b).mtu {
         Some(1300) => Ok(()),
         mtu => Err(format!("{mtu:?}")),
     });
@@ -132,7 +132,7 @@ fn a_host_routes_for_containers_and_otherwise_only_if_its_owner_wants_that() {
         let output = on(&a.name, BUSYBOX.as_ref()).args(["sh", "-c", script]).output().unwrap();
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     };
-    // New namespaces have the settings of this machine.
+    // Turn forwarding off, because a new namespace inherits the settings of this machine.
     sysctl("echo 0 >/proc/sys/net/ipv4/ip_forward");
     let neighbour = Outsider::new(&a);
     run("ip", &["-n", &b.name, "route", "add", "10.98.0.0/24", "via", "10.99.0.1"]);
@@ -156,10 +156,10 @@ fn a_host_routes_for_containers_and_otherwise_only_if_its_owner_wants_that() {
     );
 
     sysctl("echo 1 >/proc/sys/net/ipv4/ip_forward");
-    expect("the owner wants a router", &machine, &format!("outside for {}", Outsider::ADDRESS));
-    expect("a container, too", &container, "outside for 10.99.0.1");
+    expect("routing with ip_forward=1", &machine, &format!("outside for {}", Outsider::ADDRESS));
+    expect("a container with ip_forward=1", &container, "outside for 10.99.0.1");
     sysctl("echo 0 >/proc/sys/net/ipv4/ip_forward");
-    expect("a container without a router", &container, "outside for 10.99.0.1");
+    expect("a container with ip_forward=0", &container, "outside for 10.99.0.1");
     assert_eq!(machine(), "");
 
     a.client.ask(&Request::Remove, PATIENCE).unwrap();

@@ -1,4 +1,4 @@
-//! Published ports, the ways of balancing, and what is left in the kernel.
+//! Published ports, balancing methods, and the cleanup of kernel state.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
@@ -37,7 +37,7 @@ fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
             outsider.expect(how, "10.98.0.1:81", |answer| answer == expected);
         }
     }
-    // The second host reaches the client only through the first host. No other port is open.
+    // The client can reach only the published port 81. All other ports and addresses are closed.
     for closed in ["10.98.0.1:80", "10.98.0.1:8080", "10.77.0.2:80", "10.77.0.3:80"] {
         assert_eq!(outsider.asks("ask", closed), "", "{closed}");
     }
@@ -51,7 +51,7 @@ fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
     }
 
     plan.set([&a, &b], &[]);
-    assert_eq!(outsider.asks("ask", "10.98.0.1:81"), "", "no task serves");
+    assert_eq!(outsider.asks("ask", "10.98.0.1:81"), "", "the port has no tasks");
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
     outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("other"));
     plan.set([&a, &b], &[1]);
     a.serves(plan.tasks[1], "one");
-    assert!(outsider.asks("ask", "10.98.0.1:81").starts_with("other"), "it keeps its port");
+    assert!(outsider.asks("ask", "10.98.0.1:81").starts_with("other"), "the program keeps its port");
     let taken = a.status().taken_ports;
     let both = taken.iter().map(|it| (it.protocol, it.port, it.process)).collect::<Vec<_>>();
     let process = Some(other.id());
@@ -197,7 +197,7 @@ fn two_hundred_services_leave_nothing_behind() {
             let output = on(network, Path::new(words[0])).args(&words[1..]).output().unwrap();
             String::from_utf8_lossy(&output.stdout).into_owned()
         };
-        // The host's own addresses for IPv6 become valid after a while.
+        // Leave IPv6 out of the comparison: the host's own IPv6 addresses change state a while after the start.
         let parts = ["-br link", "-4 addr", "-4 route show table all", "-4 rule", "-4 neigh"];
         let parts = parts.map(|part| format!("ip {part}"));
         let parts = parts.iter().map(String::as_str).chain(["nft list ruleset"]);

@@ -42,7 +42,7 @@ impl Place {
         thread::scope(|scope| scope.spawn(inside).join().unwrap())
     }
 
-    /// A socket for datagrams.
+    /// A UDP socket in this namespace.
     pub(crate) fn socket(&self, at: &str) -> UdpSocket {
         let socket = self.run(|| UdpSocket::bind(at).unwrap());
         socket.set_read_timeout(Some(PATIENCE)).unwrap();

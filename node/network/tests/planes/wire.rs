@@ -6,7 +6,8 @@ use crate::hosts::{Plan, exchange_keys, is_able, two_hosts};
 use crate::sockets::{Place, ip, receives};
 
 const SECRET: &str = "the password of the database is swordfish";
-/// The number of bytes that a frame adds to the payload of a UDP datagram.
+/// The number of bytes that a frame adds to the payload of a container's UDP datagram: the frame's overhead, and
+/// the IP and UDP headers.
 const HEADERS: usize = 32 + 28;
 
 /// Waits for the frame that carries a datagram with this text. The frame is recognized by its length, which

@@ -8,7 +8,8 @@ use rustix::io::Errno;
 
 use super::ArchiveError;
 
-/// Maximum number of attempts if a path is renamed while the kernel resolves it.
+/// Maximum number of attempts to resolve a path. The kernel asks for a retry if a rename happens during the
+/// lookup.
 const TRIES: u32 = 100;
 /// The mode for parent directories that have no entry in the archive.
 const DIR_MODE: u32 = 0o755;

@@ -68,7 +68,7 @@ impl ArchiveError {
         Self::Refused { entry: plain(entry), why: why.into() }
     }
 
-    /// The variant for a system error on a path.
+    /// The error for a failed system call on `path`. `what` names the operation.
     pub(crate) fn at(what: &'static str, path: &Path, error: rustix::io::Errno) -> Self {
         let path = plain(path);
         match error {

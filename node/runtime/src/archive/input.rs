@@ -60,7 +60,7 @@ impl Watch {
         self.left.set(u64::MAX);
     }
 
-    /// Whether the input ended before the end mark of the archive.
+    /// Whether the input ended before the end marker of the archive.
     fn is_cut(&self) -> bool {
         self.is_over.get()
     }

@@ -19,7 +19,7 @@ pub struct FileFacts {
     pub size: u64,
     /// Its type and permission bits, as in `stat`. A link is not followed.
     pub mode: u32,
-    /// Its last change, in seconds since 1970.
+    /// Its modification time, in seconds since 1970.
     pub modified: i64,
     /// The file's path with all links resolved. For a link, this is the path of the target.
     pub resolved: String,

@@ -82,7 +82,7 @@ pub(crate) fn pack_entry(
     packer.finish(packed)
 }
 
-/// The rules of an archive.
+/// How special files and names are packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Style {
     /// Pipes and devices are refused.
@@ -275,7 +275,7 @@ fn header(stat: &Stat, kind: EntryType, size: u64) -> Header {
     header
 }
 
-/// The name of a special file's type, for messages.
+/// The reason for refusing a special file of this type, for messages.
 fn word(kind: FileType) -> &'static str {
     match kind {
         FileType::CharacterDevice | FileType::BlockDevice => "it is a device",

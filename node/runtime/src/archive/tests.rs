@@ -25,7 +25,7 @@ fn umask() -> u32 {
     u32::from_str_radix(line.trim(), 8).unwrap()
 }
 
-/// A file, a directory, a link and a name too long for a plain header.
+/// Creates `tree` in `home`, with a file, a directory, a link, and a name that is too long for a plain header.
 fn plant(home: &Path) {
     fs::create_dir_all(home.join("tree/inner")).unwrap();
     fs::write(home.join("tree/a"), "one").unwrap();
@@ -34,7 +34,8 @@ fn plant(home: &Path) {
     symlink("../a", home.join("tree/inner/link")).unwrap();
 }
 
-/// Packs `from` and unpacks it at `to`; returns the second directory.
+/// Packs `from` in a new tree, and unpacks the archive at `to` in another temporary directory. Returns that
+/// directory.
 fn copied(from: &str, to: &str) -> Result<tempfile::TempDir, ArchiveError> {
     let (source, root) = dir();
     plant(source.path());
@@ -129,7 +130,7 @@ fn several_entries_get_no_new_name_and_a_cut_archive_is_refused() {
     let error = unpack(&root, ".", Naming::Kept, &b"no archive".repeat(60)[..]).unwrap_err();
     assert!(matches!(error, ArchiveError::Damaged(_)), "{error}");
     let left: Vec<_> = fs::read_dir(home.path()).unwrap().collect();
-    assert_eq!(left.len(), 1, "no half of a file: {left:?}");
+    assert_eq!(left.len(), 1, "a partial file was left behind: {left:?}");
 }
 
 #[test]

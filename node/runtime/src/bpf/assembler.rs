@@ -69,7 +69,7 @@ pub(crate) struct Label(usize);
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     program: Vec<Instruction>,
-    /// The jumps, each with its label.
+    /// The position of each jump, and its target label.
     jumps: Vec<(usize, Label)>,
     /// The position of each label; 0 for a label that has not been placed yet.
     places: Vec<usize>,

@@ -204,8 +204,8 @@ pub(crate) fn attach(group: impl AsFd, hook: Hook, program: &OwnedFd) -> io::Res
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Runs `work`. If the kernel refuses, lifts the locked-memory limit and tries again. Before Linux 5.11, BPF
-/// programs count towards this limit, and the usual limit is enough for only a few tasks.
+/// Runs `work`. If it fails with `EPERM`, lifts the locked-memory limit for a second attempt. Before Linux 5.11,
+/// BPF programs count towards this limit, and the usual limit is enough for only a few tasks.
 fn with_room<T>(work: impl Fn() -> io::Result<T>) -> io::Result<T> {
     static LIMIT: Mutex<()> = Mutex::new(());
     let refused = match work() {

@@ -86,7 +86,8 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|byte| *byte == b'\n')
 }
 
-/// `/proc/mounts` writes spaces, line feeds and a few other characters as a backslash and three octal digits.
+/// Decodes a field of `/proc/mounts`, in which spaces, line feeds and a few other characters are written as a
+/// backslash and three octal digits.
 fn unescape(field: &[u8]) -> OsString {
     let mut plain = Vec::new();
     let mut rest = field;

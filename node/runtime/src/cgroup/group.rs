@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{make, v1, v2, write};
 use crate::path_text;
 
-/// Maximum number of passes that kill the listed processes: programs may fork in the meantime.
+/// Maximum number of passes that kill or move the listed processes: programs may fork in the meantime.
 const KILL_ROUNDS: usize = 100;
 /// How many times to check whether all processes are frozen, and the pause between the checks.
 const FREEZE_CHECKS: (u32, Timespec) = (1000, Timespec { tv_sec: 0, tv_nsec: 5_000_000 });

@@ -121,7 +121,7 @@ impl Cgroups {
         found
     }
 
-    /// The reason why published ports are not translated for tasks in these groups.
+    /// The reason why published ports cannot be translated for tasks in these groups; `None` if translation works.
     pub(crate) fn port_obstacle(&self) -> Option<String> {
         let name = format!("ports-{}", std::process::id());
         let group = self.unified.as_ref().map(|parent| parent.join(name));
@@ -184,7 +184,7 @@ impl Cgroups {
         self.share(group, &name, cpu).and_then(|()| self.fill(group, &name, limits))
     }
 
-    /// Sets the weight and the CPUs of a task.
+    /// Sets the CPU weight and the CPU set of a task.
     fn share(&self, group: &mut Group, name: &str, cpu: &Cpu) -> Result<(), Failure> {
         let by_v2 = |group: &Group, controller: &str| {
             group.unified.clone().filter(|_dir| self.controllers.iter().any(|it| it == controller))
@@ -274,7 +274,7 @@ fn join<'a>(
     if !group.joined.contains(&dir) {
         group.joined.push(dir.clone());
     }
-    Ok(group.joined.iter().find(|joined| **joined == dir).expect("pushed in the lines before"))
+    Ok(group.joined.iter().find(|joined| **joined == dir).expect("the group was just added"))
 }
 
 /// The name of the usable hierarchies, for users.
@@ -315,7 +315,7 @@ mod tests {
         TaskId::from_raw(u128::from(std::process::id()))
     }
 
-    /// Starts a program with a forked child in every group.
+    /// Starts a program that forks a child, and puts it into all directories of `group`.
     fn fill(group: &Group) -> std::process::Child {
         let mut child = Command::new("sh")
             .args(["-c", "read go; sleep 1000 & sleep 1000"])

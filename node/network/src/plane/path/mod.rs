@@ -27,7 +27,7 @@ pub(super) struct Traffic {
     pub(super) received: u64,
     /// The value of `sent` when the last frame arrived.
     pub(super) answered: u64,
-    /// The number of frames that were as large as possible.
+    /// How often large frames were sent. Such traffic makes it necessary to confirm the path MTU.
     pub(super) large: u64,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Path {
     is_probe_requested: bool,
     round_trip: Option<Duration>,
     answered_at: Option<Instant>,
-    /// The newest counts, and how much they have grown recently.
+    /// The counts from the latest answer, and their recent growth, from which the loss is computed.
     counted: Counted,
     recent: Counted,
 }
@@ -235,7 +235,7 @@ mod tests {
         assert_eq!((path.mtu(), path.limit()), (1500, (1472, false)));
         assert_eq!((path.round_trip(), path.loss()), (Some(Duration::from_millis(4)), Some(0)));
         path.answered(ethernet.id, 9, at(90));
-        assert_eq!(path.round_trip(), Some(Duration::from_millis(4)), "a repeated answer");
+        assert_eq!(path.round_trip(), Some(Duration::from_millis(4)), "a duplicate is ignored");
 
         // Another 100 frames are sent, and 75 of them arrive.
         path.request_probe();
@@ -268,6 +268,6 @@ mod tests {
             path.is_silent()
         };
         assert!(is_silent(100));
-        assert!(!is_silent(200), "the node had the last word");
+        assert!(!is_silent(200), "nothing was sent after the node's last frame");
     }
 }

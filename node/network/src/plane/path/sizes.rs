@@ -10,9 +10,10 @@ const LINKS: [usize; 11] = [9000, 1500, 1492, 1472, 1440, 1420, 1400, 1360, 1320
 pub(in crate::plane) const LEAST: usize = 1200;
 /// How often a size is tried before it counts as too large.
 const TRIES: u8 = 3;
-/// While datagrams of the limit's size are being sent, a probe confirms the limit at this interval.
+/// While large datagrams are being sent, a probe confirms the limit at this interval.
 const CONFIRMED_EVERY: Duration = Duration::from_secs(1);
-/// If this many large datagrams get no answer, the path may have changed.
+/// If this many probes of the limit's size get no answer in a row, the path may have changed, and the search
+/// starts again.
 const LOST_MAX: u8 = 4;
 /// Larger sizes are tried again after this time.
 const SEARCHED_EVERY: Duration = Duration::from_secs(600);
@@ -25,7 +26,7 @@ enum State {
     Settled { next: Instant, lost: u8, search: Instant },
 }
 
-/// The sizes of datagrams to another node.
+/// The state of path MTU discovery for one node.
 #[derive(Debug)]
 pub(super) struct Sizes {
     /// Length of the headers of IP and UDP.
@@ -35,7 +36,7 @@ pub(super) struct Sizes {
     best: usize,
     /// The smallest datagram size that this host has failed to send.
     refused: usize,
-    /// Whether full-size datagrams were sent since the limit was last confirmed.
+    /// Whether large datagrams were sent since the limit was last confirmed.
     is_used: bool,
     state: State,
 }
@@ -82,8 +83,8 @@ impl Sizes {
         sizes.filter(move |size| *size > above && *size < below)
     }
 
-    /// The sizes to probe now. `pause` is the timeout of a probe. `is_used` says whether datagrams of the limit's
-    /// size were sent since the last call.
+    /// The sizes to probe now. `pause` is the timeout of a probe. `is_used` says whether large datagrams were sent
+    /// since the last call.
     pub(super) fn due(&mut self, now: Instant, pause: Duration, is_used: bool) -> Vec<usize> {
         self.is_used |= is_used;
         match &mut self.state {

@@ -88,7 +88,7 @@ impl Origin {
         Chain { name: self.chain(choice), hook: None, rules: vec![rule] }
     }
 
-    /// A task as a value of the second map.
+    /// Encodes the address of a task, and its port if needed, as a value of the map to tasks.
     fn value(self, task: SocketAddrV4) -> Vec<u8> {
         let [high, low] = task.port().to_be_bytes();
         match self {
@@ -207,7 +207,7 @@ mod tests {
             assert!((60..=145).contains(&count), "task {last} has {count} of {BUCKETS} buckets");
         }
         let moved = ten.iter().zip(&nine).filter(|(one, other)| one != other);
-        assert!(moved.clone().all(|(one, _)| *one == task(10)), "only those of the ended task");
+        assert!(moved.clone().all(|(one, _)| *one == task(10)), "only the ended task's buckets move");
         assert!(buckets(Vec::new()).is_empty());
     }
 

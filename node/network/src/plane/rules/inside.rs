@@ -44,7 +44,8 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     Firewall { maps: maps.0, chains }
 }
 
-/// Hairpin NAT: when a task connects to itself, the reply has to pass through this namespace, too.
+/// Hairpin NAT: when a task is balanced to itself, its source address is replaced, so that the reply also passes
+/// through this namespace.
 pub(super) fn hairpin() -> Vec<Expression> {
     vec![
         read(Field::Source, 0),

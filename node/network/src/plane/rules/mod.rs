@@ -26,7 +26,7 @@ pub(super) use outside_ipv6::outside_ipv6;
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
-/// The connection states INVALID, ESTABLISHED and RELATED, and NEW.
+/// Bit masks of conntrack states. `KNOWN` is ESTABLISHED or RELATED.
 const INVALID: u32 = 1;
 const KNOWN: u32 = 2 | 4;
 const NEW: u32 = 8;
@@ -42,7 +42,7 @@ pub(super) struct Interfaces {
     pub(super) overlay: u32,
     /// The interface to the other nodes, for connections from the outside.
     pub(super) ingress: u32,
-    /// To the host.
+    /// The interface to the host.
     pub(super) host: u32,
 }
 
@@ -101,7 +101,7 @@ fn lacks(what: Field, prefix: Prefix) -> [Expression; 2] {
     [read(what, 0), Expression::IsNot { at: 0, value: prefix.octets().to_vec() }]
 }
 
-/// The beginning of a rule for connections in any of these states.
+/// The beginning of a rule that matches packets whose field `what` has any of the bits in `states`.
 fn any(what: Field, states: u32) -> [Expression; 3] {
     let mask = Ipv4Addr::from(states.to_ne_bytes());
     let some = Expression::IsNot { at: 0, value: vec![0; 4] };

@@ -25,7 +25,8 @@ pub(super) fn with(bad: impl Fn(&mut Builder<Vec<u8>>)) -> Vec<u8> {
     builder.into_inner().unwrap()
 }
 
-/// An entry with a name and a link target that no normal program writes.
+/// Appends an entry without validating its name and link target, so both can have values that no normal program
+/// writes.
 fn raw(builder: &mut Builder<Vec<u8>>, kind: EntryType, name: &str, link: &str) {
     let mut header = Header::new_gnu();
     let gnu = header.as_gnu_mut().unwrap();
@@ -97,7 +98,7 @@ fn a_bad_entry_is_refused_by_name_and_nothing_after_it_is_written() {
         assert_eq!(left, ["before"], "{name}");
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
         let mode = fs::metadata(inner.join("before")).unwrap().permissions().mode();
-        assert_eq!(mode & 0o7777, 0o755 & !umask(), "no more than permissions are taken over");
+        assert_eq!(mode & 0o7777, 0o755 & !umask(), "only the permission bits are restored");
     }
 }
 
@@ -148,7 +149,7 @@ fn a_link_that_leads_out_by_way_of_another_is_refused() {
     let upwards = (symlink, "d/e", "../x");
     for (entries, word) in [
         (vec![up, by_name], "after a name"),
-        // The link is replaced before its target could be determined.
+        // Here `up` does not exist yet when `l` is created, so the kernel cannot resolve the target of `l`.
         (vec![by_name, up], "after a name"),
         (vec![(symlink, "d", "."), upwards], "outside"),
         (vec![upwards, (EntryType::Link, "h", "d/e")], "not a file"),
