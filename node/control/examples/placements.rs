@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use swarm_control::bench;
 
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
-#[expect(clippy::print_stdout, reason = "this is what an example is for")]
+#[expect(clippy::print_stdout, reason = "the example prints its results")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut numbers = std::env::args().skip(1).map(|text| text.parse::<u32>());
     let nodes = numbers.next().transpose()?.unwrap_or(1000);

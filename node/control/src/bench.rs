@@ -209,7 +209,7 @@ impl World {
         Ok(world)
     }
 
-    /// All tasks placed and running.
+    /// A cluster in which all tasks are placed and running, and the measurements of placing them.
     fn filled(size: Size, stopwatch: Stopwatch<'_>) -> Result<(Self, Placements), ParseNameError> {
         let mut world = Self::empty(size)?;
         let mut result = Placements { placed: 0, rounds: 0, elapsed: Duration::ZERO };
@@ -236,7 +236,7 @@ impl World {
         (plan, stopwatch().saturating_sub(before))
     }
 
-    /// Creates a service with one task, and removes it again.
+    /// Creates a service with one task, times `reconcile` for it, and removes the service again.
     fn time_new_service(
         &mut self,
         kind: Kind,
@@ -331,7 +331,7 @@ fn service(
     })
 }
 
-/// A task with a node.
+/// A new task that is assigned to `node`.
 fn in_place(id: TaskId, service: ServiceId, slot: Slot, node: NodeId) -> NewTask {
     NewTask {
         id,

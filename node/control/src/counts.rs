@@ -1,4 +1,4 @@
-//! The number of a service's tasks by state. A slot counts once, even if it has several tasks right now.
+//! Counts a service's tasks by state. A slot counts once, even if it has several tasks right now.
 
 use std::collections::BTreeSet;
 

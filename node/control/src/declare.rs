@@ -257,7 +257,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// The object of that name, which may be new.
+    /// The id of the object with this kind and name. The object may exist already, or be created by this
+    /// declaration.
     fn named(&self, kind: Kind, name: &str) -> Option<ObjectId> {
         let name: Name = name.parse().ok()?;
         let there = self.view.object_named(kind, &name).map(|object| object.id);
@@ -327,13 +328,14 @@ impl Planner<'_> {
         old.chain(new).any(|it| it.network == network.as_str())
     }
 
-    /// Whether the network has any task that has not ended.
+    /// Whether any task that has not ended is attached to the network.
     fn is_joined(&self, network: ObjectId) -> bool {
         let mut tasks = self.view.tasks.values().filter(|task| task.holds_node());
         tasks.any(|task| task.template.runtime.program().uses().any(|it| it.id == network))
     }
 
-    /// A service that uses the object after the changes.
+    /// The name of a service that still uses the object after the changes. `ended` lists the services that are
+    /// removed.
     fn user(&self, id: ObjectId, ended: &[Arc<Service>]) -> Option<&Name> {
         let uses =
             |template: &TaskTemplate| template.runtime.program().uses().any(|it| it.id == id);

@@ -75,7 +75,7 @@ impl Draft {
         self.ending.insert(task.id);
     }
 
-    /// Stops `task`. A task that never had a node is not kept in the history.
+    /// Stops `task`. A task that never had a node is removed instead, so that it does not appear in the history.
     pub(crate) fn stop(&mut self, task: &Task) {
         match task.node {
             Some(_) => self.desire(task, DesiredState::Shutdown),
@@ -198,8 +198,8 @@ impl Draft {
         }
     }
 
-    /// Stops `task`, gracefully, if the budget of `service` allows it in addition to stopping `others`. Returns
-    /// whether the task is stopped.
+    /// Stops `task` gracefully, if the budget of `service` allows it, assuming that the tasks in `others` are
+    /// stopped too. Returns whether the budget allowed it.
     pub(crate) fn give_way_within(
         &mut self,
         facts: RoundContext<'_>,

@@ -49,7 +49,7 @@ pub fn explain_with(
     })
 }
 
-/// The higher-priority task that preempted the previous task in the slot of `task`.
+/// The name of the higher-priority task that preempted the previous task in the slot of `task`.
 fn usurper(facts: RoundContext<'_>, task: &Task) -> Option<String> {
     if !task.restart.displaced {
         return None;

@@ -29,7 +29,7 @@ impl<'a> NodeNames<'a> {
         self.shared.contains(hostname)
     }
 
-    /// Node `id`, even if it was removed.
+    /// The name of node `id`. If the node was removed, the host name is empty.
     pub fn get(&self, id: NodeId) -> NodeName {
         let node = self.view.nodes.get(&id);
         let hostname = node.map(|node| node.description.hostname.clone()).unwrap_or_default();

@@ -31,7 +31,7 @@ pub enum Outlook {
     Done,
     /// The task ended although it should be running, and is not replaced.
     GivenUp {
-        /// The part of the restart policy that applies.
+        /// Why the restart policy allows no restart.
         reason: String,
     },
 }

@@ -7,8 +7,8 @@ use swarm_model::share::Share;
 use super::*;
 use crate::testing::{Cluster, spec, template};
 
-/// Runs a service with one slot until nothing is left to do at the current time. Returns the outlooks of all its
-/// tasks, oldest first.
+/// Runs a service with one slot until nothing is left to do. With `in_time`, the clock does not advance, so delays
+/// do not end. Returns the outlooks of all tasks of the service, oldest first.
 fn outlooks(program: &str, policy: RestartPolicy, in_time: bool) -> Vec<Outlook> {
     let mut cluster = Cluster::new(1);
     let mut bad = template(program);
@@ -89,7 +89,7 @@ fn task_that_is_not_restarted_is_given_up_while_its_update_waits_for_a_user() {
             None => Op::PauseUpdate { id: web, paused: false },
             Some(_) => Op::PromoteUpdate { id: web },
         };
-        cluster.apply(go_on).expect("the canary waits");
-        assert_eq!(said(&cluster), Outlook::Open, "the update will replace it");
+        cluster.apply(go_on).expect("the update waits for a user");
+        assert_eq!(said(&cluster), Outlook::Open, "the update will replace the failed task");
     }
 }

@@ -59,7 +59,7 @@ enum Wait {
     HeldUp,
 }
 
-/// The order in which services are placed.
+/// The sort key for placement: services with a higher priority come first.
 fn importance(service: &Service) -> impl Ord + use<> {
     Reverse(service.spec.priority)
 }

@@ -38,8 +38,8 @@ impl Platforms {
     }
 
     /// The architectures that cannot run tasks of `service`. If no node of the cluster can run the tasks, the
-    /// result is empty, so that one node still tries. That node's error message is the best explanation for the
-    /// user.
+    /// result is empty, so that a node still tries to start them. That node's error message is the best
+    /// explanation for the user.
     pub(crate) fn lacks<'a>(&'a self, view: &View, service: &Service) -> Lacks<&'a str> {
         let images = service.template.runtime.images().filter_map(|image| self.0.get(image));
         let lacks: Lacks<&str> =

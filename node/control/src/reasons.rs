@@ -91,7 +91,7 @@ mod tests {
         for count in [1, 10, 100, 1000, 10_000, 100_000, 1_000_000] {
             let rate: f64 =
                 (0..count).map(|turn| interval(turn, count).as_secs_f64().recip()).sum();
-            assert!(rate < 35.0, "{rate} a second of {count}");
+            assert!(rate < 35.0, "{rate} writes per second for {count} waiting tasks");
         }
     }
 }

@@ -21,9 +21,9 @@ use crate::round_context::RoundContext;
 use crate::scheduler::{Balance, Gain, Pair};
 
 /// Returns up to `most` moves, the best first. Skips global services, jobs, services in an update, and services
-/// that use `binpack`.
+/// that use volumes or `binpack`.
 pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
-    // Services in an update are skipped.
+    // The previous templates of services are not needed, because services in an update are skipped.
     let nothing = Default::default();
     let services = || view.services.values().map(AsRef::as_ref);
     let gates = dependencies::gates(view, services());
@@ -39,7 +39,8 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     round.moves
 }
 
-/// Whether all tasks of `service` run on permitted nodes, none is being replaced, and one more task could start.
+/// Whether tasks of `service` may be moved. The service must be replicated, use no volumes, and not be in an
+/// update or wait for dependencies. All of its tasks that have not ended must be running on permitted nodes.
 fn is_at_rest(facts: RoundContext<'_>, service: &Service) -> bool {
     let moves = match service.spec.mode {
         ServiceMode::Replicated { .. } => true,

@@ -83,8 +83,8 @@ fn with_a_health_probe_only_the_time_since_its_first_success_counts() {
         wait(&Task { ran_at, ..task.clone() }, &RestartPolicy::default())
             .expect("the task is restarted")
     };
-    assert!(waits(None) > Duration::from_secs(20), "the task never was healthy");
-    assert!(waits(Some(HEALTHY_AFTER + SHORT)) > Duration::from_secs(20), "not for long enough");
+    assert!(waits(None) > Duration::from_secs(20), "the task was never healthy");
+    assert!(waits(Some(HEALTHY_AFTER + SHORT)) > Duration::from_secs(20), "healthy too briefly");
     assert_eq!(waits(Some(HEALTHY_AFTER)), Duration::ZERO);
 }
 

@@ -19,7 +19,7 @@ use crate::restart;
 use crate::round_context::{Gate, Gates, Host, RoundContext};
 use crate::scope::Scope;
 
-/// The result.
+/// The services and tasks that one round considers.
 #[derive(Debug)]
 pub(crate) struct RoundInput<'a> {
     /// The services to consider, by priority.

@@ -39,7 +39,7 @@ fn at(text: &str) -> Timestamp {
 /// The first due times after a moment.
 fn times(cron: &str, zone: &str, after: &str, count: usize) -> Vec<String> {
     let spec = spec(cron, zone);
-    let schedule = Schedule::new(&spec).expect("is a zone");
+    let schedule = Schedule::new(&spec).expect("the time zone exists");
     let mut from = at(after);
     (0..count)
         .map_while(|_| {
@@ -55,7 +55,7 @@ fn time_that_the_clock_skips_is_due_when_it_jumps() {
     let daily = times("30 2 * * *", "Europe/Berlin", spring, 3);
     assert_eq!(daily, ["2026-03-29T01:00Z", "2026-03-30T00:30Z", "2026-03-31T00:30Z"]);
     let several = times("*/20 2 * * *", "Europe/Berlin", spring, 2);
-    assert_eq!(several, ["2026-03-29T01:00Z", "2026-03-30T00:00Z"], "once, not three times");
+    assert_eq!(several, ["2026-03-29T01:00Z", "2026-03-30T00:00Z"], "three skipped times fire once");
     let hourly = times("30 * * * *", "Europe/Berlin", "2026-03-29T00:00:00Z", 2);
     assert_eq!(hourly, ["2026-03-29T00:30Z", "2026-03-29T01:30Z"]);
     let even = times("0 */2 * * *", "Europe/Berlin", spring, 8);
@@ -70,7 +70,7 @@ fn time_that_occurs_twice_is_due_once_unless_the_schedule_has_every_hour() {
     let hourly = times("30 * * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", 3);
     assert_eq!(hourly, ["2026-10-25T00:30Z", "2026-10-25T01:30Z", "2026-10-25T02:30Z"]);
     let all = times("30 0-23 * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", 3);
-    assert_eq!(all, hourly, "all hours, in another notation");
+    assert_eq!(all, hourly, "`0-23` behaves like `*`");
     let even = times("30 */2 * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", 2);
     assert_eq!(even, ["2026-10-25T00:30Z", "2026-10-25T03:30Z"]);
     // A request during the repeated hour gives the same result.
@@ -93,7 +93,7 @@ fn leap_days_seconds_and_ends_of_months_are_found() {
 fn unknown_time_zone_is_refused_with_the_nearest_names() {
     let nearest = |zone: &str| match Schedule::new(&spec("@daily", zone)) {
         Err(unknown) => unknown.nearest[0].clone(),
-        Ok(_) => panic!("{zone} is a time zone"),
+        Ok(_) => panic!("{zone} was accepted as a time zone"),
     };
     assert_eq!(nearest("Europe/Berln"), "Europe/Berlin");
     assert_eq!(nearest("Berlin"), "Europe/Berlin");
@@ -105,7 +105,7 @@ fn unknown_time_zone_is_refused_with_the_nearest_names() {
 fn due(spec: &ScheduleSpec, cursor: &str, now: &str, busy: bool) -> Vec<String> {
     let state = ScheduleState { cursor: at(cursor) };
     let busy = busy.then_some(state.cursor);
-    let due = Schedule::new(spec).expect("is a zone").due(state, at(now), busy);
+    let due = Schedule::new(spec).expect("the time zone exists").due(state, at(now), busy);
     assert_eq!(due.cursor, due.fire.last().copied());
     assert!(due.next.is_some_and(|next| next > at(now)));
     due.fire.iter().map(|time| time.to_string()[11..16].to_owned()).collect()
@@ -119,7 +119,7 @@ fn missed_times_are_caught_up_by_the_rule() {
     assert_eq!(
         due(&spec, cursor, "2026-01-01T20:10:00Z", false),
         ["20:00"],
-        "any delay is accepted"
+        "the last missed time starts a run, however late it is"
     );
     spec.catch_up = CatchUp::None;
     assert_eq!(due(&spec, cursor, now, false), ["00:00"], "half a minute is not late");
@@ -129,11 +129,11 @@ fn missed_times_are_caught_up_by_the_rule() {
     assert_eq!(
         due(&spec, cursor, now, true),
         [] as [&str; 0],
-        "the next one waits for the end of the active run"
+        "the next missed run waits for the end of the active run"
     );
     spec.overlap = Overlap::Replace;
     let past = "2026-01-02T00:10:00Z";
-    assert_eq!(due(&spec, cursor, past, false), ["01:00"], "also if runs replace each other");
+    assert_eq!(due(&spec, cursor, past, false), ["01:00"], "the oldest missed run starts first");
     assert_eq!(due(&spec, cursor, past, true), [] as [&str; 0]);
     assert_eq!(due(&spec, cursor, now, true).len(), 24, "each run replaces the one before");
     spec.overlap = Overlap::Allow;
@@ -152,8 +152,8 @@ fn missed_seconds_of_years_are_handled_at_once() {
         "due times of the last minute do not count as missed"
     );
     let moment = "2026-01-02T00:00:27Z";
-    assert_eq!(due(&spec, moment, now, true).len(), 3, "as after a change of leaders");
-    assert_eq!(due(&spec, moment, now, false).len(), 1, "one of them can run");
+    assert_eq!(due(&spec, moment, now, true).len(), 3, "a gap of three seconds loses no due time");
+    assert_eq!(due(&spec, moment, now, false).len(), 1, "only the newest due time starts a run");
     spec.catch_up = CatchUp::All;
     spec.overlap = Overlap::Allow;
     assert_eq!(due(&spec, cursor, now, false).len(), 100);
@@ -162,7 +162,7 @@ fn missed_seconds_of_years_are_handled_at_once() {
 #[test]
 fn schedule_that_a_wrong_clock_advanced_continues_from_now() {
     let spec = spec("0 * * * *", "UTC");
-    let schedule = Schedule::new(&spec).expect("is a zone");
+    let schedule = Schedule::new(&spec).expect("the time zone exists");
     let now = at("2026-01-02T00:30:00Z");
     let ahead = |text| schedule.due(ScheduleState { cursor: at(text) }, now, None);
     assert_eq!(ahead("2026-01-09T00:00:00Z").cursor, Some(now));
@@ -227,7 +227,7 @@ proptest! {
     ) {
         let text = format!("{minute} {hour} {day} * {weekday}");
         let spec = spec(&text, zone);
-        let schedule = Schedule::new(&spec).expect("is a zone");
+        let schedule = Schedule::new(&spec).expect("the time zone exists");
         let begin = jiff::civil::date(year, 1, 1).to_zoned(TimeZone::UTC).expect("in range");
         // Start near a change of the UTC offset, if there is one.
         let change = schedule.zone.following(begin.timestamp()).nth(nth);
@@ -235,11 +235,11 @@ proptest! {
         let from = middle.div_euclid(60) + hours * 60;
         let to = from + 40 * 60;
         let mut found = Vec::new();
-        let moment = |minute: i64| Timestamp::from_millis(u64::try_from(minute).expect("late") * 60_000);
+        let moment = |minute: i64| Timestamp::from_millis(u64::try_from(minute).expect("after 1970") * 60_000);
         let mut after = moment(from);
         while let Some(next) = schedule.next(after).filter(|next| *next <= moment(to)) {
             prop_assert!(next > after);
-            found.push(i64::try_from(next.as_millis()).expect("small") / 60_000);
+            found.push(i64::try_from(next.as_millis()).expect("fits into i64") / 60_000);
             after = next;
         }
         prop_assert_eq!(found, naive(&spec.cron, &schedule.zone, from, to), "{} {}", text, zone);

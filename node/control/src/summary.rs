@@ -91,7 +91,7 @@ impl<'v> Summaries<'v> {
         }
     }
 
-    /// The task that preempted `task`, or the node to which `task` is moving.
+    /// A note that names the task that preempted `task`, or the node to which `task` is moving.
     fn made_room(&self, task: &Task) -> Option<String> {
         let by = match task.eviction? {
             Eviction::Preempted { by } => by,

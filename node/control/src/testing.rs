@@ -40,7 +40,7 @@ pub(crate) const OFFERED_CPU: MilliCpu = MilliCpu(4000);
 /// Memory of every node.
 pub(crate) const OFFERED_MEMORY: Bytes = Bytes(1024);
 
-/// All resources of a node.
+/// The resources that every node offers explicitly.
 pub(crate) fn offer() -> Resources {
     let generic = [("device/camera", 2), ("seat", 3)];
     let generic = generic.map(|(kind, count)| (kind.to_owned(), count)).into();
@@ -50,12 +50,12 @@ pub(crate) fn offer() -> Resources {
 /// The ports that tests publish.
 pub(crate) const PORTS: [u16; 2] = [80, 81];
 
-/// A port of a node.
+/// A TCP port that is published on the task's node.
 pub(crate) fn port(published: u16) -> Port {
     Port { protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Host }
 }
 
-/// All resources of a node, including the implicit resources that every node has.
+/// Adds the implicit resources that every node has, its ports, to `offer`.
 pub(crate) fn whole(mut offer: Resources) -> Resources {
     let ports = ["port/80/tcp", "port/80/udp", "port/81/tcp"];
     offer.generic.extend(ports.map(|kind| (kind.to_owned(), 1)));
@@ -98,8 +98,8 @@ impl Chance {
 
     /// A random element of `all`.
     pub(crate) fn of<'a>(&mut self, all: &[&'a str]) -> &'a str {
-        let at = self.below(u64::try_from(all.len()).expect("small"));
-        all[usize::try_from(at).expect("small")]
+        let at = self.below(u64::try_from(all.len()).expect("a length fits into u64"));
+        all[usize::try_from(at).expect("an index fits into usize")]
     }
 }
 
@@ -364,7 +364,7 @@ impl Cluster {
 
     /// Applies `plan` and checks the invariants.
     pub(crate) fn carry_out(&mut self, plan: &Plan) {
-        assert!(plan.changes.len() <= CHANGES_MAX, "{} changes", plan.changes.len());
+        assert!(plan.changes.len() <= CHANGES_MAX, "too many changes: {}", plan.changes.len());
         if plan.changes.is_empty() {
             return;
         }
@@ -373,7 +373,7 @@ impl Cluster {
         let changes = plan.changes.clone();
         let base = self.revision;
         let done = self.apply(Op::ApplyPlan { term: TERM, base, changes });
-        assert!(matches!(done, Ok(Done::Plan { refused: 0, .. })), "{done:?} of {plan:?}");
+        assert!(matches!(done, Ok(Done::Plan { refused: 0, .. })), "{done:?} for {plan:?}");
         // If the plan rolls a service back, the decisions for the restored template follow only in the next round.
         let turned = plan.changes.iter().filter_map(|change| match change {
             Change::Update { service, step: UpdateStep::RollBack { .. }, .. } => Some(*service),
@@ -393,7 +393,7 @@ impl Cluster {
             let Some(at) = self.wake_at else { return self.check_nothing_was_missed() };
             self.now = at.max(self.now.after(Duration::from_millis(1)));
         }
-        panic!("does not settle: {:#?}", self.view().tasks.values().collect::<Vec<_>>());
+        panic!("the cluster does not settle: {:#?}", self.view().tasks.values().collect::<Vec<_>>());
     }
 
     /// Like `settle`, but at the current time, without waiting for delays.
@@ -404,7 +404,7 @@ impl Cluster {
                 return;
             }
         }
-        panic!("does not settle at {:?}", self.now);
+        panic!("the cluster does not settle at {:?}", self.now);
     }
 
     /// Runs this number of rounds and agent steps, at the current time.
@@ -417,7 +417,7 @@ impl Cluster {
 
     fn check_nothing_was_missed(&mut self) {
         let all = reconcile(self.machine.view(), &Scope::everything(), self.now, &mut self.ids);
-        assert_eq!(all.changes, [], "scoped rounds missed something");
+        assert_eq!(all.changes, [], "a full round finds changes that the scoped rounds missed");
     }
 
     /// The newest run of a job.

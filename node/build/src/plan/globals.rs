@@ -36,7 +36,7 @@ pub(super) fn of_platforms(here: &Platform, target: &Platform) -> Values {
     values
 }
 
-/// A platform like `linux/arm64`, or only its architecture.
+/// Parses a platform like `linux/arm64`, or an architecture alone like `arm64`.
 pub(crate) fn platform(text: &str) -> Result<Platform, String> {
     let text = text.to_lowercase().replace("x86_64", "amd64").replace("aarch64", "arm64");
     let whole = match text.as_str() {

@@ -16,7 +16,7 @@ impl Mode {
     }
 }
 
-/// Permission bits in octal digits.
+/// Parses permission bits that are written in octal.
 pub(super) fn octal(text: &str) -> Option<u32> {
     u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777 && !text.starts_with('+'))
 }

@@ -39,7 +39,7 @@ pub(super) struct Planner<'a> {
     /// Maps a stage's position in the file to the stage's position in the plan and the stage's final scope. `None`
     /// marks a stage that is still being planned.
     pub(super) planned: BTreeMap<usize, Option<(usize, Scope)>>,
-    /// The names of all `ARG` instructions so far.
+    /// The names of all arguments that are declared so far, including the predefined ones.
     pub(super) declared: BTreeSet<String>,
     pub(super) plan: Plan,
 }
@@ -145,7 +145,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Resolves a `from` option: a stage by name or number, or an image.
+    /// Resolves a `from` option: a stage by name or number, or an image. `None` means the build context.
     fn origin(&mut self, from: Option<String>) -> Result<Origin, StepError> {
         let Some(name) = from else { return Ok(Origin::Context) };
         if let Some(image) = self.options.contexts.get(&name) {

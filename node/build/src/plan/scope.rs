@@ -88,7 +88,8 @@ impl Scope {
         self.check_size()
     }
 
-    /// Performs `ARG`, and returns its names. A value comes from `given`, from the instruction, or from `global`.
+    /// Applies `ARG`, and returns the names that it declares. Each value comes from `given`, otherwise from the
+    /// instruction, otherwise from `global`.
     pub(super) fn declare(
         &mut self,
         arguments: &str,

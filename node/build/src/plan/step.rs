@@ -19,7 +19,8 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The position of the image that the target is based on, directly or through stages; `None` for `scratch`.
+    /// The [`Origin::Image`] index of the image that the target is based on, directly or through stages; `None`
+    /// for `scratch`.
     pub(crate) fn base_image(&self) -> Option<usize> {
         let mut stage = self.stages.last()?;
         loop {
@@ -84,12 +85,12 @@ pub(crate) struct Copy {
     pub(crate) sources: Vec<Source>,
     /// An absolute path.
     pub(crate) target: String,
-    /// Whether the target is written as a directory.
+    /// Whether the Dockerfile spells the target as a directory: its last component is empty, `.` or `..`.
     pub(crate) is_into: bool,
     pub(crate) owner: Option<String>,
     pub(crate) mode: Option<Mode>,
     pub(crate) exclude: Ignore,
-    /// Whether the sources keep their directories.
+    /// Whether the sources keep their parent directories (`--parents`).
     pub(crate) has_parents: bool,
     /// Whether tar archives are unpacked.
     pub(crate) unpacks: bool,

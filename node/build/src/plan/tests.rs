@@ -73,7 +73,7 @@ fn arguments_have_the_scopes_of_docker() {
         env.join(" "),
         "BASE=1 BOTH=env EARLY= GIVEN=given PATH=/bin SEEN=no TAG=1 TARGETARCH=arm64"
     );
-    assert_eq!(plan.stages[1].config.env.len(), 5, "arguments are not in the image");
+    assert_eq!(plan.stages[1].config.env.len(), 5, "arguments must not be stored in the image");
     assert_eq!(plan.proxies, [("https_proxy".to_owned(), "p".to_owned())]);
     assert_eq!(plan.warnings, ["the argument OTHER has no effect: Dockerfile has no ARG OTHER"]);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swarm_model::units::{parse_duration, parse_size};
 
-/// `true` or `false`.
+/// Parses a boolean: `true`, `1`, `false` or `0`. An empty value is true.
 pub(super) fn switch(text: &str) -> Result<bool, String> {
     match text.to_lowercase().as_str() {
         "true" | "1" | "" => Ok(true),

@@ -120,7 +120,7 @@ fn budget(service: &Service, replicas: u32) -> u32 {
     u32::try_from(least).unwrap_or(u32::MAX)
 }
 
-/// The CPU use of a service's tasks, in thousandths of the CPU that each task is given.
+/// The CPU use of a service's tasks. Each task's use is counted in thousandths of the CPU that the task is given.
 struct Load {
     /// The sum for the measured tasks.
     measured: u64,

@@ -105,7 +105,8 @@ impl<W: World> Run<'_, W> {
         outcome
     }
 
-    /// Alternates rounds and agents until nothing changes any more; returns whether that state was reached.
+    /// Alternates between rounds of the leader and reports of the agents until nothing changes any more. Returns
+    /// false if the limit on rounds or time was reached first.
     fn until_rest(&mut self, ids: &mut dyn IdSource) -> bool {
         for _ in 0..ROUNDS_MAX {
             if self.world.enough() {

@@ -98,7 +98,7 @@ struct Teller<'a> {
     after: &'a View,
     /// The tasks that cannot leave their node, with the reason.
     held: Vec<(&'a Task, String)>,
-    /// No node joins during a forecast, so the names stay valid.
+    /// The names of the nodes before the change. They stay valid, because no node joins during a forecast.
     node_names: NodeNames<'a>,
 }
 
@@ -130,7 +130,7 @@ impl<'a> Teller<'a> {
         told
     }
 
-    /// The task that was running in the slot of `task` before the change.
+    /// The active, placed task that was in the slot of `task` before the change.
     fn served(&self, task: &Task) -> Option<&'a Task> {
         let tasks = self.trace.before.tasks_in(task.service, task.slot).map(AsRef::as_ref);
         let active = tasks.filter(|task| task.is_active() && task.node.is_some());

@@ -28,7 +28,7 @@ pub(super) struct TaskTrace {
     pub(super) born: Option<Moment>,
     /// When the task got its node, if it had none before the change.
     pub(super) placed: Option<Moment>,
-    /// When the task ended or was stopped, if it was active before the change.
+    /// When the task ended or was stopped, if it is new or was active before the change.
     pub(super) ended: Option<Moment>,
 }
 
@@ -123,7 +123,7 @@ impl Trace {
         run.is_some_and(|run| !self.before.runs.contains_key(&(task.service, run)))
     }
 
-    /// Records the new state of task `id`; `None` if it was removed.
+    /// Records the new state of task `id`. `task` is `None` if the task was removed.
     pub(super) fn note(&mut self, id: TaskId, task: Option<&Arc<Task>>, at: Timestamp) {
         let now = Moment { at, round: self.rounds };
         let before = self.before.tasks.get(&id);

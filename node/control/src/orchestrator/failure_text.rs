@@ -94,7 +94,7 @@ mod tests {
             with_cause(&update, "exit code 2".to_owned())
         };
         assert_eq!(paused(UpdateKind::Update, ""), "exit code 2");
-        assert_eq!(paused(UpdateKind::Rollback, ""), "exit code 2", "a user asked for it");
+        assert_eq!(paused(UpdateKind::Rollback, ""), "exit code 2", "a manual rollback has no cause");
         let both = "exit code 2; the rollback began because /app cannot be executed";
         assert_eq!(paused(UpdateKind::Rollback, "/app cannot be executed"), both);
     }

@@ -29,7 +29,7 @@ pub(crate) struct PlacementRequests<'a> {
     pub(crate) permits: BTreeMap<ServiceId, usize>,
 }
 
-/// The need for one task.
+/// A request to place one task.
 #[derive(Debug)]
 pub(crate) struct PlacementRequest<'a> {
     /// Its service.

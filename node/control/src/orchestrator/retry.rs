@@ -26,7 +26,8 @@ struct Found<'p, 'a> {
     taken: usize,
     /// Number of slots with a task that waits for a node.
     waiting: usize,
-    /// The slots that can be retried, each with the version of the slot's last ended task.
+    /// The slots that can be retried. Each comes with the object version of its last ended task, which shows how
+    /// long the slot has waited.
     due: Vec<(Option<Version>, &'p mut SlotPlan<'a>)>,
     /// Slots whose new task does not reach Running.
     stuck: Vec<&'p mut SlotPlan<'a>>,

@@ -115,7 +115,7 @@ pub(super) fn history_limit(view: &View) -> u32 {
     limit.unwrap_or_else(|| swarm_model::cluster::ClusterSpec::default().task_history_limit)
 }
 
-/// The slots of `tasks`, which are ordered by slot.
+/// Groups `tasks` by slot. `tasks` must be sorted by slot.
 pub(super) fn by_slot<'t, 'a>(
     tasks: &'t [&'a Task],
 ) -> impl Iterator<Item = (Slot, &'t [&'a Task])> {

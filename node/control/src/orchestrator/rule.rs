@@ -47,7 +47,7 @@ pub(crate) enum Step {
     Retry,
 }
 
-/// The table.
+/// The next step for a slot, according to the table at the top of this file.
 pub(crate) fn step(slot: SlotState, phase: UpdatePhase) -> Step {
     use UpdatePhase::{Completed, Paused, Rolling};
     match (slot, phase) {

@@ -60,7 +60,7 @@ pub(super) struct SlotPlan<'a> {
     pub(super) keep: Option<&'a Task>,
     /// A running task that stays until its replacement runs. The replacement is `keep`, or the next new task.
     pub(super) old: Option<Old<'a>>,
-    /// Running tasks that must be replaced. As many of these tasks are stopped as the budget allows.
+    /// Running tasks that must leave a drained node now. As many of these tasks are stopped as the budget allows.
     pub(super) overdue: Vec<&'a Task>,
     /// Tasks to stop now.
     pub(super) stop: Vec<&'a Task>,

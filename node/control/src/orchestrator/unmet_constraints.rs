@@ -17,7 +17,7 @@ use crate::enforcer::{meets_constraints, takes};
 pub(super) struct UnmetConstraints {
     /// The reason, as text.
     pub(super) reason: String,
-    /// The time at which the unmet constraints make the update fail; `None` if the update has already failed.
+    /// The time at which the unmet constraints make the update fail; `None` if the update fails now.
     pub(super) until: Option<Timestamp>,
 }
 

@@ -26,9 +26,9 @@ use super::{Round, retry};
 use crate::enforcer::Stance;
 use crate::holds;
 
-/// Number of slots that are replaced at the same time if no update policy applies. No policy applies to outdated
-/// tasks that remain after an update. Neither does a policy apply to an update that began under a release of
-/// `swarm` that had no update policies.
+/// Number of slots that are replaced at the same time if no update policy applies. This is the case for outdated
+/// tasks that remain after an update, and for an update that began under a release of `swarm` without update
+/// policies.
 const PARALLELISM: usize = 1;
 
 /// Whether the round continues with a service.
@@ -243,7 +243,7 @@ struct Free {
     turns: usize,
 }
 
-/// How many more slots may be updated at the same time. Also detects that a canary has proven itself.
+/// Computes how many more slots may be updated. If the canary has been tried, also records that in the plan.
 fn free_permits(
     round: &mut Round<'_, '_>,
     update: &UpdateState,

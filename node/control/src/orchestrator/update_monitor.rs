@@ -75,8 +75,8 @@ pub(super) fn unproven_until(
     task.ran_at.and_then(|ran_at| over_at(facts, ran_at, monitor))
 }
 
-/// The current update of `service`, if `task` was stopped because it did not reach Running within its start
-/// time-out.
+/// The id of the current update of `service`, if `task` was stopped because it did not reach Running within its
+/// start time-out.
 pub(super) fn given_up_under(service: &Service, task: &Task) -> Option<Revision> {
     let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
     let made_at = task.not_before.map_or(task.meta.created_at, |at| at.max(task.meta.created_at));

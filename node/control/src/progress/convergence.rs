@@ -115,8 +115,8 @@ pub(super) fn judge(
     Verdict::Waiting { running: there, desired, reasons, next }
 }
 
-/// Time until a task has run for long enough. For a global service without tasks, the time until its grace period
-/// ends.
+/// The time until the next running task reaches the monitor time, or until the grace period of a global service
+/// ends, whichever comes first.
 pub(super) fn settles_in(service: &Service, expect: Expect, seen: &Seen) -> Option<Duration> {
     let grace =
         (service.spec.mode == (ServiceMode::Global {})).then(|| expect.monitor.max(EMPTY_GRACE));

@@ -243,7 +243,7 @@ fn successful_program_that_is_always_restarted_is_a_reason() {
     assert_eq!((reasons[0].cause, next), (Cause::Restarts, Some(until)));
     assert_eq!(texts(reasons), [want]);
     let (_, _, reasons) = waits(at_once(&service, &[before, running(1, 3)], SECOND));
-    assert_eq!(reasons, [""; 0], "running tasks have no reason");
+    assert_eq!(reasons, [""; 0], "no reason is reported for a slot with a running task");
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn global_service_without_nodes_converges_after_a_grace_period() {
     let early = judged(&global, &[], Duration::ZERO, &mut seen, Duration::ZERO);
     assert_eq!(waits(early), (0, 0, vec![]));
     let expect = Expect { since: None, back: false, monitor: Duration::ZERO };
-    let grace = settles_in(&global.0, expect, &seen).expect("it may need no task");
+    let grace = settles_in(&global.0, expect, &seen).expect("a global service has a grace period");
     let later = judged(&global, &[], Duration::ZERO, &mut seen, grace);
     assert_eq!(later, Verdict::Converged { tasks: 0 });
 }

@@ -37,8 +37,8 @@ pub(super) fn reasons<'a>(
     by_name.into_values().filter_map(reason).collect()
 }
 
-/// Whether the first of `tasks` is waiting for its predecessor to end, because the predecessor still holds a port
-/// or resources that the task needs. In that case, the scheduler's reason is not reported.
+/// The reason for the first of `tasks`, if that task waits for its predecessor to end and release a port or
+/// resources. This reason is reported instead of the scheduler's reason.
 fn predecessor(tasks: &[&TaskSummary]) -> Option<Reason> {
     let (newest, others) = tasks.split_first()?;
     let status = &newest.task.status;

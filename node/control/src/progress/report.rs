@@ -80,7 +80,7 @@ pub struct Progress {
     pub unread: Vec<Unread>,
 }
 
-/// The phase of a service or a node.
+/// The phase of a service, a drain or a CA replacement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Tasks are being started or stopped.
@@ -106,7 +106,7 @@ pub enum Ending {
     CanaryWaits,
     /// The run of the job is complete.
     RunComplete,
-    /// The change started no run of the job.
+    /// The change started no run of the job, or the run is suspended.
     NoRun,
     /// The update was rolled back.
     RolledBack,
@@ -212,9 +212,9 @@ pub enum Cause {
     Hook,
     /// The node downloads the image.
     Pulling,
-    /// The task of the previous version cannot be replaced yet.
+    /// An old task cannot be replaced yet, in an update or a drain.
     WaitReasons,
-    /// An earlier update is paused.
+    /// An earlier update is paused, or the update is on hold.
     UpdatePaused,
     /// The canary of an update waits for a decision.
     CanaryWaits,

@@ -14,7 +14,8 @@ use crate::holds;
 pub(super) enum UpdateProgress {
     /// There is no relevant update, or it is completed.
     Free,
-    /// An earlier update waits for a decision. Tasks of both versions run until then.
+    /// An earlier update waits for a decision, or the update is on hold. Tasks of both versions run in the
+    /// meantime.
     Stands(Cause, String),
     /// The update is in progress.
     Rolling(Phase, String),

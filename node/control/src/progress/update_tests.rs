@@ -32,7 +32,7 @@ fn web(kind: UpdateKind, phase: UpdatePhase, reason: &str) -> Service {
 
 fn waiting_canary() -> Service {
     let mut service = web(UpdateKind::Update, UpdatePhase::Rolling, "");
-    service.update.as_mut().expect("is updated").canary = Some(Canary::Waiting);
+    service.update.as_mut().expect("the service has an update").canary = Some(Canary::Waiting);
     service
 }
 
@@ -125,13 +125,13 @@ fn another_update_takes_the_place_of_the_expected_one() {
     let mut seen = Seen::default();
     let mut service = web(UpdateKind::Update, UpdatePhase::Rolling, "");
     assert!(!is_replaced(&service, expect(7, false), &mut seen));
-    let update = service.update.as_mut().expect("is updated");
+    let update = service.update.as_mut().expect("the service has an update");
     (update.to, update.kind) = (Version(1), UpdateKind::Rollback);
     assert!(
         !is_replaced(&service, expect(7, false), &mut seen),
         "the update was rolled back, not replaced"
     );
-    let update = service.update.as_mut().expect("is updated");
+    let update = service.update.as_mut().expect("the service has an update");
     (update.to, update.kind) = (Version(9), UpdateKind::Update);
     assert!(is_replaced(&service, expect(7, false), &mut seen));
 }

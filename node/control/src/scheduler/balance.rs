@@ -22,7 +22,8 @@ const WORTH: u64 = 2;
 /// The benefit of a move for a service. A greater value is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Gain {
-    /// The criterion that improves. The outermost preference has the greatest value.
+    /// The criterion that improves. More important criteria compare as greater, and the outermost preference is
+    /// the greatest.
     what: What,
     /// The difference before the move.
     pub(crate) gap: u64,
@@ -66,7 +67,7 @@ impl<'a> Balance<'a> {
         Self { facts, nodes, classes: BTreeMap::new(), leaving: BTreeMap::new() }
     }
 
-    /// The node at `at`.
+    /// The id of the node at position `at`.
     pub(crate) fn node(&self, at: usize) -> NodeId {
         self.nodes.at(at).node.id
     }

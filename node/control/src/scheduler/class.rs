@@ -51,7 +51,7 @@ pub(super) struct Share {
     pub(super) staying: u32,
     /// Number of recent failures.
     pub(super) failures: u32,
-    /// When the node last rejected a task of this version.
+    /// If the node has rejected this version of the service: the object version of the task that it rejected last.
     pub(super) rejected: Option<Version>,
     /// The effect of the taints that the service does not tolerate.
     pub(super) taint: Option<Effect>,
@@ -147,7 +147,7 @@ pub(super) struct Class<'a> {
     last_refusal: Option<Rc<str>>,
     /// Whether the service's ports are taken on all nodes; determined at the end of the round.
     lacks_ports: Option<bool>,
-    /// Whether stopping tasks cannot make room for this class on any node.
+    /// True if it is known that preemption cannot make room for this class on any node.
     pub(super) yields_nowhere: bool,
 }
 

@@ -30,7 +30,8 @@ type LevelRank = (i64, u64, String);
 pub(crate) struct OneMore {
     /// Why no node is suitable, in one line; empty if a node is suitable.
     pub(crate) refusal: String,
-    /// The tasks of lower priority that would be stopped to make room for the task; may be empty.
+    /// A text that names the tasks of lower priority that would be stopped to make room for the task; may be
+    /// empty.
     pub(crate) preemption: String,
     /// The result for each node, the best one first.
     pub(crate) nodes: Vec<NodeVerdict>,
@@ -89,7 +90,7 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
     }
 }
 
-/// The last message of each node that rejected the version of `service`.
+/// The latest error message of each node that rejected the current version of `service`.
 fn rejections<'v>(view: &'v View, service: &Service) -> BTreeMap<NodeId, &'v str> {
     let mut tasks: Vec<&Task> = view.tasks_of(service.id).map(AsRef::as_ref).collect();
     tasks.retain(|task| class::is_rejection(task, service));
@@ -137,7 +138,7 @@ fn level_ranks(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<
     level_ranks
 }
 
-/// A node's ranks as text, one entry per preference.
+/// For each node, its scores in a form that can be displayed: one entry per preference.
 fn preference_scores(
     facts: RoundContext<'_>,
     nodes: &NodeSet<'_>,

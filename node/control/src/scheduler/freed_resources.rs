@@ -35,7 +35,7 @@ pub(super) fn ends(task: &Task, fate: &dyn Fn(&Task) -> Fate) -> bool {
     task.holds_node() && (!task.is_active() || fate(task) == Fate::Ending)
 }
 
-/// All resources of `node` that become free.
+/// The total resources of `node` that become free soon.
 pub(super) fn total(view: &View, node: NodeId, fate: &dyn Fn(&Task) -> Fate) -> Resources {
     let mut comes = Resources::default();
     for task in view.tasks_on(node).filter(|task| ends_soon(task, fate)) {

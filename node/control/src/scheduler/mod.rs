@@ -107,7 +107,8 @@ pub(crate) struct Scheduler<'a> {
     classes: BTreeMap<ClassKey, Class<'a>>,
     /// How many tasks of each service the round places.
     demand: BTreeMap<ServiceId, usize>,
-    /// Waiting tasks that the plan removes.
+    /// Waiting tasks for which no room is reserved any more, because the plan removes them or because they wait
+    /// for other services.
     gone: BTreeSet<TaskId>,
     preemption: Preemption,
     /// Computed when a reason has to name the node on which room is being made.
@@ -117,7 +118,7 @@ pub(crate) struct Scheduler<'a> {
 }
 
 impl<'a> Scheduler<'a> {
-    /// A scheduler for the nodes of the view; the plan removes the tasks in `gone`.
+    /// A scheduler for the nodes of the view. No room is reserved for the tasks in `gone`.
     pub(crate) fn new(
         facts: RoundContext<'a>,
         demand: BTreeMap<ServiceId, usize>,

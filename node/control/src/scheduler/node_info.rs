@@ -79,7 +79,7 @@ struct Verdicts<'a> {
     allowed: Vec<bool>,
 }
 
-/// All nodes, by id.
+/// All nodes, sorted by id. A node is addressed by its position in this order, usually named `at`.
 #[derive(Debug)]
 pub(crate) struct NodeSet<'a> {
     roster: &'a NodeIndex,
@@ -305,7 +305,7 @@ impl<'a> NodeSet<'a> {
         used
     }
 
-    /// Uses `reservation` on the node at `at`.
+    /// Records that a task with `reservation` is placed on the node at `at`.
     pub(crate) fn take(&mut self, at: usize, reservation: &Resources) {
         let info = &mut self.infos[at];
         info.cpu.0 = info.cpu.0.saturating_add(reservation.cpu.0);

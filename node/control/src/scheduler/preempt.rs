@@ -48,7 +48,8 @@ pub(super) struct Preemption {
     examined: usize,
 }
 
-/// The cost of stopping a set of tasks on one node. The set with the lowest cost is chosen.
+/// The cost of stopping a set of tasks on one node: the highest priority among the tasks, the sum of their
+/// priorities, their number, and the node's position. The set with the lowest cost is chosen.
 type Harm = (Priority, u32, usize, usize);
 
 /// The task that needs room.
@@ -153,7 +154,7 @@ impl Preemption {
     }
 }
 
-/// Reserves room on the best node.
+/// Reserves room on the node that `harm` names, and returns `tasks` as the victims.
 fn made<'a>(
     facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
@@ -220,7 +221,7 @@ fn coming(
     comes
 }
 
-/// Whether room may be made at `at`, regardless of the tasks that must be stopped.
+/// Whether the node at `at` could take a task of `class` once enough resources are free.
 fn may_make_room<'a>(
     facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
@@ -339,8 +340,8 @@ fn harm(facts: RoundContext<'_>, tasks: &[&Task], at: usize) -> Harm {
     (highest, sum, tasks.len(), at)
 }
 
-/// The nodes on which room could be made for one more task of a class, and the tasks that would have to be
-/// stopped.
+/// The best node on which room could be made for one more task of `class`, and the tasks that would have to be
+/// stopped there. `None` if no room can be made, or if no task would have to be stopped.
 pub(super) fn outlook<'a>(
     facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,

@@ -69,7 +69,7 @@ impl Preferences {
     }
 }
 
-/// The nodes that match the target of an affinity; tasks that are being stopped do not count.
+/// For each node, whether it matches the target of an affinity. Tasks that are being stopped do not count.
 pub(super) fn meets(
     facts: RoundContext<'_>,
     nodes: &NodeSet<'_>,

@@ -19,7 +19,8 @@ use super::{Cluster, offer, whole};
 use crate::orchestrator::rule::{SlotState, Step, step};
 
 impl Cluster {
-    /// Checks that every task gets a node that accepts it.
+    /// Checks that `plan` places each task on a node that accepts it, and only if the dependencies of its service
+    /// are up.
     pub(super) fn check_places(&self, plan: &Plan) {
         for change in &plan.changes {
             let (service, template, node) = match change {
@@ -41,7 +42,7 @@ impl Cluster {
                 | Change::DeleteService { .. } => continue,
             };
             let Some(node) = node else { continue };
-            assert!(!self.waits_for_others(service), "{change:?} has to wait");
+            assert!(!self.waits_for_others(service), "{change:?} ignores a dependency");
             let node = &self.view().nodes[&node];
             assert!(node.takes_tasks(), "{change:?} on {node:?}");
             let constraints = &template.placement.constraints;
@@ -154,8 +155,8 @@ impl Cluster {
             }
         }
         for (node, sum) in used {
-            assert!(whole(offer()).covers(&sum), "{node} is over-placed: {sum:?}");
-            assert_eq!(self.view().usage[&node].reserved, sum, "the index of {node}");
+            assert!(whole(offer()).covers(&sum), "{node} is overcommitted: {sum:?}");
+            assert_eq!(self.view().usage[&node].reserved, sum, "wrong usage index for {node}");
         }
         for (place, tasks) in shared {
             // An update may lower the limit, so existing tasks may exceed the new limit.

@@ -126,7 +126,7 @@ fn service(raw: u128) -> impl Strategy<Value = Service> {
             update: (memory % 2 == 0).then(|| UpdateState {
                 id: Revision(1),
                 kind: [UpdateKind::Update, UpdateKind::Rollback][usize::from(memory % 3 == 0)],
-                phase: PHASES[usize::try_from(memory % 5).expect("small") % 3],
+                phase: PHASES[usize::try_from(memory % 5).expect("less than 5") % 3],
                 from: Version(0),
                 to: Version(1),
                 started_at: Timestamp::from_millis(memory),
@@ -181,7 +181,7 @@ proptest! {
                 | Change::Fire { .. }
                 | Change::Scale { .. } => continue,
             };
-            prop_assert!(touched.insert(task), "{change:?} comes second");
+            prop_assert!(touched.insert(task), "a task is changed twice: {change:?}");
             prop_assert!(node.is_none_or(|node| view.nodes[&node].takes_tasks()), "{change:?}");
         }
         for service in view.services.keys() {

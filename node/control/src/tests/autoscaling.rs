@@ -15,7 +15,7 @@ use swarm_model::units::MilliCpu;
 use crate::autoscale::{Lull, pause, step};
 use crate::testing::{Cluster, OFFERED_MEMORY, spec, template};
 
-/// The target is half a CPU.
+/// The target CPU use of each task: half a CPU.
 pub(super) const AIM: u64 = 500;
 
 pub(super) fn scale(min: u32, max: u32, window_ms: u64) -> Autoscale {
@@ -54,7 +54,7 @@ impl World {
     /// The CPU use of each running task if they share `load` thousandths of a CPU.
     pub(super) fn shared(&self, load: u64) -> BTreeMap<TaskId, MilliCpu> {
         let running = self.cluster.running(self.web);
-        let each = load / u64::try_from(running.len().max(1)).expect("few");
+        let each = load / u64::try_from(running.len().max(1)).expect("the count is small");
         running.iter().map(|task| (task.id, MilliCpu(each))).collect()
     }
 
@@ -83,10 +83,11 @@ impl World {
     }
 }
 
-/// The number of tasks that a service is scaled to after one measurement. The service has a minimum of two tasks
-/// and a maximum of ten. `uses` has the CPU use of each task in percent, or `None` if the task was not measured.
+/// The number of tasks that a service is scaled to after one measurement, and the reason; `None` if it is not
+/// scaled. The service has a minimum of two tasks and a maximum of ten. `uses` has the CPU use of each task in
+/// percent, or `None` if the task was not measured.
 fn follows(uses: &[Option<u64>], change: fn(&mut ServiceSpec)) -> Option<(u32, String)> {
-    let replicas = u32::try_from(uses.len()).expect("few");
+    let replicas = u32::try_from(uses.len()).expect("the count is small");
     let mut world = World::new(scale(2, 10, 0), replicas, change);
     let tasks: Vec<_> = world.cluster.running(world.web).iter().map(|task| task.id).collect();
     let used = tasks.into_iter().zip(uses);
@@ -103,7 +104,7 @@ fn number_of_tasks_follows_the_ratio_of_use_and_target() {
     let number = |uses: &[Option<u64>]| follows(uses, |_| ()).map(|(replicas, _)| replicas);
     for (uses, expect) in [
         (&[Some(50), Some(50)][..], None),
-        // A difference of a tenth has no effect.
+        // CPU use within 10 % of the target has no effect.
         (&[Some(55), Some(55)], None),
         (&[Some(46), Some(45), Some(46)], None),
         (&[Some(60), Some(60)], Some(3)),
@@ -257,7 +258,7 @@ fn slots_that_fail_repeatedly_or_have_finished_do_not_prevent_scaling_down() {
         assert_eq!(
             world.decide(&world.shared(0)).is_none(),
             waits,
-            "the task is restarted: {condition}"
+            "only a pending restart prevents scaling down: {condition}"
         );
         (0..3).for_each(|_| crash(&mut world));
         while world.replicas() > 1 {
@@ -276,7 +277,7 @@ fn min_available_limits_each_step_down() {
     let ends = |share: &'static str| {
         let mut world = World::new(scale(1, 10, 0), 8, |_| ());
         world.cluster.update(world.web, |spec| {
-            spec.min_available = Some(share.parse().expect("is a share"));
+            spec.min_available = Some(share.parse().expect("the share is valid"));
         });
         let mut numbers = Vec::new();
         while let Some(step) = world.look(0) {

@@ -121,7 +121,7 @@ impl Watched {
         let (all, now) = (self.world.cluster.active(self.world.web).len(), self.world.cluster.now);
         if used.len() == all {
             let load: u64 = used.values().map(|used| used.0).sum();
-            let need = u32::try_from(load.div_ceil(AIM)).expect("small");
+            let need = u32::try_from(load.div_ceil(AIM)).expect("the count is small");
             self.needs.push((now, need));
         }
     }
@@ -132,13 +132,13 @@ impl Watched {
         let replicas = self.world.replicas();
         let bounds = self.scale.min..=self.scale.max;
         assert!(bounds.contains(&replicas), "{replicas} tasks are outside of {bounds:?}");
-        assert!(replicas <= (2 * was).max(was + 4), "from {was} to {replicas} at once");
+        assert!(replicas <= (2 * was).max(was + 4), "scaled {was} to {replicas} in one step");
         if replicas >= was {
             return;
         }
         let updated = service.update.as_ref().is_some_and(|update| update.is_open());
         let sound = serving + self.loops();
-        assert!(!updated && sound >= was as usize, "{serving} of {was} run: {service:#?}");
+        assert!(!updated && sound >= was as usize, "scaled down while {serving} of {was} run: {service:#?}");
         let share = service.spec.min_available.map_or(0, |share| share.of(was as usize));
         assert!(replicas as usize >= share, "{replicas} of {was} are below the budget {share}");
         let window = self.scale.window();
@@ -164,7 +164,7 @@ impl Watched {
                 return;
             }
         }
-        panic!("does not settle under load {load}: {:#?}", self.world.service());
+        panic!("the service does not settle under load {load}: {:#?}", self.world.service());
     }
 }
 
@@ -177,9 +177,9 @@ proptest! {
     ) {
         let shares: [fn(&mut ServiceSpec); 4] = [
             |_| (),
-            |spec| spec.min_available = Some("3".parse().expect("is one")),
-            |spec| spec.min_available = Some("60%".parse().expect("is one")),
-            |spec| spec.min_available = Some("100%".parse().expect("is one")),
+            |spec| spec.min_available = Some("3".parse().expect("the share is valid")),
+            |spec| spec.min_available = Some("60%".parse().expect("the share is valid")),
+            |spec| spec.min_available = Some("100%".parse().expect("the share is valid")),
         ];
         let mut watched = Watched::new(scaled, shares[share]);
         for (load, acts) in loads {
@@ -208,7 +208,7 @@ proptest! {
         let aim = u64::from(replicas) * AIM;
         let close = load * 10 <= aim * 11 && load * 10 >= aim * 9;
         let right = u64::from(replicas) == needed.clamp(scale.min.into(), scale.max.into());
-        prop_assert!(close || right, "{} tasks for {}", replicas, load);
+        prop_assert!(close || right, "{} tasks for a load of {}", replicas, load);
         prop_assert!(quiet.world.service().scaling.as_ref().is_none_or(|it| it.low_since.is_none()));
     }
 }

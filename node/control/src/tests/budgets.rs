@@ -30,7 +30,7 @@ fn service(cluster: &mut Cluster, replicas: Option<u32>, share: &str) -> Service
 
 fn bounded(replicas: Option<u32>, share: &str) -> ServiceSpec {
     let mut spec = spec("web", replicas, template("ok"));
-    spec.min_available = Some(share.parse().expect("is a share"));
+    spec.min_available = Some(share.parse().expect("the share is valid"));
     spec
 }
 
@@ -74,7 +74,7 @@ fn served(view: &View, service: ServiceId) -> (usize, usize) {
     (running.len(), spec.min_available.expect("the service has a budget").of(wanted))
 }
 
-/// The reasons that are shown for waiting tasks of `service`.
+/// The reasons why active tasks of `service` are held back.
 fn said(cluster: &Cluster, service: ServiceId) -> Vec<String> {
     let tasks = cluster.active(service);
     tasks.into_iter().filter_map(|task| held_back(cluster.view(), task, cluster.now)).collect()

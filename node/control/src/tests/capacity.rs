@@ -58,7 +58,7 @@ fn task_that_takes_the_room_of_another_one_of_its_service_gives_up_its_own() {
     assert_eq!(victims.len(), 2);
     // Waiting tasks are ordered by waiting time, then by id. The victim that makes room for the first waiting task
     // is the last to end.
-    let first = cluster.view().waiting.iter().next().copied().expect("two wait");
+    let first = cluster.view().waiting.iter().next().copied().expect("two tasks wait");
     let is_hers = |victim: &&TaskId| {
         cluster.view().tasks[*victim].makes_room_for().is_some_and(|by| by != first)
     };
@@ -272,7 +272,7 @@ fn no_task_waits_for_others_with_a_long_grace_period() {
 fn task_that_was_preempted_during_its_update_preempts_no_others() {
     let mut cluster = Cluster::new(2);
     let only = |mut spec: ServiceSpec, zone: &str| {
-        let rule = format!("node.labels.zone=={zone}").parse().expect("a rule");
+        let rule = format!("node.labels.zone=={zone}").parse().expect("the constraint is valid");
         spec.task_template.placement.constraints.push(rule);
         spec
     };
@@ -428,5 +428,5 @@ fn preempted_task_says_that_it_preempts_no_others() {
     );
     cluster.update(mid, |spec| spec.task_template.force_update += 1);
     cluster.settle();
-    assert_eq!(cluster.running(mid).len(), 1, "after an update, it preempts others again");
+    assert_eq!(cluster.running(mid).len(), 1, "after an update, the task may preempt again");
 }

@@ -99,10 +99,10 @@ fn service(number: u64, chance: &mut Chance) -> Service {
         placement.preferences.extend(preference.parse::<Preference>().ok());
     }
     if chance.one_in(4) {
-        placement.max_replicas_per_node = 1 + u32::try_from(chance.below(2)).expect("small");
+        placement.max_replicas_per_node = 1 + u32::try_from(chance.below(2)).expect("in range");
     }
     let mut spec = spec(&format!("s{number}"), Some(0), template.clone());
-    spec.priority = Priority(u8::try_from(chance.below(3) * 50).expect("small"));
+    spec.priority = Priority(u8::try_from(chance.below(3) * 50).expect("in range"));
     Service {
         id: ServiceId::from_raw(u128::from(number + 1)),
         meta: Meta::default(),
@@ -146,7 +146,7 @@ fn cluster(chance: &mut Chance) -> View {
     }
     for number in 0..=chance.below(3) {
         let mut service = service(number, chance);
-        let running = u32::try_from(chance.below(5)).expect("small");
+        let running = u32::try_from(chance.below(5)).expect("in range");
         let nodes: Vec<_> = view.nodes.values().cloned().collect();
         let rules = &service.template.placement.constraints;
         let open: Vec<_> = nodes
@@ -155,10 +155,10 @@ fn cluster(chance: &mut Chance) -> View {
             .collect();
         let running = if open.is_empty() { 0 } else { running };
         for number in 1..=running {
-            let node = open[usize::try_from(chance.below(open.len() as u64)).expect("small")];
+            let node = open[usize::try_from(chance.below(open.len() as u64)).expect("in range")];
             view.put_task(task(&service, number, node.id));
         }
-        let missing = u32::try_from(chance.below(8)).expect("small");
+        let missing = u32::try_from(chance.below(8)).expect("in range");
         let mut spec = swarm_model::service::ServiceSpec::clone(&service.spec);
         spec.mode = swarm_model::service::ServiceMode::Replicated { replicas: running + missing };
         service.spec = Arc::new(spec);
@@ -171,8 +171,7 @@ fn cluster(chance: &mut Chance) -> View {
 struct Model<'a> {
     view: &'a View,
     tasks: Vec<(NodeId, ServiceId)>,
-    /// The nodes of the tasks at the time when this round first placed a task of the service. Affinities use these
-    /// nodes.
+    /// The tasks as they were before the round. Affinities consider only these tasks.
     before: Vec<(NodeId, ServiceId)>,
 }
 
@@ -342,14 +341,14 @@ fn check(seed: u64) -> Result<(), TestCaseError> {
     let mut first = true;
     for change in &plan.changes {
         let Change::CreateTask(new) = change else {
-            prop_assert!(false, "no task has to end: {:?}", change);
+            prop_assert!(false, "the plan may only create tasks: {:?}", change);
             continue;
         };
         let service = &view.services[&new.service];
         let best = model.best(service);
         match new.node {
             Some(node) => prop_assert!(best.contains(&node), "{change:?}, better: {best:?}"),
-            None => prop_assert!(best.is_empty(), "{change:?} fits on {best:?}"),
+            None => prop_assert!(best.is_empty(), "{change:?} has no node, but fits on {best:?}"),
         }
         if first && let Some(told) = explain(&view, new.service, now) {
             // The explanation must match the decision.

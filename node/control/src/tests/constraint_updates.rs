@@ -24,7 +24,7 @@ fn only_in(zone: &str, program: &str) -> TaskTemplate {
     template
 }
 
-/// A settled service under the default rules.
+/// A settled service with the default update and rollback policies.
 fn service(cluster: &mut Cluster, replicas: Option<u32>, template: TaskTemplate) -> ServiceId {
     let mut spec = spec("web", replicas, template);
     (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
@@ -45,7 +45,8 @@ fn running_of(cluster: &Cluster, service: ServiceId, name: &str) -> usize {
     cluster.running(service).iter().filter(|task| program(task) == name).count()
 }
 
-/// Runs rounds and agents, and advances the time, until the update is over; `holds` must be true throughout.
+/// Runs rounds and agents, and advances the time, until the update is no longer rolling. `holds` checks an
+/// invariant after every step.
 fn until_over(cluster: &mut Cluster, service: ServiceId, holds: impl Fn(&Cluster)) -> UpdateState {
     for _ in 0..500 {
         let idle = cluster.round().changes.is_empty();
@@ -60,7 +61,7 @@ fn until_over(cluster: &mut Cluster, service: ServiceId, holds: impl Fn(&Cluster
             cluster.now = cluster.wake_at.expect("another round is due").max(cluster.now);
         }
     }
-    panic!("does not end: {:#?}", cluster.active(service));
+    panic!("the update does not end: {:#?}", cluster.active(service));
 }
 
 #[test]
@@ -74,7 +75,7 @@ fn constraint_that_no_node_meets_is_rolled_back_and_stops_no_task() {
             spec.update.parallelism = parallelism;
         });
         let over = until_over(&mut cluster, web, |cluster| {
-            assert_eq!(running(cluster, web), before, "{replicas:?} by {parallelism}");
+            assert_eq!(running(cluster, web), before, "{replicas:?} replicas, parallelism {parallelism}");
         });
         assert_eq!((over.kind, over.phase), (UpdateKind::Rollback, UpdatePhase::Completed));
         assert!(over.reason.contains("node.labels.zone==typo"), "{}", over.reason);
@@ -107,7 +108,7 @@ fn tasks_move_to_another_zone_and_back_by_the_update_policy() {
     let at_least = |least: usize| {
         move |cluster: &Cluster| {
             let active = cluster.active(web).len();
-            assert!(cluster.running(web).len() >= least && active <= 5, "{active} at once");
+            assert!(cluster.running(web).len() >= least && active <= 5, "{active} active tasks");
         }
     };
     cluster.update(web, |spec| spec.task_template = only_in("z1", "ok"));

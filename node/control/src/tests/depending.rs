@@ -24,7 +24,7 @@ fn waiting(name: &str, replicas: u32, others: &[&str]) -> ServiceSpec {
 }
 
 fn after(mut spec: ServiceSpec, others: &[&str]) -> ServiceSpec {
-    spec.depends_on = others.iter().map(|name| name.parse().expect("is a name")).collect();
+    spec.depends_on = others.iter().map(|name| name.parse().expect("the name is valid")).collect();
     spec
 }
 
@@ -91,7 +91,7 @@ fn running_tasks_stay_without_their_dependencies_and_ended_ones_wait() {
     let web = cluster.create(waiting("web", 3, &["db"]));
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 3);
-    let db = cluster.view().service_named(&"db".parse().expect("a name")).expect("db exists").id;
+    let db = cluster.view().service_named(&"db".parse().expect("valid name")).expect("db exists").id;
     cluster
         .apply(Op::RemoveService { id: db })
         .expect("services that others depend on can be removed");

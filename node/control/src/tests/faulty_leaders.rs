@@ -40,19 +40,19 @@ fn case() -> impl Strategy<Value = Case> {
 }
 
 impl Case {
-    /// The final number of running tasks of each service.
+    /// The expected final numbers of running tasks: of `high`, and of `low`.
     fn end(self) -> (usize, usize) {
         let room = (NODES - 1) * ROOM;
         let high = room.min(self.high as usize);
         (high, (room - high).min(self.low as usize))
     }
 
-    /// The result with these `faults` of leaders.
+    /// Runs the case with these `faults` of leaders. Returns the final numbers of running tasks, like `end`.
     fn run(self, faults: &[Fault]) -> (usize, usize) {
         let mut cluster = Cluster::new(NODES);
         let service = |cluster: &mut Cluster, name, replicas, priority| {
             let mut spec = spec(name, Some(replicas), template("ok"));
-            let room = u64::try_from(ROOM).expect("small");
+            let room = u64::try_from(ROOM).expect("the count is small");
             spec.task_template.resources.reservations.memory.0 = OFFERED_MEMORY.0 / room;
             spec.priority = Priority(priority);
             cluster.create(spec)
@@ -96,7 +96,7 @@ fn rest(cluster: &mut Cluster, mut past: Vec<View>, faults: &[Fault]) {
         let Some(at) = plan.wake_at() else { return };
         cluster.now = at.max(cluster.now.after(Duration::from_millis(1)));
     }
-    panic!("does not end: {:#?}", cluster.view().tasks);
+    panic!("the cluster does not settle: {:#?}", cluster.view().tasks);
 }
 
 proptest! {
@@ -106,7 +106,7 @@ proptest! {
     fn drains_and_preemptions_have_the_same_result_with_faulty_leaders(
         case in case(), faults in vec(fault(), 0..40),
     ) {
-        prop_assert_eq!(case.run(&[]), case.end(), "under one leader");
-        prop_assert_eq!(case.run(&faults), case.end(), "under many");
+        prop_assert_eq!(case.run(&[]), case.end(), "without faults");
+        prop_assert_eq!(case.run(&faults), case.end(), "with faulty leaders");
     }
 }

@@ -46,7 +46,7 @@ impl World for Copy {
     }
 }
 
-/// The forecast for `ops`, and the world in which it was made.
+/// The forecast for `ops`, and the simulated view at the end of the forecast.
 fn forecast_of(cluster: &Cluster, ops: Vec<Op>) -> Result<(Forecast, View), Rejection> {
     let mut world = Copy(Machine::trial(cluster.view().clone()));
     let told = forecast(&mut world, ops, cluster.now, &mut cluster.ids.clone())?;
@@ -54,7 +54,7 @@ fn forecast_of(cluster: &Cluster, ops: Vec<Op>) -> Result<(Forecast, View), Reje
 }
 
 pub(super) fn told(cluster: &Cluster, op: Op) -> Forecast {
-    let (told, _) = forecast_of(cluster, vec![op]).expect("can be applied");
+    let (told, _) = forecast_of(cluster, vec![op]).expect("the op is accepted");
     assert!(told.finished, "{told:#?}");
     assert_eq!(told.revision, cluster.view().revision);
     told
@@ -173,14 +173,14 @@ fn forecast_of_a_drain_has_the_moves_and_the_tasks_that_stay() {
     cluster.settle();
     let gone = cluster.nodes[0];
     let told = told(&cluster, drain(&cluster, gone));
-    let of = |id: ServiceId| told.steps.iter().find(|step| step.service == id).expect("is told");
+    let of = |id: ServiceId| told.steps.iter().find(|step| step.service == id).expect("the step is listed");
     let (moved, stopped) = (of(web), of(all));
     assert_eq!((moved.kind, stopped.kind, told.steps.len()), (StepKind::Move, StepKind::Stop, 2));
     let (from, to) = node(moved);
     assert_eq!((from, node(stopped)), (Some(gone), (Some(gone), None)));
     cluster.drain(gone);
     cluster.settle();
-    assert_eq!(cluster.running_on(web, to.expect("somewhere")), 2);
+    assert_eq!(cluster.running_on(web, to.expect("the move has a destination")), 2);
     assert!(told.is_well() && told.services.iter().all(|service| service.unchanged == 2));
 }
 
@@ -238,10 +238,10 @@ fn tasks_and_nodes_have_the_same_names_as_in_lists() {
         description.hostname = "vm".to_owned();
         let addr = format!("127.0.0.{number}:2377");
         let incarnation = Default::default();
-        cluster.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is known");
+        cluster.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("the node exists");
     }
     let (alone, one) = (cluster.nodes[0], cluster.nodes[1]);
-    let on = |id: NodeId| vec![format!("node.id=={id}").parse().expect("is a constraint")];
+    let on = |id: NodeId| vec![format!("node.id=={id}").parse().expect("the constraint is valid")];
     let mut low = spec("low", None, template("ok"));
     low.task_template.resources.reservations.memory = OFFERED_MEMORY;
     let new = told(&cluster, create(&cluster, low.clone()));
@@ -278,7 +278,7 @@ fn forecast_names_preempted_tasks_and_the_reason() {
     let mut kinds = kinds(&told);
     kinds.sort();
     assert_eq!(kinds, expect);
-    let preempt = told.steps.iter().find(|step| step.kind == StepKind::Preempt).expect("is told");
+    let preempt = told.steps.iter().find(|step| step.kind == StepKind::Preempt).expect("the step is listed");
     assert_eq!(preempt.reason, "makes room for vital.1");
     assert_eq!(preempt.task, cluster.running(low).first().map(|task| task.id));
     assert!(!told.is_well(), "one task cannot be placed");
@@ -338,7 +338,7 @@ fn forecast_of_a_scheduled_job_has_its_next_due_time_and_starts_no_scheduled_run
     let mut cluster = Cluster::new(1);
     let mut nightly = job("nightly", 1, 0, "once");
     nightly.schedule = Some(ScheduleSpec {
-        cron: "* * * * *".parse().expect("is a schedule"),
+        cron: "* * * * *".parse().expect("the schedule is valid"),
         time_zone: "UTC".to_owned(),
         overlap: Overlap::Skip,
         catch_up: CatchUp::Last,
@@ -382,7 +382,7 @@ fn forecast_that_takes_too_long_ends_as_unfinished() {
     cluster.settle();
     let op = change(&cluster, web, |spec| spec.task_template.force_update = 1);
     let mut world = Impatient(Copy(Machine::trial(cluster.view().clone())), Default::default());
-    let told = forecast(&mut world, vec![op], cluster.now, &mut cluster.ids).expect("is valid");
+    let told = forecast(&mut world, vec![op], cluster.now, &mut cluster.ids).expect("the op is accepted");
     assert!(!told.finished && told.steps.len() < 9, "{told:#?}");
     assert_eq!(told.services[0].update, "updating");
 }
@@ -438,7 +438,7 @@ fn batch(name: &str, size: Option<(u32, u32)>, template: TaskTemplate) -> Servic
 }
 
 impl Act {
-    /// The action as a command; `None` if there is no object for it. `work` is the program of jobs.
+    /// The action as an `Op`; `None` if there is no object for it. `work` is the program of jobs.
     fn op(self, cluster: &Cluster, id: ServiceId, work: &str) -> Option<Op> {
         let view = cluster.view();
         let runtime = template(work).runtime;
@@ -624,7 +624,7 @@ proptest! {
                 prop_assert_eq!(told, refused);
                 return Ok(());
             }
-            (foretold, outcome) => panic!("{foretold:#?} but {outcome:?}"),
+            (foretold, outcome) => panic!("forecast: {foretold:#?}, actual outcome: {outcome:?}"),
         };
         // Acts like a leader that runs one round over everything.
         cluster.scope = Scope::everything();

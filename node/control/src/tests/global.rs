@@ -93,7 +93,7 @@ fn update_changes_one_node_at_a_time_and_stops_first_where_there_is_no_room() {
     let new = |cluster: &Cluster| {
         cluster.running(agent).iter().filter(|task| program(task) == "new").count()
     };
-    assert_eq!(new(&cluster), 2, "the silent node is updated when it is back");
+    assert_eq!(new(&cluster), 2, "the unreachable node is not updated yet");
     cluster.reach(away, Reachability::Ready);
     cluster.settle();
     assert_eq!(new(&cluster), 3);

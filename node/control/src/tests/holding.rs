@@ -98,7 +98,7 @@ fn an_update_whose_tasks_keep_crashing_pauses_after_its_time_out() {
     cluster.settle_now();
     while phase(&cluster, web) == Some(UpdatePhase::Rolling) {
         assert!(cluster.now < deadline.after(Duration::from_secs(5)));
-        cluster.now = cluster.wake_at.expect("the restart delay runs");
+        cluster.now = cluster.wake_at.expect("a restart delay is pending");
         cluster.settle_now();
     }
     assert!(cluster.now >= deadline);
@@ -144,7 +144,7 @@ fn an_update_waits_for_memory_and_for_a_node_with_its_label() {
     let (web, node) = (workload(&mut cluster, Some(1)), cluster.nodes[0]);
     let other = cluster.create(spec("other", Some(1), large.clone()));
     cluster.settle();
-    large.placement.constraints.push("node.labels.disk==ssd".parse().expect("is valid"));
+    large.placement.constraints.push("node.labels.disk==ssd".parse().expect("the constraint is valid"));
     roll_out(&mut cluster, web, large);
     cluster.update_node(node, |spec| drop(spec.labels.insert("disk".into(), "ssd".into())));
     cluster.settle();
@@ -185,7 +185,7 @@ fn a_global_service_without_a_suitable_node_reports_it_and_continues_later() {
     let mut cluster = Cluster::new(1);
     let (web, node) = (workload(&mut cluster, None), cluster.nodes[0]);
     let mut new = template("new");
-    new.placement.constraints.push("node.labels.disk==ssd".parse().expect("is valid"));
+    new.placement.constraints.push("node.labels.disk==ssd".parse().expect("the constraint is valid"));
     roll_out(&mut cluster, web, new);
     assert_eq!(programs(&cluster, web), ["old"]);
     let (view, mut seen) = (cluster.view(), Seen::default());

@@ -56,8 +56,8 @@ pub(super) fn assess<'a>(
     plan
 }
 
-/// The next step for a slot without a task. No task is created while an earlier task of the slot may still be
-/// running on a reachable node.
+/// The next step for a slot that has no task to keep. No task is created while an earlier task of the slot may
+/// still be running on a reachable node.
 fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], stop: &[&Task]) -> Next {
     let asked = tasks.iter().any(|task| slot::is_stopping(facts, task));
     if asked || stop.iter().any(|task| still_there(facts.view, task)) {

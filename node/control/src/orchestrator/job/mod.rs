@@ -108,7 +108,8 @@ fn finish<'a>(round: &mut Round<'a, '_>, slot: Slot, tasks: &[&'a Task]) {
     round.act(tasks, plan, Wish::default());
 }
 
-/// Decides for one active run.
+/// Decides for one active run. `ending` tells whether tasks of earlier runs may still be working. The run's
+/// unfinished slots that have tasks are added to `needed`.
 fn plan_run<'a>(
     round: &mut Round<'a, '_>,
     run: &Run,
