@@ -22,7 +22,7 @@ pub(crate) enum Home {
     /// The slot has no data yet, or uses no volume.
     #[default]
     Anywhere,
-    /// On this node.
+    /// All of the slot's data is on one node.
     On {
         /// The node.
         node: NodeId,
@@ -126,7 +126,8 @@ pub(crate) fn in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<st
     Some(format!("waits for {name}.{} to end: volume {volume} is in use", other.slot).into())
 }
 
-/// The tasks that can run only on `node`, each with the name of its slot and the reason.
+/// The active tasks that can run only on `node` because their volume data is there. Returns the name of each
+/// task's slot, such as `db.1`, and the reason.
 pub fn bound_to(view: &View, node: NodeId) -> Vec<(String, String)> {
     let bound = view.tasks_on(node).filter(|task| task.is_active()).filter_map(|task| {
         let service = view.services.get(&task.service)?;

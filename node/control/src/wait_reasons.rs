@@ -37,7 +37,7 @@ pub(crate) struct WaitReasons<'v> {
 /// Cached results for a service.
 #[derive(Debug, Default)]
 struct Known {
-    /// The services that this service's new tasks wait for.
+    /// Why this service's new tasks wait for other services, if they do.
     shut: OnceCell<Option<Rc<str>>>,
     lacks_ports: OnceCell<bool>,
     /// Whether a task of the service's newest version is running.
@@ -53,10 +53,11 @@ impl<'v> WaitReasons<'v> {
         Self { view, now, services: BTreeMap::new() }
     }
 
-    /// Why `task` is still running although it should be replaced. There are three possible reasons: the
-    /// replacement waits for other services, the replacement has just failed, or `--min-available` does not allow
-    /// stopping `task`. The last reason is not reported if the update order is automatic, because it is then
-    /// unknown whether `task` must stop first. Instead, the waiting replacement reports the missing resources.
+    /// Why `task` is kept although it should be replaced. There are four possible reasons: the node with the
+    /// task's volume data is down, the replacement waits for other services, the replacement has just failed, or
+    /// `--min-available` does not allow stopping `task`. The last reason is not reported if the update order is
+    /// automatic, because it is then unknown whether `task` must stop first. Instead, the waiting replacement
+    /// reports the missing resources.
     pub(crate) fn why(&mut self, task: &Task) -> Option<String> {
         let known = self.services.entry(task.service).or_default();
         why_held_back(self.view, task, self.now, known)

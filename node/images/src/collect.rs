@@ -152,7 +152,8 @@ impl Images {
         if free < least { full(free) } else { Ok(()) }
     }
 
-    /// Adds two figures to a disk-full error: the space that the image `digest` needs, and the free space.
+    /// Adds the cause to a disk-full error: either the file system has too many files, or the image `digest` needs
+    /// more bytes than are free. Other errors are returned unchanged.
     pub(crate) fn measured(&self, digest: Digest, error: Error) -> Error {
         let Error::DiskFull { path, lacks: Lack::Unknown } = error else { return error };
         let lacks = match (self.disk(), self.still_needs(digest)) {
@@ -191,7 +192,7 @@ impl Images {
         is_leased.then_some("a container that is starting, or a pull: try again afterwards")
     }
 
-    /// The images of tasks.
+    /// The images and layers that the tasks of this node use.
     pub(crate) fn in_use(&self) -> Result<Vec<InUse>, Error> {
         let Some(tasks) = &self.settings().tasks else { return Ok(Vec::new()) };
         tasks.in_use().map_err(Error::io("ask tasks for their images in", self.dir()))
@@ -305,7 +306,7 @@ fn clear(path: &Path) {
         // A layer that an earlier process left behind is listed twice, so the second attempt to remove the layer
         // finds nothing.
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            tracing::warn!(path = %path.display(), %error, "files of an image not removed yet");
+            tracing::warn!(path = %path.display(), %error, "cannot remove the files of an image");
         }
         _removed => {}
     }

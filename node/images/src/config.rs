@@ -54,7 +54,7 @@ pub struct ImageConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Healthcheck {
-    /// `NONE`; or `CMD` and the command; or `CMD-SHELL` and a text.
+    /// `NONE`; or `CMD` followed by a program and its arguments; or `CMD-SHELL` followed by a shell command.
     #[serde(deserialize_with = "absent")]
     pub test: Vec<String>,
     /// Time between two checks.
@@ -73,7 +73,7 @@ pub struct Healthcheck {
     pub retries: u32,
 }
 
-/// The whole document.
+/// An image's configuration file, with the fields that this crate reads.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ConfigFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -85,7 +85,7 @@ pub(crate) struct ConfigFile {
     pub(crate) rootfs: RootFs,
 }
 
-/// The unpacked layers.
+/// The digests of an image's uncompressed layers, the lowest one first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RootFs {
     #[serde(rename = "type", default)]

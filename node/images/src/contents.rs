@@ -92,7 +92,7 @@ impl Images {
         }
         let (layers, diff_ids) = (manifest.layers.len(), &config.rootfs.diff_ids);
         if layers != diff_ids.len() {
-            let why = format!("it has {} layers, and the manifest {layers}", diff_ids.len());
+            let why = format!("it has {} layers, but the manifest has {layers}", diff_ids.len());
             let digest = manifest.config.digest;
             return Err(Error::BadDocument { what: "configuration", digest, why });
         }

@@ -132,7 +132,7 @@ pub enum Error {
         /// The reason, and what to do.
         why: String,
     },
-    /// The program that was reading the output has disconnected.
+    /// The archive cannot be written, usually because the program that was reading it has disconnected.
     #[error("the archive cannot be written: {why}")]
     Unread {
         /// The system's error.
@@ -229,7 +229,7 @@ pub enum Error {
          from there"
     )]
     Cut {
-        /// Its host.
+        /// The registry's host.
         registry: String,
         /// The blob.
         digest: Digest,
@@ -237,7 +237,7 @@ pub enum Error {
         done: u64,
         /// Size of the blob in bytes.
         size: u64,
-        /// Why it ended.
+        /// Why the download ended.
         why: String,
     },
     /// The registry violates the protocol, or has an internal error.
@@ -248,7 +248,7 @@ pub enum Error {
         /// The problem.
         why: String,
     },
-    /// The table of names failed.
+    /// Reading or writing the table of image names failed.
     #[error(transparent)]
     Names(#[from] swarm_state::store::Error),
 }

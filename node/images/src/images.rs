@@ -238,8 +238,8 @@ impl Images {
         unpacked.map_err(|error| self.measured(digest, error))
     }
 
-    /// The reason why the layer `blob` could not be unpacked. A blob that is damaged on the disk is removed, so
-    /// that the next pull or load replaces it.
+    /// Returns the error to report when the layer `blob` could not be unpacked. If the blob is damaged on the
+    /// disk, it is removed and reported as missing, so that the next pull or load replaces it.
     fn examined(&self, blob: Digest, error: Error) -> Error {
         let may_be_damage =
             matches!(error, Error::Damaged { .. } | Error::Mismatch { .. } | Error::Refused { .. });

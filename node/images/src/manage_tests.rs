@@ -20,7 +20,7 @@ fn name(text: &str) -> Reference {
     text.parse().unwrap()
 }
 
-/// One task. `None` means that its image is unknown.
+/// A node with one task. `None` means that the task's record cannot be read.
 #[derive(Debug)]
 struct Running(Mutex<Option<InUse>>);
 
@@ -43,7 +43,7 @@ impl Tasks for Running {
     }
 }
 
-/// Images "one" and "two" on the same base.
+/// Loads the images "one" and "two", which share their base layer.
 fn two(images: &Images) -> [Digest; 2] {
     let layer = |text: &str| Tar::new().file(text, &text.repeat(1000)).bytes();
     let mut layout = Layout::default();
@@ -59,7 +59,7 @@ fn count(dir: &Path) -> (usize, usize) {
     (count("blobs/sha256"), count("layers"))
 }
 
-/// A time later than the creation of everything in `dir`.
+/// Two hours after the last change of `dir`'s name table, when unneeded data is old enough to be collected.
 fn later(dir: &Path) -> SystemTime {
     fs::metadata(dir.join("names")).unwrap().modified().unwrap() + 2 * HOUR
 }
@@ -125,7 +125,7 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
     }
     assert_eq!(registry.tag("v1"), Some(one));
     assert!(registry.blob(one).is_some());
-    // A task that starts under the other name changes nothing.
+    // A pull under the image's other name, as for a task that starts, does not change the image's source.
     images.pull(&name("one").pinned(one), &Pull::default()).await.unwrap();
     assert!(images.follows_registry(&there, one), "a newer push of the tag is noticed");
     assert!(!images.follows_registry(&name("one"), one), "Docker Hub is not asked");
@@ -338,7 +338,7 @@ fn layers_that_a_power_cut_may_have_damaged_are_not_used() {
     assert_eq!(images.image(two).unwrap().layers.len(), 2, "unpacked again");
 }
 
-/// The image folder of the killed process.
+/// The environment variable that names the image folder of the process that is killed.
 const KILLED: &str = "SWARM_IMAGES_KILLED";
 
 /// The environment variable that names the image to pull. If it is unset, the process loads an archive.

@@ -66,7 +66,7 @@ pub(crate) enum Document {
     Manifest(Manifest),
 }
 
-/// A field that may be missing or `null`.
+/// Deserializes `null` as the default value. Together with `#[serde(default)]`, a field may be missing or `null`.
 pub(crate) fn absent<'de, T, D>(from: D) -> Result<T, D::Error>
 where
     T: Default + Deserialize<'de>,
@@ -149,7 +149,7 @@ mod tests {
             [entry("unknown/unknown", 'a'), entry("linux/arm64", 'b'), entry("linux/amd64", 'c')];
         let text = format!(r#"{{"schemaVersion":2,"manifests":[{}]}}"#, entries.join(","));
         let Document::Index(index) = Document::read(text.as_bytes()).unwrap() else {
-            panic!("an index")
+            panic!("the document is not an index")
         };
         let chosen = index.suiting(&"linux/amd64".parse().unwrap());
         assert_eq!(chosen.len(), 1);

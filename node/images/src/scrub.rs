@@ -40,7 +40,7 @@ pub struct Scrub {
 pub enum Scrubbed {
     /// Nothing was found so far, and there is more to read.
     Part,
-    /// All layers are read.
+    /// All layers have been read.
     All,
     /// A layer has a damaged file. The scrub continues with the next layer.
     Damaged(Box<Damage>),
@@ -186,11 +186,11 @@ impl Scrub {
             // Use a separate thread, so that the low CPU and I/O priority applies only to this work.
             let work = scope.spawn(|| {
                 if let Err(error) = rustix::process::setpriority_process(None, 19) {
-                    tracing::debug!(%error, "a scrub runs with the usual priority");
+                    tracing::debug!(%error, "cannot lower the priority of a scrub");
                 }
                 self.read(images, bytes)
             });
-            work.join().expect("reading does not panic")
+            work.join().expect("the scrub thread does not panic")
         })
     }
 

@@ -78,7 +78,7 @@ async fn a_flipped_bit_in_any_file_of_a_layer_is_found_and_repaired() {
         images.renew(&damage, &Pull::default()).await.unwrap();
         let again = &files(&images, digest)[at % before.len()];
         assert!(again != path && fs::read(again).unwrap() == whole, "{}", again.display());
-        assert!(path.exists(), "tasks may run on it");
+        assert!(path.exists(), "the damaged layer stays, because tasks may use it");
     }
     assert!(scrub(&images).is_none(), "replaced layers are not read again");
     // No task runs on the damaged layers.
@@ -99,7 +99,7 @@ async fn a_damaged_layer_stays_until_a_container_has_started_from_it() {
     let damage = scrub(&images).unwrap();
     images.renew(&damage, &Pull::default()).await.unwrap();
     assert_eq!(images.free_all().unwrap().count, 0);
-    assert!(starting.layers.iter().all(|layer| layer.exists()), "the start needs them");
+    assert!(starting.layers.iter().all(|layer| layer.exists()), "the lease keeps the layers");
     drop(starting);
     assert_eq!(images.free_all().unwrap().count, 1);
 }
@@ -190,7 +190,7 @@ fn an_image_whose_stored_layer_is_damaged_is_incomplete() {
     flip(&images.blobs().path(manifest.layers[0].digest), 4000);
     let error = images.image(digest).unwrap_err();
     assert!(matches!(error, Error::Incomplete { what: "layer", .. }), "{error}");
-    assert_eq!(images.lacking(digest).unwrap().len(), 1, "the next pull brings it");
+    assert_eq!(images.lacking(digest).unwrap().len(), 1, "the next pull downloads the layer");
     images.load(layout.tar().as_slice()).unwrap();
     images.image(digest).unwrap();
 }

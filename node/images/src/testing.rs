@@ -60,7 +60,7 @@ impl Tar {
         self.entry(EntryType::Link, path, target, b"")
     }
 
-    /// Adds an entry with a mode and an owner.
+    /// Adds an empty entry with a mode and an owner. Its group is `owner + 1`.
     pub(crate) fn owned(mut self, kind: EntryType, path: &str, mode: u32, owner: u64) -> Self {
         let mut header = Self::header(kind, path, "");
         header.set_mode(mode);
@@ -117,7 +117,8 @@ impl Layout {
         descriptor
     }
 
-    /// Adds an image for this platform, with uncompressed layers; returns its digest.
+    /// Adds an image for this platform, and returns its digest. `layers` are uncompressed tar archives; they are
+    /// stored with gzip.
     pub(crate) fn image(&mut self, name: &str, layers: &[Vec<u8>], config: Value) -> Digest {
         let (entry, digest) = self.manifest(&Platform::here(), layers, config);
         let mut entry = entry;

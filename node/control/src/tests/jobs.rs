@@ -182,7 +182,7 @@ fn new_version_starts_a_run_that_waits_for_the_end_of_the_previous_one() {
     assert_eq!(phases.collect::<Vec<_>>(), [RunPhase::Replaced, RunPhase::Complete]);
     let service = &cluster.view().services[&id];
     assert_eq!(service.update, None, "no update begins");
-    // Changed numbers of completions and concurrent tasks take effect with the next run.
+    // Changes to `completions` and `max_concurrent` take effect with the next run.
     cluster.update(id, |spec| {
         spec.mode = ServiceMode::ReplicatedJob { completions: 7, max_concurrent: 0 };
     });
@@ -319,7 +319,7 @@ fn global_job_runs_once_on_each_node_that_was_suitable_at_its_start() {
     );
     cluster.reach(down, Reachability::Ready);
     cluster.settle();
-    assert_eq!(cluster.view().tasks_of(id).count(), 1, "the new node belongs to the next run");
+    assert_eq!(cluster.view().tasks_of(id).count(), 1, "the node is not part of this run");
     cluster.apply(Op::StartRun { id }).expect("no run is active");
     cluster.settle();
     assert_eq!(cluster.run(id).succeeded.count(), 2);

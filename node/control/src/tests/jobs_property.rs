@@ -36,13 +36,13 @@ enum Fault {
     Deaf,
     /// A worker becomes unreachable, or comes back.
     Node(usize),
-    /// A worker is drained, at once or gradually, or accepts tasks again.
+    /// A worker is drained (at once if the flag is set), or accepts tasks again if it was drained.
     Drain(usize, bool),
     /// The job gets a new version.
     Replace,
-    /// A user starts a run, or stops all runs.
+    /// A user starts a run (`true`), or stops all runs (`false`).
     Ask(bool),
-    /// Time passes.
+    /// This number of milliseconds passes.
     Elapse(u64),
 }
 
@@ -131,7 +131,7 @@ impl World {
                 cluster.drain_by(node, deadline, |spec| spec.availability = other);
             }
             Fault::Replace => cluster.update(id, |spec| spec.task_template.force_update += 1),
-            // There may be an active run already, or none.
+            // The command may be refused: a start if a run is active, a stop if none is.
             Fault::Ask(true) => drop(cluster.apply(Op::StartRun { id })),
             Fault::Ask(false) => drop(cluster.apply(Op::StopRun { id, run: None })),
             Fault::Elapse(millis) => cluster.now = cluster.now.after(Duration::from_millis(millis)),
@@ -186,17 +186,17 @@ impl World {
             let wake = plan.wake_at().expect("an active run requests a wake-up");
             self.cluster.now = wake.max(self.cluster.now.after(Duration::from_millis(1)));
         }
-        panic!("does not end: {:#?}", self.cluster.run(self.job));
+        panic!("the run does not end: {:#?}", self.cluster.run(self.job));
     }
 
-    /// The invariants after every step.
+    /// Checks the invariants that must hold after every step.
     fn check(&mut self) {
         self.note_successes();
         self.before = self.cluster.view().clone();
         let view = &self.before;
         let most = usize::try_from(self.shape.keep_runs).expect("small");
         let ended = view.runs_of(self.job).filter(|run| !run.is_active()).count();
-        assert!(ended <= most, "{ended} runs that ended");
+        assert!(ended <= most, "too many ended runs are kept: {ended}");
         let mut taken: BTreeMap<Slot, usize> = BTreeMap::new();
         let mut there: BTreeSet<Option<u64>> = BTreeSet::new();
         for task in view.tasks_of(self.job) {
@@ -219,7 +219,7 @@ impl World {
             taken.len()
         );
         assert!(taken.values().all(|active| *active <= 1), "{taken:?}");
-        assert!(self.silence || there.len() <= 1, "side by side: {there:?}");
+        assert!(self.silence || there.len() <= 1, "runs overlap: {there:?}");
     }
 
     /// Checks that a run counts exactly those slots that succeeded while the run was active.

@@ -19,7 +19,7 @@ fn tasks_of_a_lost_node_are_replaced_under_every_restart_condition() {
         let lost = cluster.nodes[2];
         cluster.reach(lost, Reachability::Down);
         let plan = cluster.round();
-        assert_eq!(plan.changes.len(), 4, "two told to stop, two new: {plan:?}");
+        assert_eq!(plan.changes.len(), 4, "two tasks are stopped and two are created: {plan:?}");
         cluster.settle_now();
         assert_eq!(cluster.running(web).len(), 6);
         assert_eq!(cluster.running_on(web, lost), 0);
@@ -125,7 +125,7 @@ fn restart_waits_while_a_returned_node_still_stops_the_old_task_of_the_slot() {
     let replacement = cluster.running(web)[0].id;
     cluster.reach(lost, Reachability::Ready);
     cluster.report(replacement, ObservedState::Failed);
-    assert_eq!(cluster.round().changes, [], "two would run where one is wanted");
+    assert_eq!(cluster.round().changes, [], "a restart now would put two tasks in the slot");
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 1);
 }

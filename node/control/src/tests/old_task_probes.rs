@@ -12,7 +12,8 @@ use swarm_model::update::{UpdateKind, UpdatePhase, UpdatePolicy};
 use super::update_policies::{running_of, set_program, state, until_over};
 use crate::testing::{Cluster, program, spec, template};
 
-/// A service of one task on the only node, with a health command that runs three times, a second apart.
+/// Creates a service of one task on the only node, with `check` as its probe (every second, three attempts). Then
+/// updates the service, and returns when the new task has replaced the old one.
 fn probed(check: Check) -> (Cluster, swarm_model::id::ServiceId) {
     probed_in(BTreeSet::new(), check)
 }

@@ -91,7 +91,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// One of `all`, if it is not empty.
+/// The element of `all` at index `at`, modulo the length. `None` if `all` is empty.
 fn one<T: Copy>(all: &[T], at: usize) -> Option<T> {
     all.get(at.checked_rem(all.len())?).copied()
 }

@@ -13,8 +13,8 @@ use crate::{Lacks, Platforms, explain_with};
 
 const IMAGE: &str = "app:1";
 
-/// A cluster of two servers and a single-board computer. Also returns the leader's platform table, which has an
-/// image that the single-board computer cannot run.
+/// Returns a cluster of two servers and a single-board computer, the id of that computer, and the leader's
+/// platform table. The table says that the single-board computer cannot run `IMAGE`.
 fn mixed() -> (Cluster, NodeId, Arc<Platforms>) {
     let mut cluster = Cluster::new(2);
     let board = cluster.add_machine("armv7l");
@@ -48,7 +48,7 @@ fn node_for_whose_platform_no_image_exists_gets_no_task_and_is_part_of_the_reaso
     assert_eq!(places.iter().filter(|place| place.is_some()).count(), 4, "{places:?}");
     assert!(!places.contains(&Some(board)));
     let waiting = cluster.active(web).into_iter().find(|task| task.node.is_none());
-    let reason = &waiting.expect("one task too many waits").status.error;
+    let reason = &waiting.expect("the fifth task waits").status.error;
     assert!(reason.contains("1 node: no image for linux/arm/v7"), "{reason}");
     let told =
         explain_with(cluster.view(), web, cluster.now, &platforms).expect("the service exists");

@@ -39,7 +39,7 @@ fn task_of_high_priority_preempts_others_when_nothing_else_fits() {
     assert!(told.refusal.contains("insufficient memory"), "{}", told.refusal);
     assert!(told.preemption.ends_with("would end"), "{}", told.preemption);
     cluster.round();
-    assert_eq!(cluster.active(web)[0].node, None, "first it waits");
+    assert_eq!(cluster.active(web)[0].node, None, "the task waits for one round first");
     let plan = cluster.round();
     let ended = plan.changes.iter().filter(|change| matches!(change, Change::Preempt { .. }));
     assert_eq!(ended.count(), 1, "there is a quarter free on each node: {plan:#?}");
@@ -81,7 +81,7 @@ fn only_as_many_tasks_as_needed_are_preempted_lowest_priority_first() {
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 1);
     let left = [small, medium, large].map(|service| cluster.running(service).len());
-    assert_eq!(left, [0, 0, 1], "two of low priority instead of one of higher priority");
+    assert_eq!(left, [0, 0, 1], "two tasks of low priority are preempted, not one of higher priority");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn room_that_is_made_for_one_task_is_not_taken_by_another() {
     let view = cluster.view();
     assert_eq!(view.making_room.len(), 2);
     // One of the two tasks has ended; another service would fit in its place.
-    let (_, first) = view.making_room.iter().next().copied().expect("two");
+    let (_, first) = view.making_room.iter().next().copied().expect("two tasks are preempted");
     cluster.report(first, swarm_model::task_state::ObservedState::Shutdown);
     let other = cluster.create(service("other", 70, 1, 1));
     cluster.round();
@@ -153,7 +153,7 @@ fn room_on_a_lost_node_is_made_again_on_another_node() {
     let first = on(view).into_iter().next().expect("room is being made");
     cluster.reach(first, Reachability::Down);
     cluster.round();
-    assert_eq!(on(cluster.view()).len(), 2, "the lost node's tasks end when they can");
+    assert_eq!(on(cluster.view()).len(), 2, "room is being made on both nodes");
     cluster.settle();
     assert!(cluster.running(web).iter().all(|task| task.node != Some(first)));
     assert_eq!(cluster.running(web).len(), 1);
@@ -339,7 +339,8 @@ fn free(view: &View, node: NodeId) -> Resources {
 /// preempted.
 fn check_victims(view: &View, plan: &Plan) {
     let mut victims: BTreeMap<TaskId, BTreeSet<TaskId>> = BTreeMap::new();
-    // Nodes on which several tasks get room at the same time.
+    // The nodes on which this plan or an earlier one takes or frees room, with one entry for each cause. The
+    // number of victims is checked only on nodes with a single entry.
     let mut shared: Vec<NodeId> = Vec::new();
     let kept = view.making_room.iter().filter_map(|(_, victim)| view.tasks[victim].node);
     shared.extend(kept);
@@ -367,7 +368,7 @@ fn check_victims(view: &View, plan: &Plan) {
             let node = task.node.and_then(|node| view.nodes.get(&node));
             node.is_some_and(|node| node.takes_tasks())
         };
-        assert!(!view.makers_of_room(by.id).any(|task| open(task)), "twice: {by:#?}");
+        assert!(!view.makers_of_room(by.id).any(|task| open(task)), "preempts twice: {by:#?}");
         let on: BTreeSet<_> = victims.iter().filter_map(|id| view.tasks[id].node).collect();
         assert_eq!(on.len(), 1, "{victims:?}");
         shared.extend(on);

@@ -62,7 +62,7 @@ fn affinity_never_prevents_a_task_from_running() {
 
 #[test]
 fn preferences_nest_in_the_order_in_which_they_are_written() {
-    // Nodes 0, 2, 4 are in zone z0, nodes 1, 3 in z1. Each node has its own rack, except for node 4.
+    // Nodes 0, 2, 4 are in zone z0, nodes 1, 3 in z1. Nodes 2 and 4 share a rack; each other node has its own.
     let mut cluster = Cluster::new(5);
     for (at, rack) in ["a", "b", "c", "d", "c"].into_iter().enumerate() {
         let node = cluster.nodes[at];
@@ -83,7 +83,7 @@ fn devices_are_counted_and_missing_ones_are_the_reason() {
     seeing.resources.reservations.generic.insert("device/camera".to_owned(), 1);
     let eye = cluster.create(spec("eye", Some(5), seeing));
     cluster.settle();
-    assert_eq!(cluster.running(eye).len(), 4, "two cameras a node");
+    assert_eq!(cluster.running(eye).len(), 4, "each node has two cameras");
     let waiting = cluster.active(eye).into_iter().find(|task| task.node.is_none());
     assert_eq!(
         waiting.map(|task| task.status.error.as_str()),
@@ -101,7 +101,7 @@ fn devices_are_counted_and_missing_ones_are_the_reason() {
     );
 }
 
-/// A cluster so large that a few tasks are placed on a sample of its nodes.
+/// A cluster so large that the scheduler considers only a sample of its nodes when it places a few tasks.
 fn large() -> Cluster {
     Cluster::new(1100)
 }

@@ -25,7 +25,7 @@ impl Waiter {
         Self { service, expect, seen: Seen::default() }
     }
 
-    /// Waits for the last change of `service`.
+    /// A client that waits for the last change of `service`.
     fn of_last_change(cluster: &Cluster, service: ServiceId) -> Self {
         Self::new(service, Some(cluster.view().services[&service].meta.version))
     }
@@ -35,7 +35,7 @@ impl Waiter {
         progress(view, &view.services[&self.service], self.expect, &mut self.seen, now)
     }
 
-    /// The end of the wait, and its message.
+    /// How the wait ended, and the message for the client. Panics if the wait has not ended.
     fn end(&mut self, cluster: &Cluster) -> (Ending, String) {
         let told = self.look(cluster);
         let Phase::Ended(ending) = told.phase else { panic!("{told:?}") };

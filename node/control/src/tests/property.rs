@@ -73,12 +73,13 @@ pub(super) fn shape() -> impl Strategy<Value = Shape> {
 }
 
 impl Shape {
-    /// This shape without requirements that a node might not meet.
+    /// This shape without reservations, port and limit per node. It keeps its zone constraint.
     pub(super) fn light(self) -> Self {
         Self { memory: 0, cpu: 0, counted: (0, 0), per_node: 0, port: None, ..self }
     }
 
-    /// This shape with only its generic resources and its port.
+    /// This shape without its memory and CPU reservations and its limit per node. It keeps its generic resources
+    /// and its port.
     pub(super) fn counted_alone(self) -> Self {
         Self { counted: self.counted, port: self.port, ..self.light() }
     }
@@ -306,7 +307,7 @@ impl World {
         }
     }
 
-    /// Makes a service depend on another one, or on none.
+    /// Adds `on` to the dependencies of a service. `None` removes all its dependencies.
     fn depend(&mut self, id: ServiceId, on: Option<ServiceId>) {
         let services = &self.cluster.view().services;
         let mut spec = ServiceSpec::clone(&services[&id].spec);
@@ -449,11 +450,11 @@ impl World {
         self.cluster.settle();
     }
 
-    /// The settled state: every desired task runs with the current template, or waits and has a reason.
+    /// Checks the settled state: every desired task runs with the current template, or waits and has a reason.
     fn check_rest(&self) {
         let view = self.cluster.view();
         for (id, service) in &view.services {
-            assert!(!service.removing, "{} is still there", service.spec.name);
+            assert!(!service.removing, "{} is not deleted", service.spec.name);
             if service.spec.mode.is_job() {
                 self.check_done(*id);
                 continue;
@@ -494,7 +495,7 @@ impl World {
             let stuck = active.iter().any(|task| task.node.is_none());
             assert!(
                 !old || stuck || held_up,
-                "the update ends unless it fits nowhere: {active:#?}"
+                "old tasks remain although no task waits: {active:#?}"
             );
         }
         for task in view.tasks.values() {
@@ -623,7 +624,8 @@ fn leaves_at_last(view: &View, plan: &Plan, change: &Change) -> bool {
 }
 
 impl World {
-    /// The settled state of a job: its newest run is complete, or its tasks wait for nodes and have a reason.
+    /// Checks the settled state of a job: its newest run is complete, has tasks that wait for a node with a
+    /// reason, or has failed because no node fitted.
     fn check_done(&self, id: ServiceId) {
         let run = self.cluster.run(id);
         let active = self.cluster.active(id);
@@ -677,7 +679,8 @@ proptest! {
     }
 }
 
-/// With `spread`, zones differ by one task at most, and so do the nodes of each zone.
+/// Checks that the task counts of the zones differ by one at most, and so do those of the nodes in each zone.
+/// Without `spread`, all nodes count as one zone.
 fn check_even(cluster: &Cluster, web: ServiceId, spread: bool) -> Result<(), TestCaseError> {
     let mut zones: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (at, node) in cluster.nodes.iter().enumerate() {

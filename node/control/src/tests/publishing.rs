@@ -41,7 +41,7 @@ fn update(cluster: &mut Cluster, service: ServiceId) -> usize {
     fewest
 }
 
-/// The reasons of the waiting tasks of `service`.
+/// The reasons why the tasks of `service` wait for a node.
 fn told(cluster: &Cluster, service: ServiceId) -> Vec<&str> {
     let waiting = cluster.active(service).into_iter().filter(|task| task.node.is_none());
     waiting.map(|task| task.status.error.as_str()).collect()
@@ -178,7 +178,7 @@ fn task_of_high_priority_preempts_another_one_for_its_port() {
     let high = cluster.create(high);
     cluster.settle();
     let running = [high, low, beside].map(|service| cluster.running(service).len());
-    assert_eq!(running, [1, 1, 4], "a task without the needed port stays");
+    assert_eq!(running, [1, 1, 4], "tasks that do not use the port keep running");
 }
 
 #[test]
@@ -205,9 +205,9 @@ fn replaced_task_gets_its_port_again_although_others_wait_for_it() {
     cluster.settle();
     cluster.report(cluster.running(web)[0].id, ObservedState::Failed);
     cluster.settle();
-    assert_eq!((cluster.running(web).len(), cluster.running(rival).len()), (1, 0), "a crash");
+    assert_eq!((cluster.running(web).len(), cluster.running(rival).len()), (1, 0), "after a crash");
     update(&mut cluster, web);
-    assert_eq!((cluster.running(web).len(), cluster.running(rival).len()), (1, 0), "an update");
+    assert_eq!((cluster.running(web).len(), cluster.running(rival).len()), (1, 0), "after an update");
     cluster.scale(web, 0);
     cluster.settle();
     assert_eq!(cluster.running(rival).len(), 1);

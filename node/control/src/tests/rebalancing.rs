@@ -22,7 +22,7 @@ pub(super) fn moves(cluster: &Cluster, most: usize) -> Vec<Move> {
 pub(super) fn evict(cluster: &mut Cluster, moves: &[Move]) -> Done {
     let relocation = |it: &Move| Relocation { task: it.task, version: it.version, to: it.to.id };
     let moves = moves.iter().map(relocation).collect();
-    cluster.apply(Op::Evict { moves }).expect("few enough")
+    cluster.apply(Op::Evict { moves }).expect("the number of moves is within the limit")
 }
 
 fn spread(cluster: &Cluster, service: ServiceId) -> Vec<usize> {
@@ -138,7 +138,7 @@ fn services_that_are_changing_are_skipped() {
     cluster.settle();
     cluster.scale(web, 7);
     cluster.round();
-    assert_eq!(moves(&cluster, 10), [], "a task starts");
+    assert_eq!(moves(&cluster, 10), [], "a task is starting");
     cluster.settle();
     cluster.reach(cluster.nodes[0], Reachability::Down);
     assert_eq!(moves(&cluster, 10), [], "a node was lost");
@@ -187,7 +187,7 @@ fn program_that_fails_on_the_other_node_leaves_the_old_task_running() {
     cluster.round();
     let new =
         cluster.active(web).iter().find(|task| task.node == Some(cluster.nodes[2])).map(|t| t.id);
-    cluster.report(new.expect("is made"), ObservedState::Failed);
+    cluster.report(new.expect("the replacement exists"), ObservedState::Failed);
     cluster.round();
     assert!(
         cluster.running(web).iter().any(|task| task.id == first[0].task),
@@ -214,7 +214,7 @@ fn below(chance: &mut Chance, bound: usize) -> usize {
     usize::try_from(chance.below(bound)).expect("small")
 }
 
-/// A settled random cluster that is uneven because nodes joined and left.
+/// A settled random cluster that is uneven because nodes were added, or drained for a while.
 fn world(seed: u64, shapes: Vec<(u32, Shape)>) -> Cluster {
     let mut chance = Chance(seed);
     let mut cluster = Cluster::new(2 + below(&mut chance, 3));
@@ -258,7 +258,7 @@ proptest! {
         for round in 0..60 {
             let next = moves(&cluster, most);
             prop_assert!(next.len() <= most);
-            prop_assert_eq!(&next, &moves(&cluster, most), "the same every time");
+            prop_assert_eq!(&next, &moves(&cluster, most), "the moves are deterministic");
             let last = next.len() < most;
             evict(&mut cluster, &next);
             let meanwhile = moves(&cluster, most);
@@ -270,13 +270,13 @@ proptest! {
             }
             for it in &next {
                 let old = cluster.view().tasks.get(&it.task);
-                prop_assert!(old.is_none_or(|task| !task.is_active()), "{it:#?} stayed");
+                prop_assert!(old.is_none_or(|task| !task.is_active()), "{it:#?} did not move");
             }
             if next.is_empty() {
                 return Ok(());
             }
-            // Expect no further moves only if `last` and `roomy` are both true. Otherwise, the freed room may
-            // justify more moves.
+            // No further moves are expected if this round proposed fewer than `most` and no service reserves
+            // anything. With reservations, the freed room may justify more moves.
             if last && roomy {
                 let again = moves(&cluster, most);
                 prop_assert!(again.is_empty(), "after {round}: {next:#?}, then {again:#?}");

@@ -13,7 +13,8 @@ use crate::explain;
 use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
 use crate::wait_reasons::WaitReasons;
 
-/// Agents follow their assignments, but only those on the `able` nodes can start `name`.
+/// Lets the agents follow their assignments. Only the `able` nodes can start the program `name`; the others reject
+/// it. Returns whether any agent reported something.
 fn agents(cluster: &mut Cluster, name: &str, able: &[NodeId]) -> bool {
     let tasks = cluster.view().tasks.values();
     let rejected = tasks.filter(|task| {
@@ -35,7 +36,7 @@ fn settle_now(cluster: &mut Cluster, name: &str, able: &[NodeId]) {
             return;
         }
     }
-    panic!("does not settle: {:#?}", cluster.view().tasks);
+    panic!("the cluster does not settle: {:#?}", cluster.view().tasks);
 }
 
 fn said(cluster: &Cluster, web: ServiceId) -> Vec<String> {
@@ -78,7 +79,7 @@ fn after_all_nodes_rejected_a_version_they_are_tried_again_in_turn() {
         asked.extend(cluster.active(web).iter().filter_map(|task| task.node));
         settle_now(&mut cluster, "rare", &[]);
     }
-    assert_eq!(asked.len(), 3, "each node may have the program now");
+    assert_eq!(asked.len(), 3, "every node is tried again");
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn delays_survive_a_new_leader_whose_clock_is_behind() {
     cluster.lead_anew(Timestamp::from_millis(1));
     for streak in 3..8 {
         cluster.settle_now();
-        // The delay that the fast clock set has ended. The next delay is set with the new leader's clock.
+        // The delay that the previous leader set has ended. The next delay is set with the new leader's clock.
         let task = cluster.active(web)[0].clone();
         assert_eq!((task.desired, task.restart.streak), (DesiredState::Ready, streak + 1));
         cluster.now = cluster.wake_at.expect("a delay runs");

@@ -106,7 +106,7 @@ fn changed_schedule_catches_up_no_runs_and_a_new_version_waits_for_its_due_time(
     cluster.update(id, |spec| {
         spec.task_template.force_update += 1;
         let schedule = spec.schedule.as_mut().expect("the job has a schedule");
-        schedule.cron = "* * * * *".parse().expect("is one");
+        schedule.cron = "* * * * *".parse().expect("the cron expression is valid");
     });
     cluster.settle_now();
     assert_eq!(cluster.view().runs_of(id).count(), 0);
@@ -124,7 +124,7 @@ fn wake_up_for_a_due_time_considers_only_that_job() {
     let web = cluster.create(spec("web", Some(2), template("ok")));
     let tick = cluster.create(scheduled("once", "*/5 * * * *", Overlap::Skip, CatchUp::Last));
     let mut other = scheduled("once", "*/7 * * * *", Overlap::Skip, CatchUp::Last);
-    other.name = "other".parse().expect("is a name");
+    other.name = "other".parse().expect("the name is valid");
     let other = cluster.create(other);
     // Run a round over everything, as a new leader and the periodic full round do.
     cluster.scope = Scope::everything();
@@ -183,8 +183,8 @@ fn story(cluster: &Cluster, id: ServiceId) -> Vec<(u64, &'static str)> {
         .collect()
 }
 
-/// A job that is due every twenty seconds and takes three seconds. The leader returns two and a half minutes after
-/// midnight.
+/// Returns the `story` of a job that is due every twenty seconds and takes three seconds. There is no leader from
+/// midnight until two and a half minutes later.
 fn frequent(overlap: Overlap, catch_up: CatchUp) -> Vec<(u64, &'static str)> {
     let mut cluster = Cluster::new(1);
     let midnight = Timestamp::from_millis(1_767_222_000_000);
@@ -216,6 +216,6 @@ fn all_missed_times_run_in_turn_including_those_of_the_last_minute() {
     let all = [20, 40, 60, 80, 100, 120, 140, 160].map(|due| (due, "complete"));
     assert_eq!(frequent(Overlap::Skip, CatchUp::All), all);
     let replaced = frequent(Overlap::Replace, CatchUp::All);
-    assert_eq!(replaced[..2], all[..2], "times from before the start of a run do not stop it");
-    assert_eq!((replaced[2], replaced[7]), ((60, "replaced"), all[7]), "the next due time does");
+    assert_eq!(replaced[..2], all[..2], "a missed due time does not replace a run");
+    assert_eq!((replaced[2], replaced[7]), ((60, "replaced"), all[7]), "a new due time replaces it");
 }

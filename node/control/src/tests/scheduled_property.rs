@@ -114,7 +114,7 @@ impl World {
         }
         let overlap = view.services[&self.job].spec.schedule.as_ref().map(|it| it.overlap);
         let active = view.runs_of(self.job).filter(|run| run.is_active()).count();
-        assert!(active <= 1 || overlap == Some(Overlap::Allow), "{active} at a time");
+        assert!(active <= 1 || overlap == Some(Overlap::Allow), "{active} runs are active");
     }
 }
 
@@ -158,9 +158,9 @@ proptest! {
             return Ok(());
         }
         let found: Vec<Timestamp> = runs.iter().filter_map(|run| run.due).collect();
-        prop_assert!(found.windows(2).all(|pair| pair[0] < pair[1]), "in order, none twice");
+        prop_assert!(found.windows(2).all(|pair| pair[0] < pair[1]), "the due times must increase");
         let spec = view.services[&job].spec.schedule.clone().expect("the job has a schedule");
-        let schedule = Schedule::new(&spec).expect("is a zone");
+        let schedule = Schedule::new(&spec).expect("the time zone is known");
         // A leader whose clock is ahead decides early.
         let until = found.last().map_or(now, |last| now.max(*last));
         let (mut expect, mut at) = (Vec::new(), created);
@@ -168,7 +168,7 @@ proptest! {
             expect.push(due);
             at = due;
         }
-        prop_assert!(found.iter().all(|due| expect.contains(due)), "only when it is due");
+        prop_assert!(found.iter().all(|due| expect.contains(due)), "runs start only at due times");
         if sound {
             prop_assert_eq!(&found, &expect, "without faults, no due time is missed");
         }
@@ -176,7 +176,7 @@ proptest! {
             // Due times that were still undecided when the schedule changed do not count as missed.
             _any if reworded => {}
             CatchUp::None => {}
-            CatchUp::Last => prop_assert_eq!(found.last(), expect.last(), "the newest in any case"),
+            CatchUp::Last => prop_assert_eq!(found.last(), expect.last(), "the newest due time has a run"),
             CatchUp::All => {
                 // Missed runs wait while a run is active.
                 let waits = overlap != Overlap::Allow && runs.iter().any(|run| run.is_active());
@@ -211,7 +211,7 @@ proptest! {
             let newest = Some(Timestamp::from_millis(newest));
             let active = runs.iter().find(|run| run.is_active());
             if let (Some(run), false, false) = (active, was_busy, catch_up == CatchUp::All) {
-                prop_assert_eq!(run.due, newest, "the newest runs");
+                prop_assert_eq!(run.due, newest, "the active run is for the newest due time");
             }
             let tasks: Vec<_> = cluster.running(job).iter().map(|task| task.id).collect();
             tasks.into_iter().filter(|_| ends).for_each(|task| {

@@ -17,7 +17,7 @@ use swarm_model::update::{FailureAction, Order};
 use crate::testing::{Cluster, spec, template};
 use crate::{Scope, reconcile};
 
-/// Runs a round, after which nothing is left to decide.
+/// Runs a round, and checks that a second round has nothing left to decide. Returns the changes of the first.
 fn decide(cluster: &mut Cluster) -> Vec<Change> {
     let plan = cluster.round();
     let (view, now) = (cluster.view().clone(), cluster.now);
@@ -117,7 +117,7 @@ fn task_that_a_plan_gives_up_is_the_newest_in_the_history_of_its_slot() {
     let web = cluster.create(spec("web", Some(1), template("ok")));
     decide(&mut cluster);
     cluster.agents();
-    let silent = cluster.running(web)[0].node.expect("a place");
+    let silent = cluster.running(web)[0].node.expect("the task has a node");
     cluster.reach(silent, Reachability::Down);
     for _time in 0..8 {
         decide(&mut cluster);

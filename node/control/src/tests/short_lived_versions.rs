@@ -18,7 +18,7 @@ fn task_of(cluster: &Cluster, service: ServiceId, name: &str) -> TaskId {
     running.iter().find(|task| program(task) == name).expect("a task of this version runs").id
 }
 
-/// The new version runs one second longer than its monitor time, then ends.
+/// Lets a task of the new version fail one second after its monitor time has passed.
 fn die(cluster: &mut Cluster, service: ServiceId) {
     cluster.settle_now();
     let new = task_of(cluster, service, "new");

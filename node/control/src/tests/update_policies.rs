@@ -64,7 +64,7 @@ pub(super) fn until_over(cluster: &mut Cluster, service: ServiceId) -> UpdateSta
         cluster.now =
             cluster.wake_at.expect("an active update requests a wake-up").max(cluster.now);
     }
-    panic!("does not end: {:#?}", cluster.view().tasks.values().collect::<Vec<_>>());
+    panic!("the update does not end: {:#?}", cluster.view().tasks.values().collect::<Vec<_>>());
 }
 
 #[test]
@@ -86,10 +86,10 @@ fn each_batch_must_prove_itself_before_the_next_one() {
         );
         cluster.now = cluster.now.after(Duration::from_millis(4999));
         cluster.settle_now();
-        assert_eq!(running_of(&cluster, web, "new"), done, "the monitor time runs");
+        assert_eq!(running_of(&cluster, web, "new"), done, "the monitor time has not passed");
         cluster.now = cluster.now.after(Duration::from_millis(1));
         cluster.settle_now();
-        assert_eq!(running_of(&cluster, web, "new"), done, "the delay runs");
+        assert_eq!(running_of(&cluster, web, "new"), done, "the delay has not passed");
         if done < 6 {
             cluster.now = cluster.now.after(Duration::from_millis(1000));
         }
@@ -228,7 +228,7 @@ fn paused_update_changes_nothing_until_a_user_decides() {
     }
     let same = ServiceSpec::clone(&cluster.view().services[&web].spec);
     let op = Op::UpdateService { id: web, version: None, spec: Box::new(same), steered: true };
-    cluster.apply(op).expect("the same update again");
+    cluster.apply(op).expect("the same spec is accepted again");
     let again = until_over(&mut cluster, web);
     assert_eq!(again.phase, UpdatePhase::Paused, "the same slot fails again");
     assert!(again.id > over.id);
@@ -264,7 +264,7 @@ fn user_can_pause_and_resume_an_update() {
     cluster.round();
     cluster.apply(Op::PauseUpdate { id: web, paused: true }).expect("the service is being updated");
     cluster.settle();
-    assert_eq!(running_of(&cluster, web, "new"), 1, "the slot in change is completed");
+    assert_eq!(running_of(&cluster, web, "new"), 1, "the slot that had begun is finished");
     cluster.apply(Op::PauseUpdate { id: web, paused: false }).expect("the update is paused");
     cluster.settle();
     assert_eq!(running_of(&cluster, web, "new"), 4);
@@ -403,7 +403,7 @@ fn takes_over_slot_by_slot(memory: u64, place: RangeInclusive<usize>) {
     for _ in 0..40 {
         cluster.round();
         let placed = cluster.active(web).iter().filter(|task| task.node.is_some()).count();
-        assert!(place.contains(&placed), "{placed} at once");
+        assert!(place.contains(&placed), "{placed} tasks have a node");
         if !cluster.agents() {
             cluster.now = cluster.wake_at.unwrap_or(cluster.now);
         }
@@ -427,7 +427,7 @@ fn stop_first_stops_the_old_task_before_the_new_one_starts() {
         let yielded = plan.changes.iter().filter(|it| matches!(it, Change::Yield { .. })).count();
         assert!(yielded <= 2, "{plan:?}");
         assert!(cluster.active(web).len() <= 4, "never more than the number of replicas");
-        assert!(cluster.running(web).len() >= 2, "at most two at a time");
+        assert!(cluster.running(web).len() >= 2, "at most two tasks are stopped at a time");
         cluster.agents();
     }
     assert_eq!(running_of(&cluster, web, "new"), 4);
@@ -450,7 +450,7 @@ fn start_first_waits_for_room_instead_of_stopping_a_task() {
     assert_eq!(running_of(&cluster, web, "new"), 2);
 }
 
-/// The node of the only running task with `program` in a slot.
+/// The node of the first running task with the program `name`.
 fn node_of(cluster: &Cluster, service: ServiceId, name: &str) -> NodeId {
     let running = cluster.running(service);
     let task =
@@ -510,7 +510,7 @@ fn slot_that_is_lost_before_its_turn_continues_with_the_previous_version() {
     let proving = node_of(&cluster, web, "new");
     let others = cluster.running(web);
     let other = others.iter().find(|task| task.slot.to_string() == "5").expect("the last slot");
-    let lost = other.node.filter(|node| *node != proving).expect("elsewhere");
+    let lost = other.node.filter(|node| *node != proving).expect("slot 5 is on another node");
     cluster.reach(lost, Reachability::Down);
     cluster.settle_now();
     assert_eq!((running_of(&cluster, web, "new"), running_of(&cluster, web, "ok")), (1, 5));
@@ -524,7 +524,7 @@ fn slot_that_is_lost_when_a_permit_is_free_has_the_first_turn() {
     let mut cluster = Cluster::new(5);
     let web = service(&mut cluster, 5, |_default| {});
     let lost = cluster.running(web).iter().find(|task| task.slot.to_string() == "4").cloned();
-    let lost = lost.and_then(|task| task.node).expect("the fourth runs");
+    let lost = lost.and_then(|task| task.node).expect("slot 4 has a running task");
     cluster.reach(lost, Reachability::Down);
     set_program(&mut cluster, web, "new");
     cluster.settle_now();
@@ -640,7 +640,7 @@ fn update_from_before_there_were_policies_continues_slot_by_slot() {
     let mut spec = ServiceSpec::clone(&cluster.view().services[&web].spec);
     run(&mut spec, "new");
     let op = Op::UpdateService { id: web, version: None, spec: Box::new(spec), steered: false };
-    cluster.apply(op).expect("is valid");
+    cluster.apply(op).expect("the spec is valid");
     cluster.round();
     assert_eq!(cluster.active(web).len(), 4);
     cluster.settle();
@@ -659,7 +659,7 @@ fn until_a_user_must_decide(cluster: &mut Cluster, service: ServiceId) -> Update
         cluster.now =
             cluster.wake_at.expect("an active update requests a wake-up").max(cluster.now);
     }
-    panic!("does not end: {:#?}", cluster.view().tasks.values().collect::<Vec<_>>());
+    panic!("the update does not end: {:#?}", cluster.view().tasks.values().collect::<Vec<_>>());
 }
 
 #[test]
@@ -670,7 +670,8 @@ fn other_slots_wait_for_the_canary_until_it_is_promoted() {
     assert!(until_a_user_must_decide(&mut cluster, web).awaits_promotion());
     cluster.settle();
     assert_eq!((running_of(&cluster, web, "new"), running_of(&cluster, web, "ok")), (2, 3));
-    // Events in the other slots change nothing.
+    // A failure in another slot does not promote the canary. Scaling enlarges it: 40% of six slots, rounded up, is
+    // three.
     let other = cluster.running(web).into_iter().find(|task| program(task) == "ok");
     let other = other.expect("another slot has a task").id;
     cluster.report(other, ObservedState::Failed);

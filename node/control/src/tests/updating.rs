@@ -32,7 +32,7 @@ fn update_replaces_one_slot_at_a_time_and_never_runs_fewer_tasks() {
     cluster.settle();
     assert_eq!(running_of(&cluster, web, "new"), 6);
     for node in cluster.nodes.clone() {
-        assert_eq!(cluster.running_on(web, node), 2, "still even");
+        assert_eq!(cluster.running_on(web, node), 2, "the tasks are still spread evenly");
     }
 }
 

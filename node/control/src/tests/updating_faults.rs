@@ -72,7 +72,7 @@ impl World {
         let node = |at: usize| self.cluster.nodes[at];
         match fault {
             Fault::Nothing => {}
-            // Some node must remain for the tasks.
+            // Nodes 0 and 1 are spared, so that the tasks always have somewhere to run.
             Fault::Lose(at) if at > 1 => self.cluster.reach(node(at), Reachability::Down),
             Fault::Drain(at) if at > 1 => self.cluster.drain(node(at)),
             Fault::Lose(_) | Fault::Drain(_) => {}
@@ -108,7 +108,7 @@ impl World {
             let wake = self.cluster.wake_at.expect("an active update requests a wake-up");
             self.cluster.now = wake.max(self.cluster.now.after(Duration::from_millis(1)));
         }
-        panic!("does not end: {:#?}", self.state());
+        panic!("the update does not end: {:#?}", self.state());
     }
 
     /// Checks that the number of slots with an unproven new version does not exceed the number of permits.
@@ -147,7 +147,7 @@ proptest! {
     ) {
         policy.monitor_ms = policy.monitor_ms.max(1);
         (policy.failure_action, policy.max_failure_permille) = (None, 0);
-        // The time passes irregularly in this test.
+        // `Fault::Elapse` can advance the time while a task is starting, which must not count as a timeout.
         policy.start_timeout_ms = 3_600_000;
         let mut world = World::new(replicas, policy, program);
         world.run(&faults);

@@ -26,7 +26,7 @@ use crate::testing::{Cluster, program, spec, template, times};
 /// A fault of the leader in one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// Nothing.
+    /// No fault.
     None,
     /// The leader fails before its plan is applied.
     Lost,
@@ -170,7 +170,7 @@ impl World {
             }
             if state.awaits_promotion() {
                 let clean = !self.case.update.auto_promote || self.case.program != "new";
-                assert!(clean, "no user had to decide: {:#?}", self.case);
+                assert!(clean, "the canary was not promoted automatically: {:#?}", self.case);
                 let id = self.web;
                 self.cluster.apply(Op::PromoteUpdate { id }).expect("a canary waits");
                 continue;
@@ -178,7 +178,7 @@ impl World {
             let wake = plan.1.expect("an active update requests a wake-up");
             self.cluster.now = wake.max(self.cluster.now.after(Duration::from_millis(1)));
         }
-        panic!("does not end: {:#?} {:#?}", self.state(), self.cluster.active(self.web));
+        panic!("the update hangs: {:#?} {:#?}", self.state(), self.cluster.active(self.web));
     }
 
     /// Continues for a while after the update has ended. Failed slots must be retried within the same limits.
@@ -232,7 +232,7 @@ impl World {
         let sound = || slots.values().filter(|tasks| !has_failed(tasks));
         let active = view.tasks_of(self.web).filter(|task| task.is_active()).count();
         let (most, permits) = (self.case.replicas as usize, self.case.permits());
-        assert!(active <= most + permits, "{active} tasks of {most}: {:#?}", self.case);
+        assert!(active <= most + permits, "{active} tasks for {most} replicas: {:#?}", self.case);
         self.check_canary(view, &slots);
         let serves = |task: &&&Task| {
             task.desired <= DesiredState::Running && task.status.state == ObservedState::Running
@@ -247,7 +247,7 @@ impl World {
         } else {
             (slots.values().filter(idle).count(), 0)
         };
-        assert!(down <= most, "{down} do not run: {:#?} {slots:#?}", self.case);
+        assert!(down <= most, "{down} slots have no running task: {:#?} {slots:#?}", self.case);
         assert!(slots.len() <= self.case.replicas as usize, "{} slots", slots.len());
         for tasks in slots.values() {
             let active: Vec<_> = tasks.iter().filter(|task| task.is_active()).collect();
@@ -257,7 +257,7 @@ impl World {
         }
     }
 
-    /// Before the update is promoted, only the slots of the canary have the new version.
+    /// Checks that only the slots of the canary have the new version until the update is promoted.
     fn check_canary(&self, view: &View, slots: &BTreeMap<Slot, Vec<&Task>>) {
         let canary = view.services[&self.web].update.as_ref().and_then(|update| update.canary);
         let Some(Canary::Trying | Canary::Waiting) = canary else { return };
@@ -265,7 +265,7 @@ impl World {
         let new = |tasks: &&Vec<&Task>| tasks.iter().any(|task| program(task) == self.case.program);
         let (new, most) =
             (slots.values().filter(new).count(), share.of(self.case.replicas as usize));
-        assert!(new <= most.max(1), "{new} slots are new: {:#?}", self.case);
+        assert!(new <= most.max(1), "{new} slots have the new version: {:#?}", self.case);
     }
 
     fn end(&self) -> End {

@@ -36,7 +36,7 @@ fn db(replicas: u32) -> ServiceSpec {
 
 fn volume(cluster: &Cluster, name: &str) -> ObjectId {
     let name = name.parse().expect("valid");
-    cluster.view().object_named(Kind::Volume, &name).expect("is declared").id
+    cluster.view().object_named(Kind::Volume, &name).expect("the volume exists").id
 }
 
 fn only(tasks: Vec<&Task>) -> &Task {
@@ -73,7 +73,7 @@ fn slot_stays_on_the_node_with_its_data_through_updates_restarts_and_a_new_servi
     let said = explain(cluster.view(), first, cluster.now).expect("the service exists");
     assert!(said.bound[0].reason.starts_with("volume pgdata is on n"), "{said:?}");
 
-    cluster.apply(Op::RemoveService { id: first }).expect("is there");
+    cluster.apply(Op::RemoveService { id: first }).expect("the service exists");
     let second = cluster.create(db(2));
     cluster.settle();
     let nodes: Vec<_> = cluster.running(second).iter().map(|task| task.node).collect();
@@ -114,7 +114,7 @@ fn update_stops_a_task_that_writes_to_a_volume_before_the_next_one_starts() {
     for _ in 0..20 {
         cluster.round();
         let holding = cluster.view().tasks_of(db).filter(|task| task.holds_node()).count();
-        assert!(holding <= 1, "two programs have one directory");
+        assert!(holding <= 1, "two tasks write to the volume at the same time");
         cluster.agents();
     }
     assert_eq!(cluster.running(db).len(), 1);
@@ -173,7 +173,7 @@ fn new_task_waits_for_the_one_that_still_writes_to_its_volume() {
     let mut cluster = Cluster::new(1);
     let first = cluster.create(db(1));
     cluster.settle();
-    cluster.apply(Op::RemoveService { id: first }).expect("is there");
+    cluster.apply(Op::RemoveService { id: first }).expect("the service exists");
     cluster.round();
     let second = cluster.create(db(1));
     cluster.round();
@@ -215,16 +215,16 @@ fn data_is_lost_only_with_force_and_deleted_only_with_a_removed_volume() {
     assert_eq!(kept, Err(Rejection::LosesVolumes { node: home, volumes: lost }));
 
     cluster.reach(home, Reachability::Ready);
-    cluster.apply(Op::RemoveService { id: db }).expect("is there");
+    cluster.apply(Op::RemoveService { id: db }).expect("the service exists");
     let used = cluster.apply(remove.clone());
     assert!(matches!(&used, Err(Rejection::InUse { users, .. }) if users == &["task db.1"]));
     cluster.settle();
-    cluster.apply(remove).expect("is unused");
+    cluster.apply(remove).expect("the volume is unused");
     let data = &cluster.view().volume_data[&id];
     assert!(data.removed.is_some() && data.nodes.contains_key(&home));
     assert!(cluster.view().objects.is_empty(), "the volume's name is free again");
     let deleted = Op::ReportVolume { node: home, volume: id, has_data: false };
-    cluster.apply(deleted).expect("noted");
+    cluster.apply(deleted).expect("the report is accepted");
     assert!(cluster.view().volume_data.is_empty());
 }
 
@@ -234,7 +234,7 @@ fn removed_node_takes_its_data_and_the_slot_starts_empty() {
     let db = cluster.create(db(1));
     cluster.settle();
     let home = node_of(&cluster, db);
-    cluster.apply(Op::RemoveNode { id: home, force: true }).expect("is forced");
+    cluster.apply(Op::RemoveNode { id: home, force: true }).expect("the removal is forced");
     cluster.settle();
     assert_ne!(node_of(&cluster, db), home);
 }
@@ -248,8 +248,8 @@ fn imported_data_is_given_to_the_first_slot_without_data() {
     let volume_spec =
         swarm_model::volume::VolumeSpec { name, labels, driver: String::new(), options: [].into() };
     let id = ObjectId::from_raw(77);
-    cluster.apply(Op::create_object(id, volume_spec.into())).expect("is new");
-    cluster.apply(Op::ReportVolume { node, volume: id, has_data: true }).expect("noted");
+    cluster.apply(Op::create_object(id, volume_spec.into())).expect("the volume is new");
+    cluster.apply(Op::ReportVolume { node, volume: id, has_data: true }).expect("the report is accepted");
     let db = cluster.create(db(1));
     cluster.settle();
     assert_eq!((node_of(&cluster, db), volume(&cluster, "pgdata")), (node, id));

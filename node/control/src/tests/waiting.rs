@@ -29,7 +29,7 @@ fn reasons_of_many_waiting_tasks_are_rarely_written_and_the_first_one_is_current
         written += changes.iter().filter(|it| matches!(it, Change::Explain { .. })).count();
         cluster.agents();
     }
-    assert!(written <= 25 * seconds as usize, "{written} in {seconds} s");
+    assert!(written <= 25 * seconds as usize, "{written} reasons were written in {seconds} s");
     cluster.scale(busy, 9);
     cluster.settle_now();
     cluster.now = cluster.now.after(Duration::from_secs(5));

@@ -88,14 +88,14 @@ impl Images {
             let digest = self.blobs().put(bytes)?;
             Ok::<_, Error>(Descriptor::new(kind, digest, bytes.len() as u64))
         };
-        let config = serde_json::to_vec(&config).expect("texts are JSON");
+        let config = serde_json::to_vec(&config).expect("serializes to JSON");
         let manifest = Manifest {
             schema_version: 2,
             media_type: Some(OCI_MANIFEST.to_owned()),
             config: document(OCI_CONFIG, &config)?,
             layers: vec![Descriptor::new(&format!("{OCI_LAYER}{kind}"), layer, size)],
         };
-        let manifest = serde_json::to_vec(&manifest).expect("texts are JSON");
+        let manifest = serde_json::to_vec(&manifest).expect("serializes to JSON");
         let digest = document(OCI_MANIFEST, &manifest)?.digest;
         self.blobs().sync()?;
         self.names().add(&[(Some(name.clone()), digest)], Way::Loaded)?;
@@ -103,7 +103,8 @@ impl Images {
     }
 }
 
-/// The digest of an uncompressed archive; an error if `input` is not an archive.
+/// The digest of the archive in `input` after decompression; an error if `input` is not an archive or has no
+/// files.
 fn digest_of(input: impl Read + Send) -> io::Result<Digest> {
     let mut members = Members::new(Hashed { input: inflate(input)?, hasher: Hasher::new() });
     let mut count = 0;

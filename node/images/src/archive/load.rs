@@ -219,7 +219,7 @@ impl Images {
                 config: config.descriptor(OCI_CONFIG),
                 layers: image.layers.iter().map(layer).collect::<Result<_, Error>>()?,
             };
-            let bytes = serde_json::to_vec(&manifest).expect("texts are JSON");
+            let bytes = serde_json::to_vec(&manifest).expect("serializes to JSON");
             lease.add(Digest::of(&bytes));
             let digest = self.blobs().put(&bytes)?;
             let mut names = Vec::new();

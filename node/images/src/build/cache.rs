@@ -34,7 +34,7 @@ impl Images {
     }
 
     pub(super) fn cache_step(&self, key: Digest, made: &StepResult) -> io::Result<()> {
-        let text = serde_json::to_vec(made).expect("texts are JSON");
+        let text = serde_json::to_vec(made).expect("serializes to JSON");
         fs::create_dir_all(self.steps())?;
         fs::write(self.steps().join(key.hex()), swarm_file::with_checksum(&text))
     }

@@ -91,7 +91,7 @@ impl Draft {
             config,
             rootfs: RootFs { kind: "layers".to_owned(), diff_ids },
         };
-        let mut whole = serde_json::to_value(file).expect("texts are JSON");
+        let mut whole = serde_json::to_value(file).expect("serializes to JSON");
         whole["history"] = history.into();
         if let Some(author) = author {
             whole["author"] = author.into();

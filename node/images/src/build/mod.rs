@@ -106,7 +106,7 @@ impl Workspace {
     /// Stores the result of a step for later builds.
     pub fn remember(&self, key: Digest, made: &StepResult) {
         if let Err(error) = self.images.cache_step(key, made) {
-            tracing::warn!(%error, "a step of a build is not cached");
+            tracing::warn!(%error, "cannot cache a build step");
         }
     }
 
@@ -132,7 +132,7 @@ impl Workspace {
             config: document(OCI_CONFIG, &draft.write())?,
             layers: draft.layers.iter().map(|layer| layer.blob.clone()).collect(),
         };
-        let manifest = serde_json::to_vec(&manifest).expect("texts are JSON");
+        let manifest = serde_json::to_vec(&manifest).expect("serializes to JSON");
         let digest = document(OCI_MANIFEST, &manifest)?.digest;
         if let Some((what, digest)) = self.images.missing(digest) {
             return Err(Error::Incomplete { what, digest });

@@ -22,7 +22,7 @@ const SUM: &[u8] = b"trusted.overlay.swarm";
 /// checksum.
 pub(crate) fn set_sum(file: impl AsFd, sum: u32) {
     if let Err(error) = fsetxattr(file, SUM, &sum.to_le_bytes(), XattrFlags::empty()) {
-        tracing::trace!(%error, "no checksum for a file");
+        tracing::trace!(%error, "cannot store the checksum of a file");
     }
 }
 

@@ -54,7 +54,7 @@ impl Drop for Directory {
         let times = Timestamps { last_access: time, last_modification: time };
         // Some file systems do not support every timestamp.
         if let Err(error) = futimens(&self.dir, &times) {
-            tracing::debug!(path = %self.path.display(), %error, "time of a directory not set");
+            tracing::debug!(path = %self.path.display(), %error, "cannot set the time of a directory");
         }
     }
 }
@@ -104,7 +104,7 @@ impl Directories {
         self.depends
     }
 
-    /// The layer's own directory.
+    /// The root directory of the layer.
     pub(super) fn root(&self) -> &OwnedFd {
         &self.root
     }
@@ -191,7 +191,8 @@ impl Directories {
         Ok(real)
     }
 
-    /// Makes sure that the directory `path` exists. If `path` is a link, returns its target instead.
+    /// Resolves the last component of `path`. Returns its target if it is a link. Otherwise, with `make`, creates
+    /// the directory if it is missing.
     fn step(&mut self, path: &Path, make: bool) -> Result<Option<PathBuf>, Nowhere> {
         let here = Found::open(&self.root, path)?;
         let was_deleted = self.has_whiteouts && here.as_ref().is_some_and(Found::is_whiteout);

@@ -68,8 +68,8 @@ pub(crate) fn unpack(
                 Ok(())
             }
         };
-        let found = hasher.join().expect("a digest does not panic");
-        let read = reader.join().expect("reading does not panic");
+        let found = hasher.join().expect("the digest thread does not panic");
+        let read = reader.join().expect("the reader thread does not panic");
         (written, found, read.and(drained))
     });
     // A read error also truncates the last file, so report the read error rather than its consequence.
@@ -107,7 +107,7 @@ pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Res
     }
 }
 
-/// Reads `blob` and passes its content to the digest thread and the writer thread.
+/// Decompresses `blob` and passes its content to the digest thread and the writer thread.
 fn spread(
     blob: impl Read + Send,
     one: &SyncSender<Part>,

@@ -23,7 +23,7 @@ pub(crate) struct Member {
     pub(crate) path: Vec<u8>,
     /// The target of a link.
     pub(crate) link: Vec<u8>,
-    /// What it is.
+    /// Its type: file, directory, link and so on.
     pub(crate) kind: EntryType,
     /// Length of its content in the archive.
     pub(crate) size: u64,
@@ -33,7 +33,7 @@ pub(crate) struct Member {
     pub(crate) uid: u64,
     /// Group.
     pub(crate) gid: u64,
-    /// Seconds since 1970.
+    /// The modification time, in seconds since 1970.
     pub(crate) mtime: i64,
     /// Major and minor number of a device.
     pub(crate) device: (u32, u32),
@@ -257,14 +257,14 @@ impl Extensions {
     }
 }
 
-/// A number in a header that cannot be negative.
+/// Parses the header field `name`, which must not be negative.
 fn field(bytes: &[u8], name: &str) -> io::Result<u64> {
     let number = numeric(bytes).and_then(|number| u64::try_from(number).ok());
     number.ok_or_else(|| wrong(&format!("the {name} of a file in it is not a number")))
 }
 
-/// Parses a numeric field: octal digits, or a binary number if the first byte is not a digit. An empty field is 0,
-/// as in Docker.
+/// Parses a numeric field: octal digits, or a binary number if the highest bit of the first byte is set. An empty
+/// field is 0, as in Docker.
 fn numeric(bytes: &[u8]) -> Option<i64> {
     let (first, rest) = bytes.split_first()?;
     if first & 0x80 != 0 {

@@ -260,7 +260,7 @@ fn a_sparse_file_in_the_old_form_of_gnu_tar_keeps_its_holes() {
         for dir in [unpacked(&archive, &[]).unwrap().0, plain(&archive).unwrap()] {
             let path = dir.path().join("holes");
             let is_same = fs::read(&path).unwrap() == file;
-            assert!(is_same, "the file of {count} parts has another content");
+            assert!(is_same, "the file of {count} parts has the wrong content");
             let stored = fs::metadata(&path).unwrap().blocks() * 512;
             assert!(stored < 3 << 20, "{count} parts take {stored} bytes");
             assert_eq!(fs::read_to_string(dir.path().join("next")).unwrap(), "x");
@@ -381,7 +381,7 @@ fn a_checksum_at_the_end_is_compared() {
     let zstd = ruzstd::encoding::compress_to_vec(archive.as_slice(), level);
     for packed in [gzip(&archive), zstd] {
         plain(&packed).unwrap();
-        // In gzip, the length follows the checksum.
+        // The last four bytes are the checksum in zstd, and the uncompressed length in gzip.
         for (at, bit) in [(1, 1), (4, 0x80)] {
             let mut flipped = packed.clone();
             let length = flipped.len();

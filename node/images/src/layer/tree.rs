@@ -106,7 +106,7 @@ impl Tree {
             self.contents.members += 1;
             if self.contents.members > MEMBERS_MAX && form != Form::Files {
                 let why = format!("the layer has more than {MEMBERS_MAX} files");
-                return Err(self.refused(Path::new("all after it"), why));
+                return Err(self.refused(Path::new("further entries"), why));
             }
             self.member(member, members)?;
             let room = self.room.take_file(self.places.root());
@@ -200,7 +200,8 @@ impl Tree {
         }
     }
 
-    /// The parts of a path relative to the layer; a leading slash is ignored.
+    /// Converts a path from the archive to a path relative to the layer. A leading slash is ignored. Refuses `..`,
+    /// zero bytes and too deep nesting.
     fn inside(&self, shown: &Path) -> Result<PathBuf, Error> {
         let mut path = PathBuf::new();
         for part in shown.components() {
@@ -304,8 +305,8 @@ impl Tree {
             .map_err(|error| self.failed(spot.shown, error))
     }
 
-    /// Creates a file of `size` bytes. `content` has only some `parts` of the file, each given by its offset and
-    /// length. Returns the CRC-32C of the parts.
+    /// Creates a file of `size` bytes. `content` has the `parts` of the file, each given by its offset and length;
+    /// the rest of the file is holes. Returns the CRC-32C of the parts.
     fn file<R: Read>(
         &mut self,
         spot: &Spot<'_>,
@@ -321,7 +322,7 @@ impl Tree {
             made = Some(openat(&spot.place.dir, spot.name, flags, mode)?);
             Ok(())
         })?;
-        let mut file = File::from(made.expect("made, or an error was returned"));
+        let mut file = File::from(made.expect("`make` has created the file"));
         let mut sum = 0;
         for part in parts {
             sum = self.part(&mut file, *part, content, spot.shown, sum)?;

@@ -111,7 +111,7 @@ impl Job<'_> {
                 let mut at = At { digest, size, done, parts: &parts };
                 self.fetch(&mut at, may_ask_others).await
             }
-            // The file could not be opened.
+            // The writer could not open the file. Its error is returned below.
             Err(_writer_ended) => Ok(()),
         };
         drop(parts);
@@ -120,7 +120,7 @@ impl Job<'_> {
             End::Other(found) => Ok(Some(found)),
             End::Partial(done) => {
                 let registry = self.name.registry().to_owned();
-                let why = "it ended".to_owned();
+                let why = "the download ended early".to_owned();
                 fetched.and(Err(Error::Cut { registry, digest, done, size, why }))
             }
         }

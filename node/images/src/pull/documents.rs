@@ -17,7 +17,8 @@ pub(super) enum Kind {
 }
 
 impl Job<'_> {
-    /// Asks all sources for a manifest. If every source refuses, the registry's response is returned.
+    /// Asks the mirrors and then the registry for a manifest. If all of them fail, the registry's error is
+    /// returned.
     pub(super) async fn ask_for_manifest(
         &self,
         reference: &str,
@@ -26,7 +27,7 @@ impl Job<'_> {
         for place in &self.places {
             match place.manifest(reference).await {
                 Err(error) => {
-                    tracing::debug!(%error, "manifest not found");
+                    tracing::debug!(%error, "cannot get a manifest");
                     last = Some(error);
                 }
                 Ok((digest, bytes)) => {
@@ -151,7 +152,7 @@ impl Job<'_> {
         for source in self.others(digest).await {
             match self.ask_source(source.as_ref(), digest).await {
                 Some(bytes) => return Ok(bytes),
-                None => tracing::debug!(?kind, %digest, source = source.name(), "not given"),
+                None => tracing::debug!(?kind, %digest, source = source.name(), "no valid document received"),
             }
         }
         if kind == Kind::Manifest {

@@ -44,7 +44,7 @@ impl Follow {
         }
     }
 
-    /// Opens the file with the blob, complete or partial.
+    /// Opens the file with the blob, complete or partial. Returns `false` if the partial file is gone.
     fn open(&mut self, step: Step) -> io::Result<bool> {
         if self.file.is_some() {
             return Ok(true);

@@ -20,7 +20,7 @@ pub(crate) enum Step {
     Broken,
 }
 
-/// One blob.
+/// The download of one blob.
 #[derive(Debug)]
 pub(crate) struct Arrival {
     /// Locked by the pull that downloads the blob.

@@ -216,7 +216,7 @@ fn read(digest: Digest, bytes: &[u8]) -> Result<Document, Error> {
 }
 
 impl Job<'_> {
-    /// The tag or digest.
+    /// The reference to request from the registry: the name's digest, or its tag if it has no digest.
     fn wanted(&self) -> String {
         let tag = || self.name.tag().unwrap_or_default().to_owned();
         self.name.digest().map_or_else(tag, |digest| digest.to_string())

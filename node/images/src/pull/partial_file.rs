@@ -19,7 +19,7 @@ use crate::{Digest, Error};
 pub(super) enum End {
     /// The blob is complete and has its final name.
     Whole,
-    /// The blob is incomplete; the number of bytes so far.
+    /// The blob is incomplete. Contains the number of bytes stored so far.
     Partial(u64),
     /// The content did not match the expected digest, and was removed. Contains the actual digest.
     Other(Digest),
@@ -65,7 +65,8 @@ pub(super) fn write(
     Ok(End::Whole)
 }
 
-/// Reads the existing part. Data beyond the blob's size is ignored.
+/// Hashes the content of the partial file, and returns the hasher and the number of bytes. A file that is longer
+/// than the blob is emptied first.
 fn digest_of(file: &mut File, size: u64) -> io::Result<(Hasher, u64)> {
     let mut hasher = Hasher::new();
     if file.metadata()?.len() > size {

@@ -31,7 +31,7 @@ impl Images {
                 job.blob("layer", blob).await?;
             }
             let (images, old) = (self.clone(), layer.clone());
-            let digest = name.digest().expect("the name of an image with its digest");
+            let digest = name.digest().expect("`Damage::image` has a digest");
             let unpacked = blocking(move || {
                 images.layers().retire(&old)?;
                 let unpacked = images.image(digest);

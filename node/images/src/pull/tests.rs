@@ -13,8 +13,8 @@ use crate::testing::registry::{Registry, Reply, Request};
 use crate::testing::{Layout, Tar, is_root, settings};
 use crate::{Credentials, Mirrors, Proxies};
 
-/// An image with a large and a small layer, both incompressible. Also returns the digest of the large layer's
-/// blob.
+/// An image with a small layer, and a large one that compresses poorly. Also returns the image's digest, and the
+/// digest of the large layer's blob.
 fn layout() -> (Layout, Digest, Digest) {
     let mut layout = Layout::default();
     let mut noise = Digest::of(b"seed");
@@ -81,7 +81,7 @@ async fn concurrent_pulls_download_an_image_once() {
     assert!(is_whole(&images, digest));
     assert_eq!(images.find(&name).unwrap(), digest);
     assert_eq!(registry.seen(&blob.to_string()).len(), 1);
-    assert!(told.load(Ordering::Relaxed) >= 5, "each of them saw how far it was");
+    assert!(told.load(Ordering::Relaxed) >= 5, "each pull reports progress");
     let pinned = name.pinned(digest);
     images.pull(&pinned, &Pull::default()).await.unwrap();
     assert_eq!(registry.seen("/blobs/").len(), 3, "two layers and the configuration");
@@ -381,10 +381,10 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
     other.pull(&pinned, &how).await.unwrap();
     assert!(is_whole(&other, digest));
     assert_eq!(other.list()[0].source, Some(pinned));
-    assert!(matches!(other.find(&name), Err(Error::Unknown { .. })), "a pin is no tag");
+    assert!(matches!(other.find(&name), Err(Error::Unknown { .. })), "a pull by digest sets no tag");
     other.pin(&BTreeSet::from([digest])).unwrap();
     other.make_room(u64::MAX).unwrap();
-    assert_eq!(other.missing(digest), None, "no registry has its layers");
+    assert_eq!(other.missing(digest), None, "blobs that no registry is known to have are kept");
     assert!(other.is_pulled(digest));
     other.load(archive.as_slice()).unwrap();
     assert!(!other.is_pulled(digest), "a copy that is loaded counts as loaded");

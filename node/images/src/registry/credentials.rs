@@ -135,7 +135,7 @@ impl LoginLocation {
         if name.is_empty()
             || name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c))
         {
-            return Err("the credential helper (credsStore, credHelpers) has no name".to_owned());
+            return Err("the credential helper (credsStore, credHelpers) has an invalid name".to_owned());
         }
         let server = match login {
             Some((entry, _login)) => entry,

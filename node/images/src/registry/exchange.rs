@@ -98,7 +98,7 @@ impl Body {
                 None => return Ok(None),
                 Some(Err(error)) => return Err(io::Error::other(innermost(&error))),
                 Some(Ok(frame)) => {
-                    // A frame without data comes last and has no meaning here.
+                    // A frame without data holds the trailers, which are ignored.
                     if let Ok(data) = frame.into_data() {
                         return Ok(Some(data));
                     }
@@ -114,7 +114,7 @@ impl Body {
         stream::unfold(self, next).boxed()
     }
 
-    /// The whole body, up to `most` bytes.
+    /// The whole body. Fails if the body is longer than `most` bytes.
     pub(super) async fn whole(&mut self, most: u64) -> io::Result<Vec<u8>> {
         let mut whole = Vec::new();
         while let Some(part) = self.next().await? {

@@ -48,7 +48,7 @@ impl Session {
         let url = self.follow(&self.place, &format!("{location}{separator}{digest}"))?;
         // Log only the server, because the rest of the URL may contain a secret.
         if let Some(server) = Address::of(&url).filter(|server| *server != self.place) {
-            tracing::debug!(%server, "layer goes to another server");
+            tracing::debug!(%server, "uploading a layer to another server");
         }
         let body = || StreamBody::new(read().map_ok(Frame::data)).boxed_unsync();
         let kind = "application/octet-stream".to_owned();

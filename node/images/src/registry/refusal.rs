@@ -8,7 +8,7 @@ use super::session::Session;
 use crate::Error;
 use crate::error::plain;
 
-/// Maximum size of the explanation.
+/// Maximum size of the body of an error response. A longer body is ignored.
 const SAID_MAX: u64 = 64 << 10;
 
 /// The body of an error response in the registry protocol.

@@ -27,7 +27,7 @@ const REDIRECTS_MAX: u32 = 5;
 /// Maximum number of retries if a server is overloaded, and the maximum delay before each retry.
 const WAITS_MAX: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// Size limit of a response that is not a layer.
+/// Size limit of a token server's response.
 pub(super) const ANSWER_MAX: u64 = 4 << 20;
 
 /// A request. The body is created again for each attempt.
@@ -137,7 +137,8 @@ impl Session {
         }
     }
 
-    /// The target of a redirect.
+    /// Resolves the address `next` that the server `from` has named: a redirect, an upload address or a token
+    /// server. Fails if the client is not allowed to go there.
     pub(super) fn follow(&self, from: &Address, next: &str) -> Result<Uri, Error> {
         let url = if next.starts_with('/') { from.url(next) } else { next.parse().ok() };
         let found = url.and_then(|url| Address::of(&url).map(|address| (url, address)));
@@ -281,7 +282,8 @@ impl Session {
     }
 }
 
-/// How long an overloaded server wants the client to wait.
+/// The delay before retrying a request to an overloaded server: the server's `Retry-After`, or else a delay that
+/// doubles with each of the earlier `waits`.
 fn wait(headers: &HeaderMap, waits: u32) -> Duration {
     let told = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
     told.map_or(Duration::from_millis(500) * 2u32.pow(waits), Duration::from_secs)

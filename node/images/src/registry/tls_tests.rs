@@ -36,7 +36,7 @@ fn certified(name: &str, is_authority: bool) -> (Arc<ServerConfig>, String) {
 }
 
 /// Sends two requests to a registry whose certificate is for `name`. Only the second request trusts the
-/// certificate. Returns whether the registry answered.
+/// certificate. Returns the results of both requests.
 async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
     let (config, pem) = certified(name, is_authority);
     let mut layout = Layout::default();

@@ -75,7 +75,7 @@ impl Blobs {
         self.partial.join(digest.hex())
     }
 
-    /// Number of bytes on the disk that stay free.
+    /// Number of bytes that must stay free on the disk.
     pub(crate) fn reserve(&self) -> u64 {
         self.reserve
     }
@@ -265,7 +265,7 @@ impl BlobWriter<'_> {
 
 impl Drop for BlobWriter<'_> {
     fn drop(&mut self) {
-        // A finished file has already been renamed, so this call removes only unfinished files.
+        // The temporary file still exists if the blob was not finished, or was already stored.
         drop(fs::remove_file(&self.path));
     }
 }

@@ -35,7 +35,7 @@ impl Index {
         if let Ok(Ok(db)) = catch_unwind(open) {
             return Ok(Self(Some(db)));
         }
-        tracing::warn!(path = %dir.display(), "the index of layers is damaged, and replaced by a new one");
+        tracing::warn!(path = %dir.display(), "the index of layers is damaged: creating a new one");
         match fs::remove_dir_all(dir) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(Error::io("remove", dir)(error));

@@ -71,8 +71,8 @@ impl Layer {
         self.record.diff_id == self.when_retired()
     }
 
-    /// The digest that the layer gets if it is damaged and replaced. A lease on this digest protects the layer
-    /// both before and after such a replacement.
+    /// The digest that the layer gets if it is damaged and replaced. A lease on this digest can be taken in
+    /// advance, and protects the layer after such a replacement.
     pub(crate) fn when_retired(&self) -> Digest {
         retired(self.number)
     }
@@ -281,7 +281,7 @@ impl Layers {
         let on = depends.then_some(on);
         let record = Record { diff_id, on, bytes, root, is_opaque, boot: self.boot.clone() };
         let id = made.join("id");
-        let text = serde_json::to_vec(&record).expect("a record has no maps");
+        let text = serde_json::to_vec(&record).expect("serializes to JSON");
         match &self.boot {
             Some(_boot) => {
                 fs::write(&id, swarm_file::with_checksum(&text))
@@ -297,7 +297,7 @@ impl Layers {
         self.is_unsettled.store(true, Ordering::Release);
         let noted = self.with_index(|index| index.put(&key(diff_id, on), &number.to_le_bytes()));
         if noted.is_err() {
-            tracing::warn!(layer = %diff_id, "layer not noted in the index");
+            tracing::warn!(layer = %diff_id, "cannot add a layer to the index");
         }
         Ok(Layer { number, path: dir.join("fs"), record })
     }
@@ -328,7 +328,7 @@ impl Layers {
         for layer in fresh.iter().filter_map(|layer| self.read(layer.number)) {
             let record = Record { boot: None, ..layer.record };
             let id = self.record(layer.number);
-            let text = serde_json::to_vec(&record).expect("a record has no maps");
+            let text = serde_json::to_vec(&record).expect("serializes to JSON");
             swarm_file::write(&id, &text).map_err(Error::io("write", &id))?;
         }
         Ok(())
@@ -348,7 +348,7 @@ impl Layers {
     fn describe(&self, number: u64, record: Record) -> Result<(), Error> {
         let _one_at_a_time = self.records.lock().unwrap_or_else(PoisonError::into_inner);
         let id = self.record(number);
-        let text = serde_json::to_vec(&record).expect("a record has no maps");
+        let text = serde_json::to_vec(&record).expect("serializes to JSON");
         swarm_file::write(&id, &text).map_err(Error::io("write", &id))?;
         // An outdated index entry does no harm, because a lookup detects that the entry is outdated.
         let key = key(record.diff_id, record.on);
@@ -376,7 +376,7 @@ impl Layers {
         let Some(Layer { record, .. }) = layer else { return Ok((gone, 0)) };
         let forgotten = self.with_index(|index| index.remove(&key(record.diff_id, record.on)));
         if forgotten.is_err() {
-            tracing::warn!(layer = %record.diff_id, "removed layer still in the index");
+            tracing::warn!(layer = %record.diff_id, "cannot remove a layer from the index");
         }
         Ok((gone, record.bytes))
     }
@@ -394,9 +394,9 @@ impl Layers {
     }
 }
 
-/// Deletes a renamed layer. Remaining files are deleted later.
+/// Deletes the folder of a discarded or unfinished layer. Files that remain are deleted after the next restart.
 fn remove_tree(path: &Path) {
     if let Err(error) = fs::remove_dir_all(path) {
-        tracing::warn!(path = %path.display(), %error, "files of a layer not removed yet");
+        tracing::warn!(path = %path.display(), %error, "cannot remove the files of a layer");
     }
 }

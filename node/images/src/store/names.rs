@@ -28,7 +28,7 @@ pub(crate) enum Way {
     Pulled,
     /// Fetched by digest from any source. An image that was loaded here earlier still counts as loaded.
     Copied,
-    /// Loaded from a file.
+    /// Loaded or imported from a file, built here, or received part by part.
     Loaded,
 }
 
@@ -63,7 +63,7 @@ fn image_key(digest: Digest) -> Vec<u8> {
 }
 
 fn put<T: Serialize>(key: Vec<u8>, value: &T) -> Write {
-    Write::Put(key, serde_json::to_vec(value).expect("texts are JSON"))
+    Write::Put(key, serde_json::to_vec(value).expect("serializes to JSON"))
 }
 
 impl Names {
