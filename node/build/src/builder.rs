@@ -26,7 +26,7 @@ use crate::options::Options;
 const OPTIONS_MAX: u64 = 16 << 20;
 /// Docker's clients give a random name with this prefix to a Dockerfile from outside the context.
 const ADDED_DOCKERFILE: &str = ".dockerfile.";
-/// The longest padding of a file in a tar archive, and the two closing blocks.
+/// Enough zeros for the longest padding of a file in a tar archive, plus the two closing blocks.
 static ARCHIVE_END: [u8; 3 * 512] = [0; 3 * 512];
 /// The directories for running builds and for the output of builds.
 const WORK: &str = "work";
@@ -127,7 +127,7 @@ impl Builder {
     /// Builds the image, and returns its digest. Blocks, so it must not run on a thread for asynchronous tasks.
     ///
     /// # Errors
-    /// The first step that fails, with its line. No container and no temporary file is left.
+    /// The error of the first step that fails, with its line. No container or temporary file is left behind.
     pub fn build(&self, received: Received, caller: &Caller) -> Result<Digest, Error> {
         let Received { options, file, tags, scratch } = &received;
         execute::build(&self.shared, caller, (file, options, tags), scratch)

@@ -28,24 +28,24 @@ const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.co
 /// The files of a container, without the files in the container's mounts. All functions block on disk I/O.
 #[derive(Debug)]
 pub struct ContainerFiles {
-    /// Its image.
+    /// The container's image.
     pub image: Unpacked,
     /// The directory of the container's writable layer; `None` if the container has never started.
     pub layer: Option<PathBuf>,
-    /// The targets of its mounts.
+    /// The targets of the container's mounts.
     pub mounts: Vec<String>,
 }
 
 /// The settings of an image that is created from a container.
 #[derive(Debug)]
 pub struct Commit {
-    /// Its name.
+    /// The name of the new image.
     pub name: Option<Reference>,
     /// The image's default settings. If `None`, the settings of the container's image are used.
     pub config: Option<ImageConfig>,
     /// Instructions of a Dockerfile that change these defaults, like `ENV A=1`.
     pub changes: Vec<String>,
-    /// Its author.
+    /// The author of the new image.
     pub author: Option<String>,
     /// The comment for the new entry in the image's history.
     pub comment: String,
@@ -141,7 +141,7 @@ impl ContainerFiles {
     }
 }
 
-/// The only base image of a plan.
+/// Supplies the same image configuration for every base image that a plan asks for.
 struct Base(ImageConfig);
 
 impl Bases for Base {

@@ -34,7 +34,7 @@ impl Error {
         Self::Failed(why.to_owned())
     }
 
-    /// A failed operation on a file.
+    /// The error for a failed file operation. `what` is a verb, like `read`.
     pub(crate) fn file(what: &str, path: &Path, why: impl Into<io::Error>) -> Self {
         let why = why.into();
         match why.kind() {

@@ -28,7 +28,7 @@ impl Ignore {
             let exception = pattern.strip_prefix('!');
             let mut parts = Vec::new();
             for name in names(exception.unwrap_or(pattern).trim()) {
-                // `**.log` also matches in all directories.
+                // `**.log` is treated as `**/*.log`, so it matches in all directories.
                 match name.strip_prefix("**").filter(|rest| !rest.is_empty()) {
                     Some(rest) => parts.extend(["**".to_owned(), format!("*{rest}")]),
                     None => parts.push(name.to_owned()),

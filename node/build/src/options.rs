@@ -62,7 +62,7 @@ impl Options {
 
     /// The start of a request's body. The archive of the context follows this line.
     pub fn to_line(&self) -> Vec<u8> {
-        let mut line = serde_json::to_vec(self).expect("texts are JSON");
+        let mut line = serde_json::to_vec(self).expect("the options serialize to JSON");
         line.push(b'\n');
         line
     }

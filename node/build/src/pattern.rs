@@ -138,7 +138,7 @@ mod tests {
         ] {
             assert_eq!(matches(pattern, text), expected, "{pattern} {text}");
         }
-        assert!(!matches(&"a*".repeat(200), &"a".repeat(199)), "and it ends at once");
+        assert!(!matches(&"a*".repeat(200), &"a".repeat(199)), "the text is one `a` too short");
     }
 
     #[test]

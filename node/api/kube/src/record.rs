@@ -40,8 +40,8 @@ impl Recorded {
     }
 }
 
-/// Converts an object to JSON, with the field types that Kubernetes defines. A Secret keeps its values, but
-/// annotations that hold copies of the values are removed.
+/// Converts an object to JSON, with the field types that Kubernetes defines. A Secret keeps its values, but copies
+/// of the values in its annotations are removed.
 pub fn typed(object: &Object) -> Json {
     let findings = Default::default();
     let root = Cursor::root(object, &findings);

@@ -75,7 +75,7 @@ fn target(spec: &Cursor<'_>) -> u32 {
 /// Adds the autoscaler of a workload to its service.
 pub(crate) fn autoscale(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
     let Some(spec) = only(world, AUTOSCALER, root) else { return };
-    // As in Kubernetes, a workload without replicas is not scaled.
+    // As in Kubernetes, a workload with zero replicas is not scaled.
     let ServiceMode::Replicated { replicas: replicas @ 1.. } = &mut service.mode else { return };
     let window = spec.get("behavior.scaleDown.stabilizationWindowSeconds").millis();
     let autoscale = Autoscale {
@@ -110,7 +110,7 @@ pub(crate) fn budget(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut S
     if stops_first && least.of(replicas as usize) >= replicas as usize {
         least = Share::Count(replicas.saturating_sub(1));
         spec.warn(format!(
-            "only keeps {least} pods of {} during updates, which stop a pod first",
+            "keeps only {least} pods of {} available, because an update stops the old pod first",
             root.key().title()
         ));
     }

@@ -54,7 +54,7 @@ pub(crate) fn balancer(
         if let Some(given) =
             given.as_ref().filter(|it| it.port().is_some_and(|it| !NODE_PORTS.contains(&it)))
         {
-            given.warn("is outside 30000-32767: a program of the nodes may need this port");
+            given.warn("is outside 30000-32767: another program on the nodes may need this port");
         }
         let published = match (spec.get("type").str(), given) {
             ("NodePort", None) => vec![node_port(world, root, (protocol, number), chosen)],
@@ -174,12 +174,12 @@ fn is_headless(spec: &Cursor<'_>) -> bool {
     address.str() == "None"
 }
 
-/// The port on which the pods listen; `None` for a name that no pod has yet.
+/// The port on which the pods listen; `None` if `target` is a port name that no pod has yet.
 fn target(target: &Cursor<'_>, port: u16, pods: &[Cursor<'_>]) -> Option<u16> {
     let Some(name) = port_name(target) else { return target.port().or(Some(port)) };
     let numbers: BTreeSet<Option<u16>> = pods.iter().map(|it| number(it, name)).collect();
     if numbers.len() > 1 {
-        target.refuse(format!("not supported: the selected pods differ in their port {name}"));
+        target.refuse(format!("not supported: the selected pods disagree on the port {name}"));
     } else if numbers.contains(&None) {
         target.warn(format!("has no effect: the selected pods have no port called {name}"));
     }

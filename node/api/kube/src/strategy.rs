@@ -9,7 +9,7 @@ use crate::cursor::Cursor;
 /// A pod that exits within this time has failed, even without `minReadySeconds`.
 const MONITOR_MIN_MS: u64 = 1000;
 
-/// The rules for updates. As in Kubernetes, a failed update stops and is not rolled back.
+/// The rules for updates. As in Kubernetes, a failed update pauses and is not rolled back.
 pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     let (spec, kind) = (root.get("spec"), root.key().kind.as_str());
     let replicas = match mode {

@@ -15,7 +15,7 @@ mod history;
 mod mistakes;
 mod pods;
 
-/// A Deployment whose container and pod have these further fields.
+/// A Deployment with two replicas. `container` and `pod` are additional fields of its container and pod spec.
 fn web(container: &str, pod: &str) -> String {
     format!(
         "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: web}}\nspec:\n  replicas: 2\n  \
@@ -34,7 +34,7 @@ fn request(text: &str) -> Result<Request, String> {
     Ok(Request { objects, ..Request::default() })
 }
 
-/// Applies the changes to `state`. The error has a line for each refusal.
+/// Translates `request` and applies the changes to `state`. The error has a line for each refusal.
 fn change(state: &mut State, request: &Request) -> Result<Changes, String> {
     let lines =
         |all: Vec<_>| all.iter().map(ToString::to_string).collect::<Vec<String>>().join("\n");
@@ -164,7 +164,7 @@ fn values_of_secrets_are_only_in_secrets() {
     );
     assert_eq!(program.env["URL"], "db://$(P)@db");
     let again = apply(&mut state, &object("Secret", "db", "stringData: {pass: goldfish, key: k}"));
-    assert_eq!(again.services.len(), 1, "its user gets the new version");
+    assert_eq!(again.services.len(), 1, "the service that uses the Secret is updated");
     assert_eq!(again.removed, [(Kind::Secret, "db.old".parse().expect("is a name"))]);
 }
 
@@ -237,17 +237,17 @@ fn each_form_in_the_table_is_known() {
     }
 }
 
-/// `SWARM_WRITE_DOCS=1` writes the tables.
+/// With `SWARM_WRITE_DOCS=1`, this test rewrites the tables instead of checking them.
 #[test]
 fn the_manual_has_the_support_matrix() {
     const START: &str = "<!-- The rest is made from the table of fields. -->\n";
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/kubernetes.md");
     let page = std::fs::read_to_string(path).expect("exists");
-    let (text, tables) = page.split_once(START).expect("has the mark");
+    let (text, tables) = page.split_once(START).expect("the page has the start marker");
     if std::env::var_os("SWARM_WRITE_DOCS").is_some() {
         return std::fs::write(path, [text, START, &matrix()].concat()).expect("is written");
     }
-    assert!(tables == matrix(), "run this test with SWARM_WRITE_DOCS=1");
+    assert!(tables == matrix(), "the tables are stale: run this test with SWARM_WRITE_DOCS=1");
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     if let Some(first) = request.objects.get(OBJECTS_MAX) {
         let count = request.objects.len();
         let reason = format!(
-            "{count} objects are more than the {OBJECTS_MAX} of one change: apply them in parts"
+            "{count} objects are more than the {OBJECTS_MAX} allowed in one change: apply them in parts"
         );
         return Err(vec![Finding::in_file(&first.file, first.tree.line, reason)]);
     }
@@ -145,7 +145,8 @@ fn is_created_paused(root: &Cursor<'_>, live: Option<&ServiceSpec>) -> bool {
     waits
 }
 
-/// The objects to apply, without the objects of unsupported kinds. Reports the errors of all objects to `world`.
+/// The objects to apply, without the objects of unsupported kinds; empty for a deletion. Reports the errors of all
+/// objects to `world`.
 fn checked<'a>(request: &'a Request, world: &ObjectIndex<'_>) -> BTreeMap<&'a Key, &'a Object> {
     let mut given: BTreeMap<&Key, &Object> = BTreeMap::new();
     for object in &request.objects {

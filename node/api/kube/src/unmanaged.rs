@@ -1,5 +1,4 @@
-//! Presents native services as Deployments, DaemonSets, Jobs and CronJobs, if the services were not created from
-//! manifests.
+//! Presents native services that were not created from manifests as Deployments, DaemonSets, Jobs and CronJobs.
 //!
 //! The objects only describe the services. They lack mounts, probes and placement, so they cannot be applied.
 
@@ -67,7 +66,7 @@ fn strategy(policy: &UpdatePolicy) -> Json {
     json!({"type": "RollingUpdate", "rollingUpdate": limits})
 }
 
-/// The pod template that describes `task`, which is a present or an earlier template of the service.
+/// The pod template that describes `task`, which is the current or an earlier template of the service.
 pub fn template_of(service: &ServiceSpec, task: &TaskTemplate) -> Json {
     let container = |name: &Name, image: &str| json!({"name": name, "image": image});
     let companions = |runs_first| {

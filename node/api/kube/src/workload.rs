@@ -95,7 +95,7 @@ fn priority(class: &Cursor<'_>) -> Priority {
         "system-node-critical" => return Priority(100),
         "system-cluster-critical" => return Priority(90),
         "" => {}
-        _ => class.warn("has no effect: only the two system classes count"),
+        _ => class.warn("has no effect: only the two system priority classes are supported"),
     }
     Priority::default()
 }

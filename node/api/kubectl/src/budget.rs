@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets as they are declared. Pure.
+//! Counts pods against PodDisruptionBudgets as the user declared them. Uses no I/O.
 //!
 //! The `MinAvailable` of a service can be lower than its budget, because an update must be able to stop a pod.
 //! Evictions need no such exception, so they are checked against the declared budget.

@@ -12,7 +12,7 @@ use crate::node::Node;
 /// between a client's list request and its watch request.
 const LINGER: Duration = Duration::from_secs(30);
 
-/// One value.
+/// A cached value.
 #[derive(Debug, Default)]
 pub(crate) struct Shared<T> {
     value: Mutex<T>,

@@ -19,7 +19,7 @@ const BODY_MAX: usize = 3 << 20;
 pub(crate) struct Call {
     pub(crate) node: Node,
     pub(crate) method: Method,
-    /// The parts of the path.
+    /// The segments of the path, percent-decoded.
     pub(crate) path: Vec<String>,
     query: BTreeMap<String, String>,
     /// The media type of the body.
@@ -37,7 +37,7 @@ impl Call {
     /// Reads a request.
     ///
     /// # Errors
-    /// When the body is too large, or the client impersonates another user.
+    /// When the body is too large or cannot be read, or the client impersonates another user.
     pub(crate) async fn read(node: Node, request: Request<Incoming>) -> Result<Self, Error> {
         let (head, body) = request.into_parts();
         if head.headers.contains_key("impersonate-user") {

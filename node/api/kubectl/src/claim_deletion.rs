@@ -138,7 +138,7 @@ fn is_of_set(volume: &Object) -> bool {
     claims::owner(volume.spec.labels()).is_some_and(|[kind, ..]| kind == "StatefulSet")
 }
 
-/// `node` is `None` in a dry run.
+/// Frees the data of a declared claim. `node` is `None` in a dry run.
 async fn of_claim(
     node: Option<&Node>,
     target: &Target,
@@ -179,7 +179,8 @@ async fn of_claim(
     })
 }
 
-/// Deletes the directory of one pod, and then the volume if it is now empty and unused. Returns the warnings.
+/// Deletes the directory of one StatefulSet pod, and then the volume if it is now empty and unused. Returns the
+/// warnings.
 async fn of_member(
     node: Option<&Node>,
     target: &Target,

@@ -48,7 +48,7 @@ pub(crate) fn volume_of<'a>(snapshot: &'a Snapshot, claim: &Record) -> Option<&'
     (owner(volume.spec.labels())? == [CLAIM, claim.namespace(), claim.name()]).then_some(&**volume)
 }
 
-/// The time at which a volume's claim was deleted. `None` unless the volume is released and waits to be removed.
+/// The time at which a volume's claim was deleted. `None` unless the volume is released and awaits removal.
 pub(crate) fn released_at(volume: &Object) -> Option<&str> {
     volume.spec.labels().get(RELEASED_LABEL).map(String::as_str)
 }

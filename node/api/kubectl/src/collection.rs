@@ -1,4 +1,4 @@
-//! Deletes the objects of a collection that match the selectors of a request. It is not atomic.
+//! Deletes the objects of a collection that match the selectors of a request. The deletion is not atomic.
 
 use futures::FutureExt as _;
 use http::{HeaderValue, StatusCode, header};

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 
 use tokio::sync::mpsc;
 
-/// An HTTP extension that is attached to each request on the TCP port. The connection counts as open while a clone
-/// of the lease exists.
+/// A request extension that is attached to each request on the TCP port. The connection counts as open while a
+/// clone of the lease exists.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease(mpsc::Sender<Infallible>);
 

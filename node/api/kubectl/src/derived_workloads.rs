@@ -1,4 +1,4 @@
-//! Changes of workloads that have no record: native services, the ReplicaSets of Deployments, the Jobs of
+//! Changes to objects that have no stored record: native services, the ReplicaSets of Deployments, the Jobs of
 //! CronJobs, and the claims of StatefulSets. Native services can be scaled, and claims can be deleted. All other
 //! changes are refused.
 
@@ -45,10 +45,10 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
              `swarm service rollback {name}`"
         ),
         None if kind == "Job" && object["status"]["conditions"][0].is_object() => format!(
-            "is an ended run of the CronJob {owner}: it stays until the history limits of the CronJob remove it"
+            "is a finished run of the CronJob {owner}: it stays until the CronJob's history limits remove it"
         ),
         None if kind == "Job" => {
-            format!("is a run of the CronJob {owner}: change that, or use `swarm service stop-run`")
+            format!("is a run of the CronJob {owner}: change the CronJob, or use `swarm service stop-run`")
         }
         None if kind == "PersistentVolumeClaim" && call.method == Method::DELETE => {
             return Ok(None);
@@ -56,7 +56,7 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
         None if kind == "PersistentVolumeClaim" => {
             "comes from a claim template of a StatefulSet: it can only be deleted".to_owned()
         }
-        None => format!("is a revision of the Deployment {owner}: change that"),
+        None => format!("is a revision of the Deployment {owner}: change the Deployment"),
     };
     Err(target.error(StatusCode::FORBIDDEN, &advice))
 }

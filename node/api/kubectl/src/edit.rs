@@ -26,7 +26,7 @@ impl Verb {
     /// The verb for an HTTP method and the media type of the request body.
     ///
     /// # Errors
-    /// For other methods, unknown kinds of patches, and `force` without server-side apply.
+    /// For other methods, unknown patch types, and `force` without server-side apply.
     pub(crate) fn of(method: &Method, media: &str, force: bool) -> Result<Self, Error> {
         let verb = match (method.as_str(), media) {
             ("POST", _) => Self::Create,
@@ -59,7 +59,7 @@ pub(crate) struct Edit {
     pub(crate) now: String,
 }
 
-/// An object that exists.
+/// The current state of an existing object.
 pub(crate) struct Existing {
     /// The object as it was applied.
     pub(crate) declared: Value,
@@ -170,8 +170,8 @@ impl Edit {
         field_managers::apply(&old, &versions::stored(new), &manager, force, &self.now)
     }
 
-    /// The patched object, or the object in the body. A JSON patch may refer to all fields that its client has
-    /// read.
+    /// The patched object, or the object in the body. A JSON patch is applied to `shown`, because it may refer to
+    /// any field that its client has read.
     fn changed(&self, declared: &Value, shown: &Value) -> Result<Value, Error> {
         match self.verb {
             Verb::Create | Verb::Replace | Verb::Apply { .. } => Ok(self.body.clone()),
@@ -194,7 +194,8 @@ impl Edit {
         }
     }
 
-    /// The object, or the configuration to apply, after a change of its scale.
+    /// The result of a request to the `scale` subresource: the changed object or, for server-side apply, the
+    /// configuration to apply.
     fn scaled(&self, declared: &Value, shown: &Value) -> Result<Value, Error> {
         let scale = show::scale(shown);
         let scale = self.changed(&scale, &scale)?;

@@ -28,7 +28,7 @@ impl Options {
         for (name, number) in [("uid", 1), ("resourceVersion", 2)] {
             let expected = preconditions.text(name, number)?;
             if !expected.is_empty() && pod.object["metadata"][name] != expected {
-                let what = format!("does not have the {name} of the precondition");
+                let what = format!("does not have the {name} that the precondition requires");
                 return Err(target.error(StatusCode::CONFLICT, &what));
             }
         }
@@ -67,7 +67,8 @@ pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>
 /// Evicts a pod. A pod without a workload is deleted.
 ///
 /// # Errors
-/// 429 if the pod's budget does not allow an eviction at the moment; 404 if the pod does not exist, or has ended.
+/// 429 if the pod's budget does not allow an eviction at the moment; 404 if the pod does not exist, or belongs to
+/// a workload and has ended.
 pub(crate) async fn evict(
     mut call: Call,
     target: Target,

@@ -10,8 +10,8 @@ use swarm_model::view::View;
 use crate::show::{self, Draft};
 use crate::snapshot::Snapshot;
 
-/// Size limit for the objects that a feed keeps in its list of changes. The changes of the last step are always
-/// kept.
+/// Size limit for the objects that a feed keeps in its list of changes. The changes of the last step that had any
+/// are always kept.
 const CHANGES_BYTES_MAX: usize = 4 << 20;
 
 /// One version of an object.

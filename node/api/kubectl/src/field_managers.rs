@@ -17,7 +17,7 @@ pub(crate) struct Manager {
     pub(crate) name: String,
     /// Whether the manager uses server-side apply.
     pub(crate) applies: bool,
-    /// Like `scale`; empty for the object itself.
+    /// The subresource that the manager has written, like `scale`; empty for the object itself.
     pub(crate) subresource: String,
 }
 
@@ -156,7 +156,8 @@ pub(crate) fn apply(
     Ok(store(new, entries))
 }
 
-/// The fields that still have the values of kubectl's last client-side apply.
+/// The fields that still have the values from kubectl's last client-side apply. `copy` is the annotation in which
+/// kubectl has stored those values.
 fn set_by_copy(copy: &str, old: &Value, before: &Fields<'_>) -> Set {
     let Ok(Value::Object(mut copy)) = serde_json::from_str(copy) else { return Set::new() };
     // kubectl's copy can differ from the object in form. A Secret's copy has only the keys, and other copies may

@@ -90,7 +90,7 @@ pub(crate) struct Fields<'a> {
     pub(crate) values: BTreeMap<Path, Option<&'a Value>>,
     /// The fields that a client owns if it sends this object: values, items of lists, and empty objects.
     pub(crate) sent: Set,
-    /// The first item whose key occurs twice in its list.
+    /// The path of the first list item whose key occurs twice in its list.
     pub(crate) duplicate: Option<Path>,
 }
 

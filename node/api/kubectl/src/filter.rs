@@ -16,7 +16,7 @@ const LABELS: &str = "/metadata/labels/";
 struct Rule {
     /// The JSON pointer of the label or field.
     pointer: String,
-    /// The values that match; `None` for any.
+    /// The values that match; `None` if any value matches.
     values: Option<Vec<String>>,
     is_negated: bool,
 }

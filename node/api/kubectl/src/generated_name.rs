@@ -15,7 +15,7 @@ const PREFIX_MAX: usize = 63 - SUFFIX;
 /// Gives `object` a random name, if it has a `generateName` instead of a name.
 ///
 /// # Errors
-/// When the system has no random numbers.
+/// When the system's random number generator fails.
 pub(crate) fn add(object: &mut Value) -> Result<(), Error> {
     let text = |field: &str| object["metadata"][field].as_str().filter(|it| !it.is_empty());
     let (None, Some(prefix)) = (text("name"), text("generateName")) else { return Ok(()) };

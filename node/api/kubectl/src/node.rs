@@ -38,7 +38,7 @@ impl Node {
         Err(Error::new(code, parse::<ErrorBody>(&bytes(answer).await?)?.message))
     }
 
-    /// Sends a request without a body.
+    /// Sends a GET request, and returns the response without reading its body.
     ///
     /// # Errors
     /// When the node refuses.
@@ -46,7 +46,7 @@ impl Node {
         self.send(Method::GET, target, Bytes::new()).await
     }
 
-    /// Reads a document.
+    /// Sends a GET request, and returns the whole body of the response.
     ///
     /// # Errors
     /// When the node refuses.

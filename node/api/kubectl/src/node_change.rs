@@ -51,7 +51,7 @@ pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error>
     Ok(reply::ok(&after.ok_or_else(|| target.not_found())?))
 }
 
-/// The object that the client wants.
+/// The Node object with the request's replacement or patch applied.
 fn changed(call: &Call, mut object: Value) -> Result<Value, Error> {
     let unsupported = |why: String| Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
     let body = serde_json::from_slice(&call.body)
@@ -91,7 +91,7 @@ fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
     let (mut before, mut after) = (labels(old)?, labels(new)?);
     if let Some(name) = DERIVED.iter().find(|name| before.get(**name) != after.get(**name)) {
         return Err(format!(
-            "the label {name} follows the machine and its role, and cannot be changed"
+            "the label {name} is derived from the machine or its role, and cannot be changed"
         ));
     }
     if let Some(name) = after.keys().find(|name| name.starts_with(LABEL_PREFIX)) {

@@ -91,7 +91,7 @@ fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
 /// Applies the operations of a JSON patch.
 ///
 /// # Errors
-/// The first operation that is not possible.
+/// When the patch is malformed or too large, or an operation fails. Earlier operations are not undone.
 pub(crate) fn operations(value: &mut Value, patch: &Value) -> Result<(), String> {
     let steps = patch.as_array().filter(|it| it.len() <= OPERATIONS_MAX);
     let steps = steps
@@ -120,7 +120,7 @@ pub(crate) fn operations(value: &mut Value, patch: &Value) -> Result<(), String>
         let levels = DEPTH_MAX.checked_sub(path.matches('/').count());
         let rest = levels.and_then(|it| left.checked_sub(weight(&new, it)?));
         left = rest.ok_or("the result of the JSON patch is too large or too deeply nested")?;
-        // As in Kubernetes, a missing field can be replaced, but a missing item cannot.
+        // As in Kubernetes, `replace` accepts a missing field of an object, but not a missing item of a list.
         let replaces = path.is_empty()
             || op == "replace" && parent(value, path).is_some_and(|it| it.0.is_array());
         let done = match replaces {

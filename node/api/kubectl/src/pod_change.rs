@@ -16,11 +16,11 @@ use crate::snapshot::Snapshot;
 
 type Texts = BTreeMap<String, String>;
 
-/// The changes of the cluster for a request, and the pod that results.
+/// The changes to the cluster that a request causes, and the resulting pod.
 ///
 /// # Errors
-/// When the request changes other fields, or changes labels in a way that affects which pods a Service or a budget
-/// selects.
+/// When the request changes other fields or metadata from the template, or changes labels in a way that affects
+/// which pods a Service or a budget selects. Also when the pod belongs to a native service.
 pub(crate) fn plan(
     snapshot: &Snapshot,
     target: &Target,
@@ -100,7 +100,7 @@ fn store(snapshot: &Snapshot, pod: &Pod<'_>, entry: Value) -> Result<Changes, Er
     let owner = |labels: &Texts| labels.get(swarm_kube::OWNER_LABEL).cloned();
     if there.is_some_and(|it| owner(it.spec.labels()) != owner(&config.labels)) {
         let message = format!(
-            "the config {} is needed for the metadata of pods, but has another use: remove it",
+            "the config {} is needed for the metadata of pods, but belongs to something else: remove it",
             config.name
         );
         return Err(Error::new(StatusCode::CONFLICT, message));

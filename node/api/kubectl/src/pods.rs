@@ -97,14 +97,14 @@ impl Located {
         })
     }
 
-    /// The pod's task, if it has been started and has not ended.
+    /// The pod's task, if it is starting or running.
     ///
     /// # Errors
-    /// When the task is not running.
+    /// When the task is in any other state.
     pub(crate) fn running(&self) -> Result<TaskId, Error> {
         match self.task.status.state {
             ObservedState::Starting | ObservedState::Running => Ok(self.task.id),
-            state => Err(Error::bad(format!("pod {} does not run: it is {state}", self.name()))),
+            state => Err(Error::bad(format!("pod {} is not running: it is {state}", self.name()))),
         }
     }
 }

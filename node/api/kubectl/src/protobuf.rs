@@ -1,4 +1,4 @@
-//! Decodes bodies in protobuf, which the typed clients of Go send. Responses are always JSON.
+//! Decodes protobuf bodies, which typed Go clients send. Responses are always JSON.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,7 +24,7 @@ impl<'a> Wire<'a> {
     }
 
     fn text(self) -> Result<&'a str, String> {
-        str::from_utf8(self.bytes()?).map_err(|_at| "a text is not UTF-8".to_owned())
+        str::from_utf8(self.bytes()?).map_err(|_at| "a string is not UTF-8".to_owned())
     }
 
     fn int(self) -> Result<i64, String> {
@@ -47,7 +47,7 @@ fn field<'a>(bytes: &mut &'a [u8]) -> Result<(u64, Wire<'a>), String> {
     let value = match tag & 7 {
         0 => Some(Wire::Varint(number)),
         2 => usize::try_from(number).ok().and_then(|it| bytes.split_off(..it)).map(Wire::Bytes),
-        other => return Err(format!("field number {} has the wire type {other}", tag >> 3)),
+        other => return Err(format!("field number {} has unsupported wire type {other}", tag >> 3)),
     };
     Ok((tag >> 3, value.ok_or(DAMAGED)?))
 }
@@ -200,7 +200,7 @@ fn is_zero(member: &Member, value: &Value) -> bool {
 mod tests {
     use super::*;
 
-    /// A field with a length.
+    /// Encodes a length-delimited field whose content is the concatenation of `parts`.
     fn sized(number: u8, parts: &[&[u8]]) -> Vec<u8> {
         let bytes = parts.concat();
         let length = u8::try_from(bytes.len()).ok().filter(|it| *it < 128).expect("is short");

@@ -19,7 +19,7 @@ pub(crate) type Reply = Response<Body>;
 pub(crate) struct Error {
     pub(crate) code: StatusCode,
     pub(crate) message: String,
-    /// The object and its invalid fields.
+    /// The `details` of the `Status`: the object and its invalid fields.
     pub(crate) details: Value,
 }
 
@@ -36,7 +36,7 @@ impl Error {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
     }
 
-    /// An operation of Kubernetes that this server does not support.
+    /// The error for a Kubernetes operation that this server does not support.
     pub(crate) fn unsupported(message: impl Into<String>) -> Self {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, message)
     }

@@ -85,7 +85,7 @@ pub(crate) struct Target {
     pub(crate) resource: Resource,
     pub(crate) namespace: String,
     pub(crate) name: String,
-    /// Like `scale` or `log`.
+    /// The subresource, like `scale` or `log`.
     pub(crate) part: String,
 }
 

@@ -103,5 +103,5 @@ fn new_namespace(snapshot: &Snapshot, name: &str) -> Option<String> {
     let is_known =
         |it: &Record| it.namespace() == name || (it.kind(), it.name()) == ("Namespace", name);
     let exists = matches!(name, "" | "default") || snapshot.records.iter().any(is_known);
-    (!exists).then(|| format!("the namespace {name} is new: this object is its first one"))
+    (!exists).then(|| format!("the namespace {name} is new: this is its first object"))
 }

@@ -55,9 +55,9 @@ pub(crate) struct Snapshot(Arc<Contents>);
 pub(crate) struct Contents {
     pub(crate) revision: u64,
     pub(crate) view: Arc<View>,
-    /// By id.
+    /// The records, sorted by id.
     pub(crate) records: Vec<Record>,
-    /// The services that do not come from manifests, by name.
+    /// Synthetic records for the services that do not come from manifests, sorted by name.
     natives: Vec<Record>,
     /// The deleted workloads whose services are still being removed.
     deleted: Vec<(ServiceId, Record)>,
@@ -116,7 +116,7 @@ impl Snapshot {
         new
     }
 
-    /// Only parses the records that have changed since the snapshot `previous`.
+    /// Creates a snapshot. Parses only the records that have changed since the snapshot `previous`.
     fn new(reading: &Reading, previous: Option<&Self>) -> Self {
         let known = previous.into_iter().flat_map(|it| it.records.iter().chain(&it.natives));
         let known: BTreeMap<_, _> =
@@ -191,13 +191,13 @@ impl Snapshot {
         self.services.get(record.service?)
     }
 
-    /// The tasks of a workload, by slot.
+    /// The tasks of a workload, sorted by slot.
     pub(crate) fn tasks_of(&self, record: &Record) -> &[TaskEntry] {
         let Some(id) = self.service(record).map(|it| it.service.id) else { return &[] };
         self.tasks_of_service(id)
     }
 
-    /// The tasks of deleted workloads that have not ended yet.
+    /// The tasks that have not ended yet although their workload was deleted, each with the workload's record.
     pub(crate) fn terminating(&self) -> impl Iterator<Item = (&Record, &TaskEntry)> {
         self.deleted.iter().flat_map(|(id, record)| {
             let tasks = self.tasks_of_service(*id).iter().filter(|it| it.task.holds_node());
@@ -223,7 +223,7 @@ impl Snapshot {
         record.object.waits && service.is_none_or(|it| it.meta.version < record.meta.version)
     }
 
-    /// The pod templates of a workload.
+    /// The revisions of a workload.
     pub(crate) fn rollout<'a>(&self, record: &'a Record) -> &'a Rollout {
         record.rollout.get_or_init(|| {
             let service = self.service(record).map(|it| &it.service);

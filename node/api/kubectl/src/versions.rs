@@ -6,7 +6,7 @@ pub(crate) const AUTOSCALER: &str = "HorizontalPodAutoscaler";
 const FIRST: &str = "autoscaling/v1";
 const SECOND: &str = "autoscaling/v2";
 const TARGET: &str = "targetCPUUtilizationPercentage";
-/// The target of an autoscaler without metrics, as in Kubernetes.
+/// The target CPU utilization of an autoscaler without metrics, as in Kubernetes.
 const DEFAULT_PERCENT: u64 = 80;
 
 /// The target CPU utilization of an autoscaler in either version.

@@ -40,7 +40,7 @@ fn resources(version: &str) -> impl Iterator<Item = Value> {
     })
 }
 
-/// Adds these groups and subresources to the discovery document at `path`.
+/// Adds the virtual groups and subresources to the discovery document at `path`.
 pub(crate) fn announce(path: &[&str], mut document: Value) -> Value {
     let group = |full: &str| {
         let (name, version) = full.split_once('/')?;
@@ -58,7 +58,7 @@ pub(crate) fn announce(path: &[&str], mut document: Value) -> Value {
     document
 }
 
-/// Answers a request for one of these groups; `None` for any other request.
+/// Answers a request for one of the virtual groups; `None` for any other request.
 pub(crate) async fn answer(call: &Call, path: &[&str]) -> Option<Result<Reply, Error>> {
     let ["apis", group, version, rest @ ..] = path else { return None };
     let version = GROUPS.into_iter().find(|it| it.split_once('/') == Some((group, version)))?;

@@ -42,7 +42,7 @@ struct Watch {
     is_over: bool,
 }
 
-/// Answers a request with the parameter `watch`. `feed` is up to date.
+/// Answers a request with the parameter `watch`. `feed` must be up to date.
 ///
 /// # Errors
 /// When `resourceVersion` is not a number.

@@ -48,7 +48,7 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
     }
     if target.name.is_empty() != (call.method == Method::POST) {
         return Err(Error::unsupported(
-            "objects are changed one by one, and created in their collection",
+            "POST needs the path of a collection, and other changes need the path of one object",
         ));
     }
     let mut edit = if call.method == Method::DELETE { None } else { Some(edit(call)?) };
@@ -110,13 +110,13 @@ fn find<'a>(
     let record = snapshot.records.iter().find(is_meant);
     if kind == "Pod" && record.is_none() {
         return Err(Error::unsupported(
-            "the pod belongs to a workload: change its template there, which replaces the pods",
+            "the pod belongs to a workload: change the workload's template, which replaces the pods",
         ));
     }
     Ok(Some((shown, record)))
 }
 
-/// The pod of the path, if it belongs to a workload.
+/// The pod that the request's path names, if it belongs to a workload.
 fn pod_of_workload<'a>(snapshot: &'a Snapshot, target: &Target) -> Option<Pod<'a>> {
     let workloads = snapshot.workloads().filter(|it| {
         target.resource.kind == "Pod" && it.kind() != "Pod" && it.namespace() == target.namespace
@@ -217,7 +217,7 @@ fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object
     Ok(object)
 }
 
-/// Deletes an object. Deleting a Namespace also deletes its objects. The data of deleted claims are freed.
+/// Deletes an object. Deleting a Namespace also deletes its objects. Frees the data of deleted claims.
 async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Reply, Failure> {
     let (mut shown, record) = find(snapshot, target)?.ok_or_else(|| target.not_found())?;
     let is_namespace = target.resource.kind == "Namespace";

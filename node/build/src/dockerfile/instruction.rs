@@ -110,7 +110,8 @@ pub(crate) fn location(file: &str, line: usize, text: &str) -> String {
 }
 
 impl Instruction {
-    /// Parses a line whose continuations are joined. The bodies of its here-documents are still empty.
+    /// Parses an instruction whose continuation lines are already joined. The bodies of its here-documents are
+    /// still empty.
     pub(super) fn parse(line: usize, text: &str, escape: char) -> Result<Self, String> {
         if text.contains(['\u{fffd}', '\0']) {
             return Err("the line is not text: save the file as UTF-8".to_owned());

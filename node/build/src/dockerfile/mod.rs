@@ -25,7 +25,7 @@ pub struct Dockerfile {
     pub(crate) escape: char,
     /// The `ARG` instructions before the first stage.
     pub(crate) arguments: Vec<Instruction>,
-    /// At least one.
+    /// The stages; never empty.
     pub(crate) stages: Vec<Stage>,
 }
 

@@ -36,7 +36,7 @@ fn files_of_all_editors_mean_the_same() {
     assert!(read(b"# caf\xe9\nFROM a").is_ok());
     let error = read(b"FROM a\nENV A=caf\xe9").unwrap_err().to_string();
     assert!(error.starts_with("Dockerfile, line 2: ") && error.contains("UTF-8"), "{error}");
-    // In a here-document, such a line is content.
+    // In a here-document, a line that begins with `#` is content, so it must be valid UTF-8.
     let error = read(b"FROM a\nCOPY <<A /a\n# caf\xe9\nA").unwrap_err().to_string();
     assert!(error.starts_with("Dockerfile:2: ") && error.contains("UTF-8"), "{error}");
 }

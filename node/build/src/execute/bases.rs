@@ -12,7 +12,8 @@ pub(super) struct BaseImages<'a> {
     pub(super) caller: &'a Caller,
     pub(super) workspace: &'a Workspace,
     pub(super) is_fresh: bool,
-    /// Each name is resolved once, so all stages use the same image.
+    /// The name and platform of each entry of `images`. Each name is resolved once per platform, so all stages use
+    /// the same image.
     pub(super) asked: Vec<(Reference, Platform)>,
     pub(super) images: Vec<Draft>,
 }

@@ -45,7 +45,7 @@ impl Caches {
         self.users.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Locks all `wanted` caches at once, so steps cannot deadlock.
+    /// Acquires all `wanted` caches at once, so steps cannot deadlock. Blocks until they are available.
     pub(super) fn acquire(
         &self,
         wanted: CacheRequest,

@@ -18,7 +18,7 @@ use crate::event::Event;
 use crate::files::{Archive, Entry, Kind, TreeNode, squash};
 use crate::options::Options;
 
-/// Bytes that are compressed at once.
+/// The number of bytes that are compressed at once.
 const BUFFER: usize = 256 << 10;
 
 /// Provides base images on this node.
@@ -68,7 +68,7 @@ pub(super) struct Stack {
 }
 
 impl Executor<'_> {
-    /// Sends an event, unless the build is cancelled.
+    /// Sends an event, unless the build is cancelled. Cancels the build if the receiver is gone.
     pub(super) async fn send(&self, event: Event) {
         let Caller { events, cancel, .. } = self.caller;
         if cancel.run_until_cancelled(events.send(event)).await.is_some_and(|sent| sent.is_err()) {
@@ -76,7 +76,7 @@ impl Executor<'_> {
         }
     }
 
-    /// Sends an event from a thread of the build.
+    /// Sends an event from a blocking thread of the build. Fails if the build is cancelled.
     pub(super) fn emit(&self, event: Event) -> Result<(), Error> {
         self.caller.handle.block_on(self.send(event));
         if self.caller.cancel.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }

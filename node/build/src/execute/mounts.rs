@@ -46,7 +46,7 @@ fn bind(path: PathBuf, subpath: Option<PathBuf>, is_writable: bool) -> Source {
 }
 
 impl Executor<'_> {
-    /// The mounts of `run`. `inputs` are the files of its bind mounts.
+    /// The mounts of `run`. `inputs` are the files of its bind mounts, in the order of the mounts.
     pub(super) fn mounts(
         &self,
         run: &Run,

@@ -1,4 +1,4 @@
-//! Performs the stages of a plan, each in a thread, and takes the results of steps from the cache.
+//! Builds the stages of a plan, each in its own thread. Takes the results of steps from the cache where possible.
 
 use std::sync::OnceLock;
 use std::thread;

@@ -14,7 +14,7 @@ use crate::error::Error;
 const BLOCK: usize = 512;
 /// The longest name that fits into a header.
 const NAME_MAX: usize = 100;
-/// Bytes that are read at once.
+/// The number of bytes that are read at once.
 const BUFFER: usize = 128 << 10;
 
 /// An archive that is being written.

@@ -31,7 +31,7 @@ pub(crate) struct Changes {
     known: BTreeMap<PathBuf, Option<TreeNode>>,
     /// The entries of the layer, with all their parent directories.
     entries: BTreeMap<PathBuf, Entry>,
-    /// The metadata for missing directories.
+    /// The metadata for directories that have to be created.
     missing: Entry,
 }
 

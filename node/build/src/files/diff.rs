@@ -23,8 +23,8 @@ pub enum ChangeKind {
     Deleted,
 }
 
-/// A callback for each change. The callback also receives the file's size, and the file's path relative to the
-/// root.
+/// A callback that receives each change: the file's path relative to the root, the kind of change, and the file's
+/// size.
 type Note<'a> = &'a mut dyn FnMut(&Path, ChangeKind, u64) -> Result<(), Error>;
 
 /// Reports how `upper` differs from the tree `below`. Each directory comes before its entries.

@@ -38,7 +38,7 @@ pub(crate) enum Kind {
 #[derive(Debug, Clone)]
 pub(crate) struct DiskFile {
     pub(super) root: Arc<OwnedFd>,
-    /// Relative to `root`, and without links.
+    /// The file's path relative to `root`. It contains no symlinks.
     pub(super) path: PathBuf,
     pub(super) size: u64,
     /// Device and inode, if the file has several hard links.
@@ -46,7 +46,7 @@ pub(crate) struct DiskFile {
 }
 
 impl Entry {
-    /// A new file or directory with the usual mode.
+    /// A new entry with the default mode: 0755 for a directory, and 0644 for anything else.
     pub(crate) fn new(kind: Kind, owner: (u32, u32), mtime: i64) -> Self {
         let mode = if matches!(kind, Kind::Directory) { 0o755 } else { 0o644 };
         Self { kind, mode, owner, mtime, xattrs: Vec::new() }

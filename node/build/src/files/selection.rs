@@ -14,15 +14,16 @@ use crate::pattern::{is_pattern, matches, names};
 /// A file, or a directory with everything in it.
 #[derive(Debug, Clone)]
 pub(crate) struct Selection {
-    /// The path as it is written in the Dockerfile, relative to the root.
+    /// The path of `top`, relative to the root of the context or stage.
     pub(crate) path: PathBuf,
     pub(crate) top: Entry,
-    /// Relative to `top`. Each directory comes before its entries.
+    /// The files below `top`, with paths relative to `top`. Each directory comes before its entries.
     pub(crate) below: Vec<(PathBuf, Entry)>,
 }
 
 impl Selection {
-    /// The file `node`, which has the name `path`. `None` for a socket.
+    /// Selects `node` and everything below it that `exclude` does not exclude, under the name `path`. `None` for a
+    /// socket.
     pub(crate) fn of(
         path: PathBuf,
         node: &TreeNode,

@@ -11,8 +11,8 @@ use super::*;
 use crate::error::Error;
 use crate::ignore::Ignore;
 
-/// Creates a temporary directory with a file named `outside` and the given `files`. Each is written as `dir/`,
-/// `file` or `link>target`. `@` stands for the temporary directory.
+/// Creates a temporary directory with a file named `outside` and the given `files`. Each item of `files` has the
+/// form `dir/`, `file` or `link>target`. In a target, `@` stands for the temporary directory.
 fn home(files: &[&str]) -> TempDir {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join("outside"), "private").unwrap();

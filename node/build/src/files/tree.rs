@@ -23,7 +23,7 @@ const STAT_ONLY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW);
 /// A file or directory in a tree. A whole tree is represented by its root node.
 #[derive(Debug, Clone)]
 pub(crate) struct TreeNode {
-    /// Relative to the root, and without links.
+    /// The path relative to the root. None of its parent directories is a symlink.
     pub(crate) path: PathBuf,
     /// `None` for the root of a tree without layers.
     stat: Option<Stat>,

@@ -1,4 +1,4 @@
-//! Converts the writable layer of an exited container into a layer archive.
+//! Converts the writable layer of a container into a layer archive.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

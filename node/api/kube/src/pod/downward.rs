@@ -10,7 +10,7 @@ use crate::object_index::{pod_labels, template};
 use crate::quantity;
 
 impl<'a> Pod<'a> {
-    /// The value of the `fieldRef` or `resourceFieldRef` in `from`: a template, or the text of a file.
+    /// The value of the `fieldRef` or `resourceFieldRef` in `from`: plain text if `is_file`, otherwise a template.
     pub(super) fn downward(
         &self,
         container: &Cursor<'a>,

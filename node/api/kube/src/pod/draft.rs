@@ -14,7 +14,7 @@ use crate::object_index::{ObjectIndex, template};
 /// A pod template that is being translated into a task template.
 pub(crate) struct Pod<'a> {
     pub(super) world: &'a ObjectIndex<'a>,
-    /// Its workload.
+    /// The workload that the pod template belongs to.
     pub(super) root: Cursor<'a>,
     pub(super) spec: Cursor<'a>,
     pub(super) mode: ServiceMode,

@@ -33,7 +33,7 @@ impl Env {
         match content {
             Content::Plain(bytes) => match String::from_utf8(bytes) {
                 Ok(text) => self.set(name, literal(&text)),
-                Err(_binary) => at.refuse(format!("the value of {name} is not a text")),
+                Err(_binary) => at.refuse(format!("the value of {name} is not valid UTF-8")),
             },
             Content::Secret(_) if name.contains(['/', '=']) => {
                 at.refuse("the name of a variable must not contain '/' or '='")

@@ -70,7 +70,7 @@ impl Pod<'_> {
         for at in self.spec.get("topologySpreadConstraints").items() {
             if at.get("whenUnsatisfiable").str() == "DoNotSchedule" {
                 at.get("whenUnsatisfiable")
-                    .warn("pods are spread evenly if possible, but never wait for that");
+                    .warn("pods are spread evenly if possible, but are scheduled in any case");
             }
             labels.push((at.get("topologyKey").str(), at));
         }
@@ -109,7 +109,7 @@ fn attribute(label: &str) -> String {
     }
 }
 
-/// The constraints of a term with expressions.
+/// The constraints for the expressions of a node selector term.
 fn term(term: &Cursor<'_>) -> Vec<String> {
     let all = [term.get("matchExpressions").items(), term.get("matchFields").items()].concat();
     let of = |at: &Cursor<'_>| {

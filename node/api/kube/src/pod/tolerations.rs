@@ -38,7 +38,7 @@ fn item(at: &Cursor<'_>) -> Option<String> {
             seconds.warn("has no effect: pods leave a node as soon as it is down");
             return None;
         }
-        (Some(_), false) => seconds.warn("has no effect: the taint is tolerated without a limit"),
+        (Some(_), false) => seconds.warn("has no effect: the taint is tolerated indefinitely"),
     }
     let key = if key.is_empty() { "*" } else { key };
     let equals = if exists { "" } else { "=" };

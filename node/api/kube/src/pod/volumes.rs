@@ -20,7 +20,7 @@ pub(super) fn joined(parts: &[&str]) -> String {
 /// How a volume is mounted.
 struct MountOptions<'a> {
     at: Cursor<'a>,
-    /// The part of the volume, as a template; empty for the whole volume.
+    /// The path to mount within the volume, as a template; empty for the whole volume.
     subpath: String,
     read_only: bool,
 }
@@ -91,10 +91,10 @@ impl<'a> Pod<'a> {
                 let size = quantity::units(limit.str()).filter(|it| *it > 0).map(Bytes);
                 return MountSource::Tmpfs(TmpfsSource { size, ..TmpfsSource::default() });
             }
-            medium.warn("has no effect: a directory that is shared is on the disk");
+            medium.warn("has no effect: a shared or read-only directory is stored on disk");
         }
         if !limit.is_empty() {
-            limit.warn("has no effect: only directories in memory have a size");
+            limit.warn("has no effect: only directories in memory have a size limit");
         }
         let inits = uses(self.spec.get("initContainers").items());
         let may_write =

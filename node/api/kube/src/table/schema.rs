@@ -28,7 +28,7 @@ impl Member {
         self.form.trim_start_matches(['[', ']', '{', '}'])
     }
 
-    /// Whether, in JSON, the fields of this message appear directly in the enclosing object.
+    /// Whether, in JSON, the fields of this field's message appear directly in the enclosing object.
     pub fn is_inline(&self) -> bool {
         self.name == "-"
     }
@@ -133,11 +133,11 @@ mod tests {
     use super::*;
     use crate::table::TYPES;
 
-    /// Collects the fields of the table that a message has.
+    /// Adds each field of `message` and of its nested messages to `seen`. Panics if the table lacks one of them.
     fn visit(message: &str, owner: &'static str, seen: &mut BTreeSet<(&str, &str)>) {
         for member in json_members(message) {
             let field = TYPES[owner].iter().find(|it| it.name == member.name);
-            let field = field.unwrap_or_else(|| panic!("{owner} lacks {}", member.name));
+            let field = field.unwrap_or_else(|| panic!("the table lacks {owner}.{}", member.name));
             seen.insert((owner, field.name));
             if TYPES.contains_key(field.item()) {
                 visit(member.item(), field.item(), seen);
@@ -154,7 +154,7 @@ mod tests {
         for (owner, fields) in TYPES.iter() {
             for name in fields.iter().map(|it| it.name) {
                 let is_common = ["apiVersion", "kind", "status"].contains(&name);
-                assert!(is_common || seen.contains(&(*owner, name)), "{owner} has {name}");
+                assert!(is_common || seen.contains(&(*owner, name)), "Kubernetes has no {owner}.{name}");
             }
         }
     }

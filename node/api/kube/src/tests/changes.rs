@@ -135,7 +135,7 @@ fn a_service_leaves_out_the_pods_without_its_named_port() {
     let mut state = State::default();
     apply(&mut state, &(pods + &object("Service", "front", front)));
     let changes = apply(&mut state, &object("Pod", "test, labels: {app: web}", test));
-    assert_eq!(changes.services.len(), 1, "the other pods stay");
+    assert_eq!(changes.services.len(), 1, "the Deployment is not declared again");
     let selected = state.services.iter().filter(|it| balancer(&state).selects(&it.task_template));
     assert_eq!(selected.map(|it| it.name.as_str()).collect::<Vec<_>>(), ["web"]);
     assert_eq!(balancer(&state).ports[0].target_port, 8080);

@@ -18,7 +18,7 @@ fn revisions(state: &State) -> Vec<Revision> {
     History::of(&recorded(state), &state.objects).revisions(Some(&state.services[0].task_template))
 }
 
-/// The number and the first argument of each revision.
+/// The number of each revision, followed by the first argument of its container, like `1a 2b`.
 fn summary(state: &State) -> String {
     let line = |it: &Revision| {
         let argument = it.template["spec"]["containers"][0]["args"][0].as_str();
@@ -87,7 +87,7 @@ fn native_changes_are_shown_and_can_be_applied_without_new_pods() {
     let task = &mut state.services[0].task_template;
     task.resources.limits.memory = Some(Bytes(64 << 20));
     task.resources.reservations.cpu = MilliCpu(250);
-    let RuntimeSpec::Container(container) = &mut task.runtime else { panic!("is a container") };
+    let RuntimeSpec::Container(container) = &mut task.runtime else { panic!("not a container") };
     container.image = "app:2".to_owned();
     container.program.command = vec!["b".to_owned(), "$$".to_owned()];
     container.program.env.remove("GONE");

@@ -65,7 +65,7 @@ fn updates_wait_for_readiness_and_the_startup_probe_gives_time() {
         task.wait_for_ready && waits(&both) && waits(&both.replace("Deployment", "StatefulSet"))
     );
     let slow = "livenessProbe: {tcpSocket: {port: 1}}, startupProbe: {tcpSocket: {port: 1}, failureThreshold: 30}";
-    let health = service(&web(slow, "")).task_template.health.expect("has one");
+    let health = service(&web(slow, "")).task_template.health.expect("has a health check");
     assert_eq!((health.retries, health.start_period_ms), (3, 300_000));
 }
 
@@ -88,7 +88,7 @@ fn pods_on_several_nodes_cannot_share_a_claim() {
         "volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]",
     ) + &object("PersistentVolumeClaim", "c", "spec: {}");
     let mut state = State { nodes: 2, ..State::default() };
-    let refused = change(&mut state, &request(&text).expect("is read")).expect_err("has two pods");
+    let refused = change(&mut state, &request(&text).expect("is read")).expect_err("is refused");
     assert!(
         refused.contains("claimName: pods on different nodes would have different data"),
         "{refused}"

@@ -35,7 +35,7 @@ fn the_fields_of_a_manager_have_the_format_of_kubernetes() {
     let want = json!({"f:spec": {"f:containers": {r#"k:{"name":"web"}"#: container}}});
     assert_eq!(first["metadata"]["managedFields"][0]["fieldsV1"], want);
     let again = apply(&first, &object, &manager("a", true), false, "later");
-    assert_eq!(again.expect("has no conflict"), first, "a repetition changes nothing");
+    assert_eq!(again.expect("has no conflict"), first, "the same apply changes nothing");
 }
 
 #[test]

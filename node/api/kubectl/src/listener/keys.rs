@@ -24,7 +24,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// addresses may change.
 const SERVER_NAME: &str = "kubernetes";
 
-/// The address and the credentials for a kubeconfig. Certificates and the key are PEM.
+/// The address and the credentials for a kubeconfig. The certificates and the key are in PEM format.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Access {
@@ -50,7 +50,7 @@ impl std::fmt::Debug for Access {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Keys {
-    /// The keys are invalid after the node has joined another cluster.
+    /// The cluster for which the keys were created. They are invalid after the node has joined another cluster.
     pub(super) cluster: ClusterId,
     pub(super) access: Access,
     server_certificate: String,
@@ -81,7 +81,7 @@ impl Keys {
         Ok(Self { cluster, access, server_certificate, server_key })
     }
 
-    /// Accepts TLS 1.3 from clients with the administrator's certificate.
+    /// A TLS 1.3 acceptor that admits only clients with the administrator's certificate.
     pub(super) fn acceptor(&self) -> Result<TlsAcceptor, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();

@@ -42,7 +42,7 @@ const RETRY: Duration = Duration::from_secs(5);
 /// A request of the administrator.
 #[derive(Debug, Clone, Copy)]
 enum Command {
-    /// Without an address, the listener keeps its current address.
+    /// Opens the port. Without an address, the listener keeps its current address, or uses the default.
     Open(Option<SocketAddr>),
     Close,
 }

@@ -29,7 +29,7 @@ const CONNECTIONS_MAX: usize = 256;
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Time limit for the head of the next request.
 const IDLE: Duration = Duration::from_secs(120);
-/// Pause when the system has no free file descriptors.
+/// Pause after a failed `accept`, for example when the system has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Serves clients. Dropping the future closes the port and all its connections.

@@ -11,7 +11,8 @@ const SUPERVISOR: &str = "[swarm] ";
 /// have no mark.
 #[derive(Debug)]
 pub(super) struct Marks {
-    /// The container's own mark, and the start of the supervisor's line that reports the container's exit.
+    /// The container's own mark, and the start of the supervisor's line that reports the container's exit. `None`
+    /// for the first container.
     own: Option<(String, String)>,
     /// All marks in the log.
     all: Vec<String>,

@@ -46,7 +46,7 @@ pub(crate) struct Query {
 pub(crate) struct Line {
     at: Timestamp,
     pub(crate) is_stderr: bool,
-    /// Ends with a line feed.
+    /// The text, which ends with a line feed.
     pub(crate) text: Vec<u8>,
 }
 
@@ -109,7 +109,7 @@ pub(crate) async fn read(
     let mut task = pod.previous.filter(|_| state < ObservedState::Starting).unwrap_or(pod.task.id);
     let is_init = matches!(container, Container::Init(_));
     query.follow &= !(query.previous || is_init && state >= ObservedState::Running);
-    // A sidecar is also restarted within its task.
+    // A sidecar can also restart within its task, so its previous run may be in the current task's log.
     let mut index = None;
     if query.previous && matches!(container, Container::Sidecar(_)) {
         index = Some(scan(node, task, &marks).await?).filter(Index::has_restarts);

@@ -1,4 +1,4 @@
-//! Nodes and namespaces, and the parts that many objects have.
+//! Nodes and namespaces, and helpers for the metadata and conditions that many kinds share.
 
 use serde_json::{Value, json};
 use swarm_control::taints::LABEL_PREFIX;

@@ -36,7 +36,7 @@ impl<'a> Draft<'a> {
         self
     }
 
-    /// The object; `None` if its service or balancer was removed.
+    /// Renders the object; `None` if its service or balancer was removed.
     pub(crate) fn render(self) -> Option<Value> {
         (self.render)()
     }

@@ -31,7 +31,7 @@ const WARNINGS: [&str; 8] = [
 /// What has happened: the reason, the time and the message.
 type Fact = (&'static str, Timestamp, String);
 
-/// The origin of some events.
+/// The fields that the events about one task, run, update or node share.
 struct Source<'a> {
     namespace: &'a str,
     /// The object that the events are about.
@@ -86,7 +86,7 @@ pub(super) fn drafts(snapshot: &Snapshot) -> Vec<Draft<'_>> {
     let is_paused = |it: &Record| it.object.json["spec"]["paused"] == true;
     for record in snapshot.records.iter().filter(|it| snapshot.is_behind(it) && !is_paused(it)) {
         let missing = Vec::from_iter(swarm_kube::missing(&record.object.json, &snapshot.objects));
-        let message = format!("No pod is created or changed: it {}", missing.join(", and "));
+        let message = format!("No pod is created or changed: the workload {}", missing.join(", and "));
         let source = source(record, Owner::of(record), "0", record.meta.version.0);
         all.push(source.draft(("FailedCreate", record.meta.updated_at, message)));
     }

@@ -68,7 +68,7 @@ fn job(snapshot: &Snapshot, record: &Record, run: &Run, owner: &Owner) -> Option
     Some(object)
 }
 
-/// The status of the Job that stands for a run.
+/// The status of the Job that represents a run.
 pub(super) fn status(snapshot: &Snapshot, record: &Record, run: &Run) -> Value {
     let tasks = tasks(snapshot, record, run);
     let is_complete = run.phase == RunPhase::Complete;

@@ -52,7 +52,7 @@ pub(crate) fn objects(snapshot: &Snapshot, kind: &str) -> Vec<Value> {
     drafts(snapshot, kind).into_iter().filter_map(Draft::render).collect()
 }
 
-/// The object of a path.
+/// The object that a request's path names.
 pub(crate) fn find(snapshot: &Snapshot, target: &Target) -> Option<Value> {
     let kind = target.resource.kind;
     if !has_namespace(kind) {
@@ -101,7 +101,7 @@ pub(crate) fn declared(snapshot: &Snapshot, record: &Record) -> Value {
     object
 }
 
-/// The scale of a workload.
+/// The `Scale` object of a workload.
 pub(crate) fn scale(object: &Value) -> Value {
     let field = |name| &object["metadata"][name];
     json!({

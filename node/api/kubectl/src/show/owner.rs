@@ -15,7 +15,7 @@ pub(super) struct Owner {
 }
 
 impl Owner {
-    /// A workload itself.
+    /// The workload itself as an owner.
     pub(super) fn of(record: &Record) -> Self {
         let (version, kind) = (record.text("/apiVersion").to_owned(), record.kind().to_owned());
         Self { version, kind, name: record.name().to_owned(), uid: record.id.to_string() }

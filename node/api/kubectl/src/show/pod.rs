@@ -17,11 +17,11 @@ use crate::snapshot::{Record, Snapshot};
 /// A task that is the current task of its slot, or is still running.
 #[derive(Debug)]
 pub(crate) struct Pod<'a> {
-    /// Its workload.
+    /// The record of the pod's workload.
     pub(crate) record: &'a Record,
     pub(crate) name: String,
     pub(crate) task: &'a TaskEntry,
-    /// The ended tasks in the same slot and with the same template, the newest first.
+    /// The earlier tasks in the same slot and with the same template that have ended by themselves, newest first.
     pub(crate) earlier: Vec<&'a TaskEntry>,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Pod<'a> {
         if pods.is_empty() { None } else { pods.get(&self.uid()) }
     }
 
-    /// The pod of a workload.
+    /// Renders the pod of a workload. For an object of the kind Pod, see [`Self::bare`].
     pub(crate) fn json(&self, snapshot: &Snapshot) -> Value {
         let (task, owner) = (&self.task.task, self.owner(snapshot));
         let revision = snapshot.rollout(self.record).of_task(task);

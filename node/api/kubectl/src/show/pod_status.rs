@@ -94,7 +94,8 @@ struct States {
 }
 
 impl States {
-    /// `previous` is the final status of the last attempt, and `inits` is the number of init containers.
+    /// `previous` is the final status of the previous attempt. `inits` is the number of init containers that are
+    /// not sidecars.
     fn of(task: &Task, previous: Option<&TaskStatus>, inits: usize) -> Self {
         let status = &task.status;
         let running = json!({"running": {"startedAt": status.since.to_string()}});
@@ -126,7 +127,7 @@ impl States {
                 1 => initializing("Pending", running),
                 _ => initializing(
                     "Pending",
-                    waiting(INITIALIZING, "one of the init containers runs: see their logs"),
+                    waiting(INITIALIZING, "an init container is running: see its logs"),
                 ),
             },
             (ObservedState::Complete, _) => done("Succeeded", terminated(status)),

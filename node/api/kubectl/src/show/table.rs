@@ -165,7 +165,7 @@ fn network_cell(kind: &str, column: &str, object: &Value) -> String {
     }
 }
 
-/// Up to three texts, followed by the number of remaining texts.
+/// The first three texts, followed by the number of remaining texts if there are more.
 fn first_few(mut texts: impl Iterator<Item = String>) -> String {
     let first = texts.by_ref().take(3).collect::<Vec<_>>().join(",");
     match texts.count() {

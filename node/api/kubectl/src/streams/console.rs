@@ -56,7 +56,7 @@ pub(super) struct Screen {
     is_terminal: bool,
 }
 
-/// The client's side of the streams.
+/// The streams from a client: its input and its terminal sizes.
 enum Keyboard<'a> {
     Channels(&'a mut Reader),
     /// SPDY streams, with the channel number of each stream.
@@ -64,10 +64,10 @@ enum Keyboard<'a> {
 }
 
 impl Wanted {
-    /// The streams of a request.
+    /// The streams that a request asks for.
     ///
     /// # Errors
-    /// When there are none.
+    /// When the request asks for none of stdin, stdout and stderr.
     pub(super) fn of(call: &Call) -> Result<Self, Error> {
         let [stdin, stdout, stderr, tty] =
             ["stdin", "stdout", "stderr", "tty"].map(|it| call.is(it));
@@ -209,7 +209,7 @@ fn status(result: Result<u8, Error>) -> Value {
     }
 }
 
-/// Reads objects like `{"Width":80,"Height":24}` from a stream.
+/// Parses terminal sizes like `{"Width":80,"Height":24}` from a stream.
 #[derive(Debug, Default)]
 pub(super) struct Sizes(Vec<u8>);
 

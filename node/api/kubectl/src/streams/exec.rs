@@ -21,8 +21,8 @@ use crate::pods::{Container, Located};
 use crate::reply::{Error, Reply};
 use crate::resource::Target;
 
-/// Version 5 is version 4 plus a signal for the end of the input. SPDY can signal the end of the input in any
-/// version.
+/// The supported protocols. Version 5 is version 4 plus a signal for the end of the input. SPDY can signal the end
+/// of the input in any version.
 const PROTOCOLS: [Protocol; 3] = [
     (Transport::WebSocket, "v5.channel.k8s.io"),
     (Transport::WebSocket, "v4.channel.k8s.io"),
@@ -36,7 +36,7 @@ const NO_INPUT: &str = "only the first container of a pod takes input, and only 
 /// Runs a program in a container of a pod.
 ///
 /// # Errors
-/// When the pod does not run, or has no such container.
+/// When the pod is not running, or has no such container.
 pub(crate) async fn exec(call: &Call, target: &Target) -> Result<Reply, Error> {
     let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
     let container = pod.container(call.get("container"))?.name().map(str::to_owned);
@@ -117,8 +117,8 @@ async fn relay(
 /// In all other cases, shows the new lines of the container's log, and fails as soon as the client sends input.
 ///
 /// # Errors
-/// When the container does not exist or does not run, or when the client wants a terminal but the container's
-/// stdin is closed.
+/// When the container does not exist or is not running, or when the client wants to send input through a terminal
+/// but the container's stdin is closed.
 pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error> {
     let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
     let (container, wanted) = (pod.container(call.get("container"))?, Wanted::of(call)?);
@@ -142,7 +142,8 @@ pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error>
     })
 }
 
-/// As in Kubernetes, the result is not the program's exit code. kubectl reads the exit code from the pod.
+/// Attaches a client to the task's program. As in Kubernetes, the result is not the program's exit code: kubectl
+/// reads that code from the pod.
 async fn join(console: &mut Console, node: Node, task: TaskId) -> Result<u8, Error> {
     let session = session::open(&node, &format!("/v1/tasks/{task}/attach"), Bytes::new()).await?;
     match relay(console, None, session).await? {

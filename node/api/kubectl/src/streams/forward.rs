@@ -41,7 +41,7 @@ const ID_MAX: usize = 64;
 /// The exit code of a native session whose TCP connection has failed.
 const RESET_BY_POD: u8 = 1;
 
-/// The task that gets the connections.
+/// The pod that connections are forwarded to.
 #[derive(Debug, Clone)]
 struct Pod {
     node: Node,
@@ -59,7 +59,7 @@ struct Connection {
 /// Forwards a client's connections.
 ///
 /// # Errors
-/// When the pod does not run, or a port is invalid.
+/// When the pod is not running, or a port is invalid.
 pub(crate) async fn forward(call: &Call, target: &Target) -> Result<Reply, Error> {
     let found = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
     let pod = Pod { node: call.node.clone(), task: found.running()? };

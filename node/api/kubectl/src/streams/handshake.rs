@@ -15,13 +15,13 @@ use crate::call::Call;
 use crate::connection_lease::Lease;
 use crate::reply::{Error, Reply};
 
-/// The suffix of the client's key in the digest that accepts a WebSocket (RFC 6455, section 1.3).
+/// The text that is appended to the client's key to compute `Sec-WebSocket-Accept` (RFC 6455, section 1.3).
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// A transport, and the name of a protocol on it.
 pub(super) type Protocol = (Transport, &'static str);
 
-/// The value of `Upgrade` for a transport, and the header with the protocols on it.
+/// The value of `Upgrade` for a transport, and the name of the header that lists the protocols for that transport.
 fn names(transport: Transport) -> (&'static str, &'static str) {
     match transport {
         Transport::WebSocket => ("websocket", "sec-websocket-protocol"),
@@ -29,7 +29,7 @@ fn names(transport: Transport) -> (&'static str, &'static str) {
     }
 }
 
-/// Whether a header with a list contains `wanted`.
+/// Whether the comma-separated list in the header `name` contains `wanted`.
 fn lists(headers: &HeaderMap, name: &str, wanted: &str) -> bool {
     let values = headers.get_all(name).iter().filter_map(|it| it.to_str().ok());
     values.flat_map(|it| it.split(',')).any(|it| it.trim().eq_ignore_ascii_case(wanted))
@@ -70,7 +70,7 @@ pub(super) fn accept(
     if transport == Transport::WebSocket {
         let key = headers.get(header::SEC_WEBSOCKET_KEY);
         let key = key.filter(|_| lists(headers, "sec-websocket-version", "13"));
-        let key = key.ok_or_else(|| Error::bad("a WebSocket needs a key, and the version 13"))?;
+        let key = key.ok_or_else(|| Error::bad("a WebSocket request needs a key and version 13"))?;
         let signed = [key.as_bytes(), KEY_SUFFIX.as_bytes()].concat();
         let proof = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &signed));
         reply = reply.header(header::SEC_WEBSOCKET_ACCEPT, proof);

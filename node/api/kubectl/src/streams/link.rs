@@ -59,9 +59,9 @@ pub(super) struct Writer {
 /// One of the byte streams from the server to the client.
 #[derive(Debug, Clone)]
 pub(super) enum Outlet {
-    /// The WebSocket messages that begin with this byte.
+    /// A WebSocket channel: the messages that begin with this byte.
     Channel(Writer, u8),
-    /// A stream of SPDY.
+    /// The SPDY stream with this id.
     Stream(Writer, u32),
 }
 
@@ -100,7 +100,7 @@ async fn write(
 ) -> io::Result<()> {
     let keep_alive = match transport {
         Transport::WebSocket => websocket::frame(websocket::PONG, &[]),
-        // The pings of a server have even numbers.
+        // Pings from a server have even ids.
         Transport::Spdy => spdy::control(spdy::PING, 2, &[]).into(),
     };
     let mut ticks = interval(KEEP_ALIVE);
@@ -174,7 +174,7 @@ impl Reader {
 }
 
 impl Writer {
-    /// Sends `parts` as one message. Waits while the client does not read.
+    /// Sends `parts` as one message. Waits if the client is not reading and the queue is full.
     pub(super) async fn send(&self, parts: &[&[u8]]) {
         let frame = match self.transport {
             Transport::WebSocket => websocket::frame(websocket::BINARY, parts),
@@ -186,7 +186,7 @@ impl Writer {
 }
 
 impl Outlet {
-    /// Sends bytes. Waits while the client does not read.
+    /// Sends bytes. Waits if the client is not reading and the queue is full.
     pub(super) async fn write(&self, bytes: &[u8]) {
         for part in bytes.chunks(DATA_MAX) {
             match self {

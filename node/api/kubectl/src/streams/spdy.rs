@@ -64,7 +64,7 @@ impl Decoder {
                 continue;
             }
             if [a, b] != CONTROL || c != 0 || length > BLOCK_MAX {
-                return Err("a SPDY control frame has another version, or is too long");
+                return Err("a SPDY control frame has an unsupported version, or is too long");
             }
             if buffer.len() < HEAD + length {
                 return Ok(None);

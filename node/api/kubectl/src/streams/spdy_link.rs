@@ -27,7 +27,7 @@ impl<'a> SpdyLink<'a> {
     pub(super) async fn next(&mut self) -> Option<Event> {
         loop {
             match decoded(self.decoder.take(&mut self.buffer))? {
-                // A ping with an even number is the client's reply to a keep-alive.
+                // A ping with an even id is the client's reply to a keep-alive.
                 Some(Event::Ping(number)) if number % 2 == 0 => {}
                 Some(Event::Ping(number)) => self.send(spdy::PING, number, &[]).await,
                 Some(event) => return Some(event),

@@ -21,7 +21,7 @@ use super::link::{self, Transport};
 use super::spdy_headers::{BLOCK_MAX, DICTIONARY_ID, Inflater, dictionary};
 use super::{spdy, websocket};
 
-/// A frame of a WebSocket client.
+/// A masked frame, as a WebSocket client sends it. `first` is the frame's first byte.
 fn masked(first: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = websocket::frame(0, &[payload]).to_vec();
     frame.truncate(frame.len() - payload.len());
@@ -76,7 +76,7 @@ fn feed<T>(
         while let Some(event) = take(&mut buffer)? {
             events.push(event);
         }
-        assert!(buffer.len() <= kept, "{} bytes are kept", buffer.len());
+        assert!(buffer.len() <= kept, "the decoder left {} bytes in the buffer", buffer.len());
     }
     Ok(events)
 }
@@ -234,7 +234,7 @@ async fn keep_alives_are_frequent_only_while_the_client_is_not_read() {
         });
         let wait = async move {
             let begun = tokio::time::Instant::now();
-            assert_eq!(client.read_u16().await.unwrap(), 0x8a00, "an empty pong");
+            assert_eq!(client.read_u16().await.unwrap(), 0x8a00, "expected an empty pong");
             assert_eq!(begun.elapsed().as_secs(), seconds);
         };
         tokio::join!(serve, wait);

@@ -11,7 +11,7 @@ pub(super) const BINARY: u8 = 2;
 pub(super) const CLOSE: u8 = 8;
 const PING: u8 = 9;
 pub(super) const PONG: u8 = 10;
-/// The bit of the last frame of a message.
+/// The bit that marks the last frame of a message.
 const FIN: u8 = 0x80;
 const MASKED: u8 = 0x80;
 /// The longest payload whose length fits into the second byte of a frame. Control frames have the same limit.
