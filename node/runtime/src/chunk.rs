@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 pub const DATA_MAX: usize = 32 << 10;
 /// The longest body that is accepted. It must be large enough for the record that describes a program to start.
 const BODY_MAX: usize = 1 << 20;
-/// Length of the kind and the length field.
+/// The size of a chunk's header: the kind and the length field.
 const HEAD: usize = 5;
 
 /// One chunk.
@@ -148,7 +148,7 @@ impl Chunk {
         let body = self.body();
         stream.reserve(HEAD + body.len());
         stream.put_u8(self.kind());
-        // Senders respect DATA_MAX, and no other chunk is near the limit.
+        // The length always fits: data chunks hold at most DATA_MAX bytes, and other chunks are far below 4 GiB.
         stream.put_u32(u32::try_from(body.len()).unwrap_or(u32::MAX));
         stream.put_slice(&body);
     }
@@ -298,7 +298,7 @@ pub(crate) mod fuzz {
         }
         vec![all.to_vec()]
     });
-    /// A chunk as a message of the mesh.
+    /// The fuzz target for a chunk as a message of the mesh.
     pub(crate) const MESSAGE: Target = Target::new(
         "node.chunk-message",
         |bytes| match Chunk::of_message(Bytes::copy_from_slice(bytes)) {

@@ -76,7 +76,7 @@ pub enum Failure {
     /// This node cannot create the requested namespaces.
     #[error("cannot give the task private namespaces ({names}) on this node: {why}")]
     NotIsolated {
-        /// The requested ones.
+        /// The names of the requested namespaces.
         names: String,
         /// The reason.
         why: String,
@@ -155,7 +155,7 @@ pub enum Failure {
     /// The disk is full.
     #[error("disk full: {what}; free space on this node")]
     DiskFull {
-        /// The object that was being written.
+        /// The attempted operation and its object.
         what: String,
     },
     /// Any other error of the operating system.

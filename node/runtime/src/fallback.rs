@@ -1,5 +1,5 @@
-//! Runs process tasks with their run directories on the disk. If the disk is not writable when a task starts, its
-//! run directory is in memory instead. A task keeps its directory until it ends.
+//! Runs process tasks with their run directories on the disk. If the disk was not writable when the daemon
+//! started, new tasks get their run directories in memory instead. A task keeps its directory until it ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
@@ -337,7 +337,7 @@ mod tests {
         let again = life(true);
         let found = again.adopt().await.expect("readable");
         assert!(matches!(found[..], [Adopted { state: AdoptedState::Running { .. }, .. }]));
-        assert!(disk.adopt().await.expect("readable").is_empty(), "the old run is cleared away");
+        assert!(disk.adopt().await.expect("readable").is_empty(), "the old run was not removed");
         again.stop(task, Signal::KILL, Duration::ZERO).await.expect("the task ends");
         again.remove(task).await.expect("the task has ended");
         assert!(memory.adopt().await.expect("readable").is_empty());

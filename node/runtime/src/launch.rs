@@ -195,7 +195,7 @@ pub struct ConfigFile {
     pub mode: u32,
     /// Owner. With `None`, the owner is the task's user, or root if the task runs in a container.
     pub uid: Option<u32>,
-    /// Group; the task's group when `None`.
+    /// Group. With `None`, the group is the task's group, or root if the task runs in a container.
     pub gid: Option<u32>,
 }
 

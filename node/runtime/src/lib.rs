@@ -177,7 +177,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         cpu: Cpu,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         let (_wanted, runtime) = ((task, limits, cpu), self.name());
-        Box::pin(async move { Err(Failure::Unsupported { what: "new limits", runtime }) })
+        Box::pin(async move { Err(Failure::Unsupported { what: "changing limits", runtime }) })
     }
 
     /// Probes the running task. Returns an answer before the time limit `within` has passed, or soon afterwards.

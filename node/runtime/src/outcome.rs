@@ -10,7 +10,7 @@ use swarm_model::units::Timestamp;
 
 use super::probe::Span;
 
-/// The signals that end programs, by number.
+/// The names of the standard signals, in the order of their numbers, starting at 1.
 const SIGNALS: [&str; 31] = [
     "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
     "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",

@@ -39,7 +39,7 @@ impl Binary {
 fn mount(file: &Path) -> io::Result<OwnedFd> {
     let mount = again(open(file, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, "")?;
     read_only(&mount)?;
-    // The path that a child will open.
+    // Check that a child will be able to open the binary at this path.
     File::open(format!("/proc/self/fd/{}", mount.as_raw_fd()))?;
     Ok(mount)
 }

@@ -20,7 +20,7 @@ pub(crate) const DEFAULT: CapabilitySet = CapabilitySet::CHOWN
     .union(CapabilitySet::AUDIT_WRITE)
     .union(CapabilitySet::SETFCAP);
 
-/// Number of capabilities: `CAP_LAST_CAP` of the newest kernel.
+/// Number of capabilities: `CAP_LAST_CAP` of the newest kernel, plus one.
 const COUNT: u32 = 41;
 
 /// All capabilities.

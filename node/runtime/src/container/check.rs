@@ -46,10 +46,11 @@ pub fn check_user() -> Result<(), String> {
     ))
 }
 
-/// Checks that the capabilities and kernel parameters exist. Their names are the same on all machines.
+/// Checks that the capabilities exist and that the container may set its kernel parameters. The result is the same
+/// on all machines.
 ///
 /// # Errors
-/// The first name that does not exist, and the reason.
+/// The first name that is refused, and the reason.
 pub fn check_names(spec: &Container) -> Result<(), String> {
     capabilities::of(spec)?;
     let sharing = spec.sharing();

@@ -11,7 +11,7 @@ use rustix::fs::{FileType, MemfdFlags, Mode, OFlags, ResolveFlags, fstat, memfd_
 use super::path_lookup;
 use super::spec::{Content, Mount, Source};
 
-/// The size limit for small files. It is larger than any `/etc/passwd`.
+/// [`read`] reads at most this many bytes of a file. The limit is larger than any `/etc/passwd`.
 const SMALL: u64 = 4 << 20;
 
 fn of(mounts: &[Mount]) -> impl Iterator<Item = &Content> {
@@ -26,7 +26,7 @@ pub(crate) fn is_needed(mounts: &[Mount]) -> bool {
     of(mounts).next().is_some()
 }
 
-/// The total size of all contents.
+/// The space that the contents need in a tmpfs: their total size, plus one page for each file.
 pub(super) fn size(mounts: &[Mount]) -> u64 {
     of(mounts).map(|content| content.0.len() as u64 + 4096).sum()
 }

@@ -207,7 +207,7 @@ fn copy_attributes(to: impl AsFd, from: impl AsFd, about: &Stat) -> io::Result<(
     Ok(futimens(to, &Timestamps { last_access, last_modification })?)
 }
 
-/// The type of the nanoseconds depends on the architecture.
+/// Creates a `Timespec`. `nanoseconds` is generic because its type in `Stat` depends on the architecture.
 fn time(seconds: i64, nanoseconds: impl TryInto<i64>) -> Timespec {
     Timespec { tv_sec: seconds, tv_nsec: nanoseconds.try_into().unwrap_or(0) }
 }
@@ -251,7 +251,7 @@ mod tests {
         // This is the state after a power cut during filling.
         fs::create_dir(volume.join(".swarm-unfinished")).unwrap();
         fill();
-        assert_eq!(text(&volume.join("data/deep/file")), "two", "what is there stays");
+        assert_eq!(text(&volume.join("data/deep/file")), "two", "existing files must be kept");
         assert!(volume.join("link").is_symlink());
         assert_eq!(fs::read_dir(&volume).unwrap().count(), 3);
     }

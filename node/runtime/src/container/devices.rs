@@ -222,6 +222,6 @@ mod tests {
         assert!(may(READ | WRITE, CHARACTER, 1, 3) && may(WRITE, CHARACTER, 136, 7));
         assert!(may(MAKE, BLOCK, 8, 0) && may(READ, BLOCK, 8, 1));
         assert!(!may(READ, BLOCK, 8, 0) && !may(WRITE, BLOCK, 8, 1) && !may(READ, BLOCK, 1, 3));
-        assert!(!may(READ, CHARACTER, 1, 1), "the machine's memory");
+        assert!(!may(READ, CHARACTER, 1, 1), "/dev/mem must not be readable");
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Host {
     pub(super) name: String,
 }
 
-/// Paths and contents.
+/// The path and content of each of the three files.
 pub(super) fn files(
     spec: &Container,
     interface: Option<&Interface>,

@@ -80,7 +80,7 @@ pub(super) fn check_ulimit(limit: &Ulimit) -> std::result::Result<(), String> {
         return Ok(());
     }
     let names: Vec<_> = ULIMITS.iter().map(|(name, _)| *name).collect();
-    Err(format!("ulimit {} does not exist; there are {}", limit.name, names.join(", ")))
+    Err(format!("ulimit {} does not exist; valid names are {}", limit.name, names.join(", ")))
 }
 
 /// Sets the limits of this process and its descendants.

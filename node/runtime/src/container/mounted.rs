@@ -79,7 +79,7 @@ impl Row {
     }
 }
 
-/// The kernel writes some bytes as a backslash and three octal digits.
+/// Decodes a path in the list of mounts, where the kernel writes some bytes as a backslash and three octal digits.
 fn unescaped(field: &str) -> PathBuf {
     let mut bytes = Vec::new();
     let mut rest = field.as_bytes();
@@ -289,7 +289,7 @@ impl Replacement {
     }
 }
 
-/// The mount namespace of a process; `None` if the process has ended.
+/// The mount namespace of a process, as its inode number and a descriptor; `None` if the process has ended.
 pub(crate) fn namespace_of(pid: i32) -> Option<(u64, OwnedFd)> {
     let file = File::open(format!("/proc/{pid}/ns/mnt")).ok()?;
     Some((fstat(&file).ok()?.st_ino, file.into()))

@@ -61,7 +61,7 @@ pub(super) struct Stage {
     mount: OwnedFd,
 }
 
-/// The name of the stage's empty directory and of its empty file.
+/// The names of the stage's empty directory and of its empty file.
 const NOTHING: &str = "nothing";
 const EMPTY: &str = "empty";
 /// Space for text that programs add to files such as `/etc/hosts`.

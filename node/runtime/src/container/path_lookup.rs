@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(own(&root, "proc").unwrap_err(), Errno::LOOP);
         assert!(own(&root, "sys").is_ok() && image.join("sys").is_dir());
         assert!(existing(&root, "nothing/there").unwrap().is_none());
-        assert!(!outside(home.path()), "nothing was made beside the image");
+        assert!(!outside(home.path()), "a file was created outside the image");
     }
 
     #[test]

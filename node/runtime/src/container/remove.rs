@@ -69,7 +69,7 @@ fn empty(mut here: OwnedFd) -> io::Result<()> {
         // Check that `..` is the expected parent. If the directory was moved, its parent could now be any
         // directory on the machine.
         if number(&here)? != expected {
-            return Err(io::Error::other("a directory was moved while it was removed"));
+            return Err(io::Error::other("a directory was moved during its removal"));
         }
         if let Some(name) = left.full.pop() {
             take(&here, &name, AtFlags::REMOVEDIR)?;

@@ -18,8 +18,8 @@ use super::mounts::{again, attach, change_mount, fresh};
 use super::remove::remove;
 use super::spec::{Access, Container};
 
-/// The writable layer, and the overlayfs work directory beside it. Both are in the task's run directory. Only root
-/// has access to the run directory, because the layer may contain set-user-ID programs.
+/// The writable layer, and the overlayfs work directory beside it. Both are in the directory that [`writable`]
+/// returns. Only root has access to that directory, because the layer may contain set-user-ID programs.
 pub(crate) const UPPER: &str = "upper";
 const WORK: &str = "work";
 
@@ -41,7 +41,8 @@ pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> 
     make_writable(dir, container)
 }
 
-/// Creates the writable layer in the task's run directory.
+/// Creates the writable layer in the task's run directory. Does nothing if the layer is kept elsewhere (see
+/// [`prepare_kept`]) or is in memory (see [`mount_root`]).
 pub(crate) fn prepare(dir: &Path, container: &Container) -> io::Result<()> {
     if container.kept.is_some() {
         return Ok(());

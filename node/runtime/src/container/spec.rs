@@ -208,7 +208,7 @@ pub enum Source {
     /// A directory of this node that belongs to a volume. An empty directory is first filled with the files that
     /// the image has at the mount target, including their owners and modes.
     Volume {
-        /// Absolute.
+        /// An absolute path.
         #[serde(with = "path_text")]
         path: PathBuf,
         /// The subpath that is mounted. It never resolves outside of `path`.
@@ -260,7 +260,7 @@ impl fmt::Debug for Content {
 /// the bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Propagation {
-    /// None.
+    /// Mount events do not propagate.
     #[default]
     Private,
     /// From the host to the container.
@@ -307,7 +307,7 @@ pub struct Device {
     /// Its path on the host.
     #[serde(with = "path_text")]
     pub path: PathBuf,
-    /// Its path in the container, relative to `/dev`.
+    /// Its absolute path in the container, which must be below `/dev`.
     pub target: String,
     /// `r`, `w` and `m` (create device nodes) in any order.
     pub permissions: String,

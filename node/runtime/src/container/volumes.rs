@@ -67,8 +67,8 @@ fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Resu
     bind(path, subpath)
 }
 
-/// Creates the missing directories of `part` below `root`. A directory is created only if its parent is writable
-/// by all users.
+/// Creates the missing directories of `part` below `root`. A directory is created only if its parent has mode
+/// 0777, without the sticky bit.
 fn make_subpath(root: &OwnedFd, part: &Path, how: ResolveFlags) -> rustix::io::Result<()> {
     let mut above = PathBuf::from(".");
     for name in part {

@@ -191,7 +191,7 @@ impl Cursor {
         }
     }
 
-    /// Opens the next segment, or the oldest one that still exists.
+    /// Opens the oldest existing segment after the current one. Returns whether there is such a segment.
     fn open_next(&mut self) -> io::Result<bool> {
         for segment in ring::segments(&self.dir)? {
             if segment.sequence <= self.sequence {
@@ -241,7 +241,7 @@ impl Cursor {
     }
 }
 
-/// Opens a segment. Returns `None` if the segment was compressed or removed in the meantime.
+/// Opens a segment, even if it was compressed in the meantime. Returns `None` if the segment was removed.
 fn open(dir: &Path, segment: Segment) -> io::Result<Option<Source>> {
     for packed in [segment.packed, true] {
         match File::open(Segment { packed, ..segment }.path(dir)) {

@@ -9,7 +9,7 @@ use super::cursor::{Cursor, Filter};
 use super::line::{self, LogStream};
 use super::ring::Segment;
 
-/// The name of a segment, a line feed, then its bytes.
+/// The fuzz target for a log ring. Its input is the name of a segment, a line feed, and the segment's bytes.
 pub(crate) const RING: Target = Target::new("node.log-ring", ring, || {
     let mut bytes = b"00000001.log\n".to_vec();
     for (stream, partial) in [(LogStream::Stdout, false), (LogStream::Stderr, true)] {

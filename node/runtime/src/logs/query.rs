@@ -26,7 +26,8 @@ pub struct LogQuery {
     pub until: Option<Timestamp>,
     /// Only this number of newest lines; all lines when `None`.
     pub tail: Option<usize>,
-    /// Continue with new lines until the task has ended or `until` has passed.
+    /// Continue with new lines until the task has ended. The stream does not end at `until`; the caller has to end
+    /// it.
     pub follow: bool,
 }
 

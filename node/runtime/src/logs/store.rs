@@ -131,7 +131,7 @@ impl LogStore {
         self.work.run(removed).await
     }
 
-    /// The disk usage of every ring.
+    /// The size of every ring on the disk. Rings in memory are not included.
     ///
     /// # Errors
     /// [`Error::Read`].

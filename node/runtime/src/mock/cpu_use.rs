@@ -26,7 +26,7 @@ impl CpuUse {
         Self { before: self.used(), ..Self::new(milli) }
     }
 
-    /// The CPU time that a task has used assuming that it has been running since the first rate was set.
+    /// The CPU time that a task has used, assuming that it has been running since the first rate was set.
     pub(super) fn used(&self) -> Duration {
         self.before + self.since.elapsed() * self.milli / 1000
     }

@@ -124,7 +124,7 @@ impl MockRuntime {
         self.machine().end(task, exit, Instant::now());
     }
 
-    /// The machine loses power: all tasks end, and no end is recorded.
+    /// Simulates a power cut: running tasks are lost, without an exit result.
     pub fn lose_power(&self) {
         let at = self.clock.now();
         let mut machine = self.machine();

@@ -31,7 +31,7 @@ pub(crate) fn late(within: Duration) -> Answer {
     Answer::Failed(format!("no answer within {}", Span(within)))
 }
 
-/// Formats a short duration for users: `1.5s`, `200ms`.
+/// Formats a short duration for users: `200ms`, `5s`, `1.500s`.
 pub(super) struct Span(pub(super) Duration);
 
 impl fmt::Display for Span {
@@ -132,11 +132,11 @@ mod tests {
             loop {
                 let (mut stream, _) = listener.accept().await.expect("accepted");
                 let mut asked = [0; 1024];
-                let length = stream.read(&mut asked).await.expect("asked");
+                let length = stream.read(&mut asked).await.expect("the request arrives");
                 let asked = String::from_utf8_lossy(&asked[..length]).into_owned();
                 assert!(asked.starts_with("GET /healthz HTTP/1.1\r\nHost: 127.0.0.1:"), "{asked}");
                 assert!(asked.ends_with("\r\n\r\n"), "{asked}");
-                stream.write_all(says).await.expect("said");
+                stream.write_all(says).await.expect("the response is sent");
             }
         };
         (address, serve)
@@ -150,7 +150,7 @@ mod tests {
         let (address, serve) = server(says).await;
         tokio::select! {
             answer = get_from(address, "/healthz", SOON) => answer,
-            () = serve => unreachable!("it serves for ever"),
+            () = serve => unreachable!("the server never ends"),
         }
     }
 

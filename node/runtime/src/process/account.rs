@@ -30,10 +30,11 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// All variables that describe the current user.
+    /// The names of all variables that describe a user.
     pub(super) const VARIABLES: [&str; 3] = ["HOME", "USER", "LOGNAME"];
 
-    /// The variables that describe the current user.
+    /// The variables that describe this user. `HOME` defaults to `/`; `USER` and `LOGNAME` are left out if the
+    /// user has no name.
     pub(super) fn variables(self) -> impl Iterator<Item = (&'static str, String)> {
         let home = self.home.unwrap_or_else(|| "/".to_owned());
         let names = ["USER", "LOGNAME"]

@@ -71,7 +71,7 @@ impl Children {
         }
     }
 
-    /// Whether SIGTERM is pending.
+    /// Whether SIGTERM is pending. A pending SIGTERM is consumed.
     pub(super) fn is_terminated(&self) -> bool {
         receive(&[libc::SIGTERM], Some(Duration::ZERO)).is_some()
     }
@@ -166,7 +166,7 @@ fn set_default(signal: libc::c_int) {
 }
 
 /// Waits up to `most` for one of these blocked signals. A signal that is already pending is returned at once.
-#[expect(unsafe_code, reason = "rustix waits for no signals")]
+#[expect(unsafe_code, reason = "rustix cannot wait for signals")]
 fn receive(signals: &[libc::c_int], most: Option<Duration>) -> Option<Received> {
     let set = set_of(signals);
     let most = most.map(|most| libc::timespec {

@@ -24,7 +24,8 @@ pub struct ProcessConfig {
     pub supervisor: PathBuf,
     /// Name of the cgroup that contains all tasks of this machine.
     pub cgroup: String,
-    /// Parent directory of the tasks' config files: in memory, and accessible to all users.
+    /// Parent directory of the tasks' config files. If the daemon runs as root, it is in memory and accessible to
+    /// all users.
     pub files: PathBuf,
     /// Parent directory of the tasks' secrets: in memory, and accessible to all users of tasks.
     pub secrets: PathBuf,

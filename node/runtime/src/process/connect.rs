@@ -147,7 +147,7 @@ fn inside(network: File, ways: Vec<SocketAddr>) -> io::Result<Vec<Way>> {
         move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
         open(ways)
     })?;
-    thread.join().unwrap_or_else(|_panic| Err(io::Error::other("its thread ended")))
+    thread.join().unwrap_or_else(|_panic| Err(io::Error::other("the helper thread panicked")))
 }
 
 #[cfg(test)]

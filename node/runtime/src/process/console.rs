@@ -70,8 +70,8 @@ struct Client {
 }
 
 impl Console {
-    /// Opens the console of a task, if the task has one. `terminal` is the user's end of the program's terminal.
-    /// If the program's standard input is a pipe, that pipe is returned too.
+    /// Opens the console of a task, if the task has one. `terminal` is the master side of the program's terminal.
+    /// If the program's standard input is a pipe, the read end of that pipe is returned too.
     pub(super) fn open(
         launch: &LaunchRecord,
         terminal: Option<&OwnedFd>,

@@ -147,7 +147,8 @@ fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::
     dir.write_launch(record)
 }
 
-/// The program is looked up in the image after the container has been created.
+/// The program and the arguments of a command. The program's name is not resolved here: it is looked up in the
+/// image after the container has been created.
 fn program(
     command: &[String],
     env: &[(String, String)],
@@ -248,7 +249,7 @@ pub(super) fn for_exec(
             let (program, arguments) = program(command, &env)?;
             (program, arguments, asked.unwrap_or_else(|| own.workdir.clone()))
         }
-        // All files of the container are accessible.
+        // By default, a copy runs in `/`, so that it can reach all files of the container.
         Errand::Copy(_) => {
             (own.program.clone(), own.arguments.clone(), asked.unwrap_or_else(|| "/".into()))
         }

@@ -87,7 +87,8 @@ fn fork(launch: &LaunchRecord, inside: &Inside, first: bool) -> Result<Forked, S
     }
     let forked = fork_into_group(launch, namespaces);
     if peer.is_some() && !matches!(forked, Ok(Forked { child: None, .. })) {
-        // If this fails, the supervisor cannot start its threads, and ends the program.
+        // Make the supervisor's later children use its own pid namespace again. If this fails, the supervisor
+        // cannot start its threads, and ends the program.
         isolate::Init::let_go().ok();
     }
     forked.map_err(|error| Step::Fork.failed(&error))
@@ -449,7 +450,7 @@ mod tests {
         let expect =
             StartError::from(container::SetupError { part: Part::Time, errno: libc::ETIMEDOUT });
         assert_eq!(error, Err(expect));
-        assert!(child.try_wait().is_err(), "the child has ended and was reaped");
+        assert!(child.try_wait().is_err(), "the child was not killed and reaped");
         drop(write);
     }
 

@@ -24,7 +24,7 @@ pub fn close_inherited() {
 /// Marks all inherited descriptors as close-on-exec, so that programs started by this process do not get them.
 /// Call this function first in `main`.
 pub(super) fn keep_from_children() {
-    #[expect(unsafe_code, reason = "neither std nor rustix marks a range")]
+    #[expect(unsafe_code, reason = "neither std nor rustix has close_range")]
     // SAFETY: the call changes neither memory nor the meaning of a descriptor in this process.
     let marked = unsafe {
         libc::syscall(libc::SYS_close_range, FIRST, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC)
@@ -80,7 +80,7 @@ pub(super) fn keep_stdio(
     Ok(())
 }
 
-/// Makes these three descriptors standard input, output and error. Also keeps `line`, under a higher number.
+/// Makes `stdin`, `stdout` and `stderr` the standard streams, and closes all other descriptors except `line`.
 ///
 /// # Errors
 /// When the kernel has no free descriptors; nothing is closed in that case.
@@ -106,7 +106,7 @@ fn close_from(first: libc::c_uint) {
     close_range(first, libc::c_uint::MAX);
 }
 
-#[expect(unsafe_code, reason = "descriptors of others are closed by their numbers")]
+#[expect(unsafe_code, reason = "descriptors without an owner are closed by number")]
 fn close_range(first: libc::c_uint, last: libc::c_uint) {
     // SAFETY: none of these descriptors has an owner. The process has either just started, or is a fork that never
     // returns to the code that owns the descriptors.

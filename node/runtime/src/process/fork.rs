@@ -20,7 +20,7 @@ const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 /// The soft limit of open files that programs expect: `select` cannot handle more.
 const OPEN_FILES: u64 = 1024;
 
-/// The environment of a new process.
+/// The standard streams of a new process, and how it is started.
 #[derive(Debug)]
 pub(super) struct SpawnOptions {
     /// Its standard input; empty when `None`.

@@ -9,7 +9,7 @@ use super::record::{End, StartRecord, parse};
 use super::report::Report;
 use crate::fuzz::{json, json_of};
 
-/// The program that a supervisor starts.
+/// The fuzz target for launch records.
 pub(crate) const LAUNCH: Target = Target::new("node.launch-record", record::<LaunchRecord>, || {
     vec![
         br#"{"format":1,"record":{"task":"0000000000000000000000003","program":"/bin/a",
@@ -20,7 +20,7 @@ pub(crate) const LAUNCH: Target = Target::new("node.launch-record", record::<Lau
             .to_vec(),
     ]
 });
-/// A running task.
+/// The fuzz target for start records.
 pub(crate) const START: Target = Target::new("node.start-record", record::<StartRecord>, || {
     vec![
         br#"{"format":1,"record":{"supervisor":{"pid":7,"start_ticks":8},"program":{"pid":7,
@@ -29,7 +29,7 @@ pub(crate) const START: Target = Target::new("node.start-record", record::<Start
             .to_vec(),
     ]
 });
-/// The end of a task.
+/// The fuzz target for exit records.
 pub(crate) const EXIT: Target = Target::new("node.exit-record", record::<End>, || {
     vec![
         br#"{"format":1,"record":{"code":null,"signal":9,"oom_killed":true,
@@ -38,7 +38,7 @@ pub(crate) const EXIT: Target = Target::new("node.exit-record", record::<End>, |
         br#"{"format":1,"record":{"not_started":{"PreFailed":{"Code":3}}}}"#.to_vec(),
     ]
 });
-/// The report of a new supervisor, which is one line.
+/// The fuzz target for the one-line report of a new supervisor.
 pub(crate) const REPORT: Target = Target::new("node.supervisor-report", json::<Report>, || {
     vec![
         br#"{"Started":{"pid":7,"at":"2026-01-31T12:00:00.123Z"}}"#.to_vec(),

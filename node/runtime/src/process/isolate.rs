@@ -168,7 +168,7 @@ fn become_owner() -> io::Result<()> {
 
 #[expect(unsafe_code, reason = "rustix marks unshare unsafe because of CLONE_FILES")]
 pub(super) fn unshare(what: UnshareFlags) -> rustix::io::Result<()> {
-    debug_assert!(!what.contains(UnshareFlags::FILES), "descriptors stay shared");
+    debug_assert!(!what.contains(UnshareFlags::FILES), "descriptors must not be unshared");
     // SAFETY: no file descriptors are unshared.
     unsafe { thread::unshare_unsafe(what) }
 }

@@ -86,7 +86,8 @@ pub(super) struct LaunchRecord {
 }
 
 impl LaunchRecord {
-    /// Whether the task has hooks or sidecars, and therefore runs in several stages.
+    /// Whether the task runs in several stages, because it has init containers, hooks, sidecars or an init
+    /// process.
     pub(super) fn is_staged(&self) -> bool {
         let has_init = self.inside.as_ref().is_some_and(|inside| inside.spec.init);
         self.has_pre() || self.has_cleanup() || has_init
@@ -210,7 +211,7 @@ impl Default for StopRecord {
     }
 }
 
-/// A sidecar whose program was found on this machine.
+/// A sidecar. On the host, `program` is already resolved; in a container, it is looked up at the start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SidecarRecord {
     pub(super) name: String,
@@ -222,7 +223,8 @@ pub(super) struct SidecarRecord {
     pub(super) apart: Option<Apart>,
 }
 
-/// A hook whose program was found on this machine.
+/// A hook or an init container. On the host, `program` is already resolved; in a container, it is looked up at the
+/// start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HookRecord {
     #[serde(with = "path_text")]

@@ -18,7 +18,7 @@ use super::zygote::Home;
 use super::{Inner, container_records, supervisor};
 use crate::{Failure, Launch, Started};
 
-/// Size limit; a report is much smaller.
+/// Size limit for a supervisor's report. Real reports are much smaller.
 const MAX_REPORT: u64 = 4096;
 
 /// Starts a prepared task. Returns `None` if the task's pre hook has to run first. Blocks for at most

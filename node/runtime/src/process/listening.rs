@@ -149,8 +149,8 @@ fn sockets(pid: i32) -> io::Result<impl Iterator<Item = u64>> {
     }))
 }
 
-/// The listening sockets in the network namespace of a process. The kernel lists listening sockets first, so
-/// reading stops before the connected sockets. There may be a hundred thousand connected sockets.
+/// The listening sockets in a socket table, such as `/proc/PID/net/tcp`. The kernel lists listening sockets first,
+/// so reading stops before the connected sockets. There may be a hundred thousand connected sockets.
 fn listeners(table: &str) -> Vec<Listener> {
     let Ok(file) = File::open(table) else { return Vec::new() };
     let lines = BufReader::new(file).lines().map_while(Result::ok);

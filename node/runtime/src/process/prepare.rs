@@ -30,7 +30,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
     }
     if launch.interface.is_some() && !geteuid().is_root() {
         let what =
-            "connect it to networks of the cluster: only a daemon that runs as root can do that";
+            "connect the task to the cluster's networks: only a daemon that runs as root can do that";
         return Err(Failure::PermissionDenied { what: what.to_owned() });
     }
     let (account, identity) = whom(launch.user.as_deref(), &launch.groups)?;

@@ -23,7 +23,7 @@ use crate::{Answer, Failure};
 
 /// Additional time that the prober gets for starting up and for killing processes that hang.
 const MARGIN: Duration = Duration::from_secs(4);
-/// Size limit; an answer is much smaller.
+/// Size limit for a prober's answer. Real answers are much smaller.
 const ANSWER_MAX: u64 = 4096;
 /// Maximum number of listening ports in a message.
 const PORTS_TOLD: usize = 8;

@@ -246,7 +246,7 @@ mod tests {
             "hostname":null,"group":{"unified":null,"joined":[],"freezer":null,"memory":null},
             "refuge":[],"log_dir":"/l","log":{"max_file":1048576,"max_files":3}}}"#,
         )
-        .expect("is one");
+        .expect("the record is valid");
         let own = [Step::Account, Step::Workdir, Step::Execute];
         for step in Step::ALL {
             let answer = not_started(StartError { step, errno: libc::EAGAIN, part: None }, &record);

@@ -90,7 +90,7 @@ mod tests {
         assert_eq!(
             census.related_processes(&since(u64::MAX), task),
             BTreeSet::new(),
-            "it began before the task"
+            "a process that started before the supervisor was counted"
         );
     }
 }

@@ -229,7 +229,7 @@ pub(super) fn reap(child: Pid) {
 
 /// Sends a signal by its number, because rustix does not support realtime signals. `pid` must be a child that was
 /// not reaped yet, so that its id is still valid.
-#[expect(unsafe_code, reason = "rustix sends no realtime signals")]
+#[expect(unsafe_code, reason = "rustix cannot send realtime signals")]
 pub(super) fn send(pid: Pid, signal: i32) {
     // SAFETY: the call takes two numbers, and refuses invalid ones.
     unsafe { libc::kill(pid.as_raw_pid(), signal) };
@@ -239,7 +239,7 @@ pub(super) fn send(pid: Pid, signal: i32) {
 ///
 /// # Errors
 /// The kernel's error, including the one for a process that is gone.
-#[expect(unsafe_code, reason = "rustix sends no realtime signals")]
+#[expect(unsafe_code, reason = "rustix cannot send realtime signals")]
 pub(super) fn send_to(process: &OwnedFd, signal: i32) -> Result<(), Errno> {
     let nothing = std::ptr::null::<libc::siginfo_t>();
     let process = process.as_raw_fd();
@@ -252,7 +252,7 @@ pub(super) fn send_to(process: &OwnedFd, signal: i32) -> Result<(), Errno> {
     }
 }
 
-/// The pause grows from one pass to the next.
+/// Sleeps between two passes. The pause grows with `round`.
 fn pause(round: u32) {
     let pause = Timespec { tv_sec: 0, tv_nsec: REAP_PAUSE_NS << round.min(REAP_DOUBLINGS) };
     rustix::event::poll(&mut [], Some(&pause)).ok();
@@ -260,7 +260,7 @@ fn pause(round: u32) {
 
 /// The real current time. A task's helper processes are not part of simulations, so they need no injected clock.
 pub(super) fn now() -> Instant {
-    #[expect(clippy::disallowed_methods, reason = "each of them is a process of its own")]
+    #[expect(clippy::disallowed_methods, reason = "helper processes are never simulated")]
     Instant::now()
 }
 

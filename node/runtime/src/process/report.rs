@@ -248,7 +248,7 @@ impl StartError {
             Step::Refuge => "join the supervisors' cgroup".to_owned(),
             Step::Log => format!("open log {}", launch.log_dir.display()),
             Step::Peers => {
-                "join the container whose namespaces it shares (does it run?)".to_owned()
+                "join the container whose namespaces it shares (is it running?)".to_owned()
             }
             Step::Kept => {
                 "lock the files of the container, which only one task at a time can use".to_owned()

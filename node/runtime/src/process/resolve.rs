@@ -11,7 +11,7 @@ use crate::Failure;
 pub(super) const DEFAULT_PATH: &str =
     "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// The file of `program` for a task with this environment and working directory.
+/// The file of the program `name`, for a task with this environment and working directory.
 pub(super) fn in_task(
     name: &str,
     env: &[(String, String)],

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use super::{children, descriptors, exec_supervisor, prober, renew, sockets, supervisor, zygote};
 
-/// Runs as a supervisor, a zygote, a keeper, a prober or a renewer if `arguments` ask for that role. The first
-/// argument is the program's name. Call this function first in `main`, before any thread is started.
+/// Runs as a supervisor, a zygote, a keeper, a prober, a renewer or the process that mounts sockets, if
+/// `arguments` ask for that role. The first argument is the program's name. Call this function first in `main`,
+/// before any thread is started.
 ///
 /// This function also keeps inherited descriptors from being passed to programs that this process starts later.
 pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {

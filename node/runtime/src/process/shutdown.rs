@@ -113,7 +113,7 @@ mod tests {
     fn a_program_gets_its_stop_signal_once() {
         let (term, int) = (Signal::TERM, "INT".parse().unwrap());
         assert!(needs_signal(term, Reach::Supervisor) && needs_signal(int, Reach::Supervisor));
-        assert!(needs_signal(int, Reach::Everyone), "the program's stop signal is another one");
+        assert!(needs_signal(int, Reach::Everyone), "a signal other than SIGTERM must be sent");
         assert!(!needs_signal(term, Reach::Everyone), "the program has SIGTERM already");
     }
 }

@@ -1,4 +1,4 @@
-//! Compiles rules into a program of the kernel's packet filter, which seccomp uses.
+//! Compiles rules into a classic BPF program for seccomp.
 
 use super::rules::{Condition, Rule, Rules, Test, Verdict};
 use super::table::Arch;
@@ -142,7 +142,7 @@ fn conditional(number: u32, rule: &Rule) -> Vec<Instruction> {
 
 fn length(program: &[Instruction]) -> u8 {
     u8::try_from(program.len())
-        .expect("a call has six arguments, a test seven instructions, and a group 18")
+        .expect("a jump skips at most six tests of seven instructions, or a group of 18")
 }
 
 /// Generates the code for one condition. If the condition holds, the filter continues right after this code.
@@ -249,7 +249,7 @@ mod tests {
     fn the_default_filter_is_the_golden_one_on_each_architecture() {
         let held = capabilities::DEFAULT;
         let all = [Arch::X86_64, Arch::Aarch64, Arch::Arm].map(|arch| summary(arch, held)).concat();
-        assert_eq!(all, include_str!("default.golden"), "now it is\n{all}");
+        assert_eq!(all, include_str!("default.golden"), "the new summary is:\n{all}");
     }
 
     #[test]

@@ -44,8 +44,8 @@ struct Argument {
     op: String,
 }
 
-/// The scope of an entry. Some entries exclude kernels before 4.8; swarm cannot run containers on such kernels
-/// anyway.
+/// The capabilities and architectures that an entry includes or excludes. `minKernel` is ignored: profiles use it
+/// to exclude kernels before 4.8, on which swarm cannot run containers anyway.
 #[derive(Deserialize, Default)]
 struct Scope {
     #[serde(default)]
@@ -115,7 +115,7 @@ impl Argument {
             other => return Err(format!("comparison {other} is not known")),
         };
         if *index > 5 {
-            return Err(format!("argument {index} does not exist: there are six, from 0"));
+            return Err(format!("argument {index} does not exist: use an index from 0 to 5"));
         }
         Ok(Condition { argument: *index, test, value, is_int: false })
     }
@@ -153,7 +153,7 @@ mod tests {
                  "args": [{"index": 0, "value": 2, "valueTwo": 0, "op": "SCMP_CMP_EQ"}]}
             ]}"#,
         )
-        .expect("is one");
+        .expect("the profile is valid");
         let whole = |then| vec![Rule { when: Vec::new(), then }];
         assert_eq!(rules.otherwise, Verdict::Allow);
         assert_eq!(rules.by_number[&83], whole(Verdict::Errno(13)));
@@ -172,7 +172,7 @@ mod tests {
                 r#"{{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{{"names": ["socket"],
                     "action": "SCMP_ACT_ERRNO", "args": [{first}, {second}]}}]}}"#
             );
-            let rules = read(&text).expect("is one").by_number.remove(&41).expect("is there");
+            let rules = read(&text).expect("valid").by_number.remove(&41).expect("has rules");
             rules.iter().map(|rule| rule.when.len()).collect::<Vec<_>>()
         };
         assert_eq!(rules(argument(0, 38), argument(0, 40)), [1, 1]);

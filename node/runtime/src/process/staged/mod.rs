@@ -1,4 +1,4 @@
-//! A task with several programs: a pre hook, its own program, sidecars, a post hook.
+//! A task with several programs: init containers, a pre hook, its own program, sidecars, a post hook.
 //!
 //! All these programs are children of the task's supervisor, and run in the same cgroup and namespaces. The
 //! supervisor stays single-threaded, since it may fork at any time.
@@ -263,7 +263,8 @@ impl Staged<'_> {
         self.output.note(&format!("sidecar {name} {how}; it is started again {when}"));
     }
 
-    /// Stops the sidecars: sends their stop signals first, then kills all remaining processes of the task.
+    /// Stops the sidecars: sends them SIGTERM, waits up to their grace period, then kills all remaining processes
+    /// of the task.
     fn stop_sidecars(&mut self) {
         let mut left: Vec<Pid> = self.sidecars.iter().filter_map(Sidecar::pid).collect();
         self.sidecars.iter().for_each(Sidecar::stop);

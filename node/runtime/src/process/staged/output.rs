@@ -31,8 +31,8 @@ use crate::process::terminal::{self, Terminal};
 
 /// The writer's process name. It differs from the daemon's, so that `killall swarm` does not kill the writer.
 const NAME: &std::ffi::CStr = c"task-output";
-/// If the writer exits within this time of its start, its replacement is delayed by the same time. Such an early
-/// exit indicates a problem that constant forking would make worse.
+/// If the writer exits within this time of its start, its replacement is delayed by `PAUSE`. Such an early exit
+/// indicates a problem that constant forking would make worse.
 const SOON: Duration = Duration::from_secs(1);
 const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
 /// The line that is written to the log after the writer was killed.
@@ -68,8 +68,8 @@ struct Writer {
 }
 
 impl Output {
-    /// Starts the process that writes to `log`, for a task with these sidecars. `on_terminal` says whether the
-    /// task's main program writes to a terminal instead of pipes.
+    /// Starts the process that writes to `log`. `sidecars` are the names of the task's sidecars and init
+    /// containers. `on_terminal` says whether the task's main program writes to a terminal instead of pipes.
     pub(super) fn open<'a>(
         launch: &LaunchRecord,
         log: LogWriter,
@@ -128,7 +128,7 @@ impl Output {
         &self.to[0]
     }
 
-    /// The descriptors for a sidecar, by its position.
+    /// The descriptors for a sidecar or init container, by its position. The init containers follow the sidecars.
     pub(super) fn beside(&self, place: usize) -> Option<&Ends> {
         self.to.get(place + 1)
     }

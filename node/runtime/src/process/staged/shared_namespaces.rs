@@ -29,8 +29,8 @@ pub(super) struct SharedNamespaces {
 
 impl SharedNamespaces {
     /// Creates the private namespaces of `launch`; `None` if the task shares all namespaces with the machine. If
-    /// the task has a private pid namespace, later forks of this process start in that namespace. `terminal` is
-    /// the terminal of a container's program.
+    /// the task is a host program with a private pid namespace, later forks of this process start in that
+    /// namespace. `terminal` is the terminal of a container's program.
     pub(super) fn make(
         launch: &LaunchRecord,
         terminal: Option<&Path>,

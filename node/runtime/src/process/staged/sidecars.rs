@@ -84,7 +84,7 @@ impl Sidecar {
         pause
     }
 
-    /// Sends the stop signal to the sidecar.
+    /// Sends SIGTERM to the sidecar.
     pub(super) fn stop(&self) {
         self.pid().map(|pid| kill_process(pid, Signal::TERM));
     }
