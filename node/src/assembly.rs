@@ -72,7 +72,7 @@ pub struct Parts {
     pub clock: Arc<dyn Clock>,
     /// Randomness for ids.
     pub ids: Box<dyn IdSource + Send>,
-    /// Its tables.
+    /// The store with its tables.
     pub store: Store,
     /// Calls and streams to other nodes.
     pub transport: Arc<dyn Transport>,
@@ -95,7 +95,7 @@ pub struct Parts {
     pub max_learners: usize,
     /// The timings of gossip.
     pub gossip: GossipConfig,
-    /// Owns all running tasks.
+    /// Owns all async tasks of the node.
     pub tasks: TaskGroup,
     /// Runs disk work: in threads, or inline in a simulation.
     pub work: Blocking,
@@ -116,13 +116,13 @@ impl std::fmt::Debug for Parts {
 /// Why a node could not be assembled.
 #[derive(Debug, thiserror::Error)]
 pub enum AssemblyError {
-    /// Consensus does not start.
+    /// Consensus failed to start.
     #[error(transparent)]
     Raft(#[from] swarm_raft::Error),
-    /// The agent does not start.
+    /// The agent failed to start.
     #[error(transparent)]
     Agent(#[from] agent::Error),
-    /// The data directory cannot be written.
+    /// A file in the data directory cannot be read or written.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The new cluster's first command failed.
@@ -135,7 +135,7 @@ pub enum AssemblyError {
 /// # Errors
 /// See [`AssemblyError`].
 pub fn assemble(parts: Parts) -> BoxFuture<'static, Result<Node, AssemblyError>> {
-    // The future is boxed, so that programs that start a node do not have to compile the node's parts again.
+    // The future is boxed, so that crates that start a node do not compile the node's code a second time.
     Box::pin(start_parts(parts))
 }
 
@@ -321,7 +321,7 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
     gossip.seed_peers(parts.peers.clone().into_iter().collect());
     let resources = frame::encode(&parts.description.resources);
     if let Err(error) = gossip.publish(StatusKey::Resources, resources) {
-        tracing::warn!(%error, "resources not published");
+        tracing::warn!(%error, "cannot publish this node's resources by gossip");
     }
     gossip
 }
@@ -330,7 +330,8 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
 /// through the checks in `readmission`.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
     let voters = core.consensus.status_now().voters;
-    // A replica counts as new if there is no other node, or if this node was never a voter.
+    // A replica counts as new if there is no other node, or if this is the node's first start and it knows no
+    // voters yet.
     let alone = peers.is_empty() && voters.iter().all(|voter| *voter == core.id);
     let new = alone || (voters.is_empty() && core.incarnation.boot() == 1);
     if quarantine.is_none() && new {
@@ -442,7 +443,7 @@ impl PublishStatus for StatusGossip {
         let value: Bytes = frame::encode(status);
         // A full gossip map is harmless: the session reports everything to the leader.
         if let Err(error) = self.0.publish(StatusKey::Task(task), value) {
-            tracing::debug!(task_id = %task, %error, "status not gossiped");
+            tracing::debug!(task_id = %task, %error, "cannot publish a task's status by gossip");
         }
     }
 

@@ -119,8 +119,8 @@ impl NodeConfig {
         }
     }
 
-    /// Applies `changes` to the settings, and stores the settings in `dir` if they have changed. Blocks on the
-    /// disk.
+    /// Applies `changes` to the node's own labels and resources, and stores the settings in `dir` if they have
+    /// changed. Blocks on the disk.
     ///
     /// # Errors
     /// See [`ConfigError`]; nothing was changed.
@@ -149,7 +149,7 @@ impl NodeConfig {
 /// The last known addresses of the other nodes.
 pub type Peers = BTreeMap<NodeId, SocketAddr>;
 
-/// Reads the addresses that [`save_peers`] stored; a missing file is no error. Blocks on the disk.
+/// Reads the addresses that [`save_peers`] stored; a missing file is not an error. Blocks on the disk.
 ///
 /// # Errors
 /// See [`ConfigError`].
@@ -274,7 +274,7 @@ mod tests {
             fs::read(&settings).expect("readable").len() > 2
                 && fs::read(&log).expect("readable") == b"{}"
         );
-        assert_eq!(load_peers(dir.path()).expect("whole"), Peers::new());
+        assert_eq!(load_peers(dir.path()).expect("readable"), Peers::new());
     }
 
     #[test]

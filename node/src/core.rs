@@ -90,7 +90,7 @@ pub struct Core {
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The leader's state, while this node leads.
     pub leadership: watch::Sender<Option<Arc<Leadership>>>,
-    /// Owns all running tasks.
+    /// Owns all async tasks of the node.
     pub tasks: TaskGroup,
     /// Monitors the free disk space.
     pub disk: DiskGuard,

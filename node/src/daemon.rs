@@ -87,7 +87,7 @@ pub enum DaemonError {
         #[source]
         source: io::Error,
     },
-    /// The node restarts at once, with an empty replica or another start number.
+    /// The node must restart at once, with an empty replica or a new start count.
     #[error("the node restarts at once")]
     Restart,
     /// A user has ordered the node to restart and continue without a majority.
@@ -204,7 +204,7 @@ fn keep_core_files_away() {
     }
 }
 
-/// Logs why the node does not run: immediately, and then again at intervals.
+/// Logs why the node is not running: immediately, and then again at intervals.
 #[derive(Debug, Default)]
 struct Reminder(Option<(String, Instant)>);
 
@@ -286,14 +286,14 @@ mod tests {
         let used = || store::Error::InUse { dir: other.path().to_owned(), pid: None }.into();
         assert_eq!(patience(&used()), STOP_PATIENCE);
         let _daemon = UnixListener::bind(other.path().join(api::SOCKET_NAME)).expect("bound");
-        assert_eq!(patience(&used()), Duration::ZERO, "another daemon uses the address");
+        assert_eq!(patience(&used()), Duration::ZERO, "a running daemon serves the directory");
         assert_eq!(patience(&DaemonError::MixedUp { dir: PathBuf::new() }), Duration::ZERO);
 
         assert_eq!(no_node(&home.path().join("swarm")), MOUNT_PATIENCE);
         fs::write(home.path().join(DAEMON_LOG), "").expect("written");
         assert_eq!(no_node(home.path()), MOUNT_PATIENCE);
         fs::write(home.path().join("other"), "").expect("written");
-        assert_eq!(no_node(home.path()), Duration::ZERO, "a file system is there");
+        assert_eq!(no_node(home.path()), Duration::ZERO, "the directory is not empty");
         assert_eq!(no_node(&home.path().join("typo")), Duration::ZERO);
     }
 }

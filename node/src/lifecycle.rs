@@ -80,7 +80,7 @@ pub(crate) async fn live(
     let ended = serve(given, &tasks, stop).await;
     // After a failed start, the port and the tables must be free for the next start.
     for task in tasks.shutdown(SHUTDOWN).await {
-        tracing::warn!(task, "did not end in time");
+        tracing::warn!(task, "a part of the node did not shut down in time");
     }
     if let Err(DaemonError::Recovering(order)) = ended {
         let performed = Blocking::Threads.run(move || recover::perform(&dir, &order)).await;

@@ -20,7 +20,7 @@ impl LastLine {
         }
     }
 
-    /// The found line.
+    /// The last line on stderr that is neither empty nor a hint, if there is one.
     pub fn into_text(self) -> Option<String> {
         self.0
     }

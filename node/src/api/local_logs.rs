@@ -12,11 +12,11 @@ use swarm_runtime::logs::{LogQuery, LogStore, merge_by_time};
 
 use crate::api::backend::{LogsError, TaskLine};
 
-/// How long one silent task may delay the lines of the other tasks. This time is longer than the ring's poll
-/// interval.
+/// How long one silent task may delay the lines of the other tasks. This time is longer than the interval at which
+/// a task's log is polled.
 const WINDOW: Duration = Duration::from_millis(150);
 
-/// The lines of `tasks` from the rings in `store`, merged by time; `query.tail` limits the lines of each task.
+/// The log lines of `tasks` from `store`, merged by time; `query.tail` limits the lines of each task.
 pub fn local_logs(
     store: &LogStore,
     tasks: &[TaskId],

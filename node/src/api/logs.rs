@@ -150,7 +150,8 @@ struct Newer {
 }
 
 impl Newer {
-    /// `first` followed by the lines of all later tasks; ends when the service is removed.
+    /// Merges the lines of all later tasks into `first`. The stream ends when the service has been removed and all
+    /// its logs have ended.
     fn follow(self, first: BoxStream<'static, LogEntry>) -> BoxStream<'static, LogEntry> {
         let mut lanes = SelectAll::new();
         lanes.push(first);

@@ -19,7 +19,7 @@ use super::state::Api;
 /// is the service being updated.
 ///
 /// # Errors
-/// When a reference matches no node, or several.
+/// When a reference matches no node or several nodes, or when a config, secret or network does not exist.
 pub(super) async fn complete(
     api: &Api,
     mut spec: ServiceSpec,
@@ -31,7 +31,7 @@ pub(super) async fn complete(
     if is_by_id && is_complete(&mut spec) {
         return Ok(spec);
     }
-    // The newest view is only needed for references that are not complete ids.
+    // Only a spec with incomplete references needs the newest view.
     let by = |view: &View| {
         let spec = completed(view, api.backend.node_id(), spec.clone(), of)?;
         with_objects(view, spec)
@@ -63,7 +63,7 @@ pub(super) fn with_objects(view: &View, mut spec: ServiceSpec) -> Result<Service
     Ok(spec)
 }
 
-/// Completes only the node ids in `spec`, using `view`. `this` is the node that `self` refers to.
+/// Completes only the node ids in `spec`, using `view`. `this` is the node that the reference "self" stands for.
 ///
 /// # Errors
 /// When a reference matches no node, or several.

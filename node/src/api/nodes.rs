@@ -177,7 +177,7 @@ fn stranded(view: &View, node: NodeId) -> Vec<String> {
     swarm_control::bound_to(view, node).into_iter().map(tell).collect()
 }
 
-/// The warning for a node that is removed or becomes a worker; `None` if the node was no manager.
+/// The warning for a node that is removed or becomes a worker; `None` if the node was not a manager.
 ///
 /// The CA is not replaced automatically, because that would invalidate the join tokens that scripts rely on.
 fn keeps_keys(node: &Node) -> Option<String> {
@@ -191,7 +191,7 @@ fn keeps_keys(node: &Node) -> Option<String> {
 }
 
 /// Builds the command that applies `update` to a node. Also returns the warnings about the update. The command
-/// succeeds only if the node still has `version`, which defaults to the current version.
+/// succeeds only if the node is still at `version`, which defaults to the current version.
 pub(super) fn op(
     node: &Node,
     update: &NodeUpdate,

@@ -45,7 +45,7 @@ use crate::api::backend::{Applied, ProposeError};
 /// Filters of the lists; `name` and `id` match prefixes, and `names` matches whole names.
 const FILTERS: &[&str] = &["id", "label", "name", "names"];
 
-/// How many times a secret is re-encrypted if the key for secrets was replaced.
+/// How many times a secret is encrypted again because the key for secrets was replaced during the request.
 const SEALINGS: u32 = 5;
 
 /// The stored form of `spec` for the object with this id. The leader encrypts the content of a secret. An update

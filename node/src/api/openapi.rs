@@ -128,7 +128,7 @@ struct Document;
 /// The complete document.
 ///
 /// # Errors
-/// When the document is not valid JSON.
+/// When the document cannot be converted to or from JSON.
 fn whole() -> serde_json::Result<Value> {
     let mut document = Document::openapi();
     let schemas = Kind::NAMED.iter().flat_map(|kind| kind.schemas());
@@ -202,7 +202,7 @@ mod tests {
         let text = document.to_string();
         let schemas = document["components"]["schemas"].as_object().expect("has schemas");
         for named in text.split("#/components/schemas/").skip(1) {
-            let name = named.split('"').next().expect("ends");
+            let name = named.split('"').next().expect("a split has at least one part");
             assert!(schemas.contains_key(name), "{name} is missing");
         }
     }

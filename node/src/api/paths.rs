@@ -42,7 +42,7 @@ pub struct PathEntry {
     /// The address to which packets are sent.
     #[schema(value_type = Option<String>)]
     pub address: Option<SocketAddr>,
-    /// Whether it answers.
+    /// Whether the other node is reachable.
     pub state: PathState,
     /// Round-trip time, in microseconds; `None` before the first answer.
     pub round_trip_us: Option<u64>,

@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(8);
 pub(super) struct Planning(Arc<Mutex<()>>);
 
 impl Planning {
-    /// Runs `work` in a thread as soon as this node computes no other plan.
+    /// Waits until this node is computing no other plan, then runs `work` in a thread.
     ///
     /// # Errors
     /// When the wait takes too long.
@@ -61,7 +61,7 @@ mod tests {
             begins.await.expect("the first plan begins");
         }
         assert!(planning.0.try_lock().is_err(), "two plans are computed at the same time");
-        end.send(()).expect("the plan waits");
+        end.send(()).expect("the first plan is still running");
         assert_eq!(planning.alone(|| 7).await, Ok(7));
     }
 }

@@ -132,11 +132,11 @@ enum Subject {
     Service(ServiceId, Expect),
     /// Wait until a node is drained.
     Node(NodeId),
-    /// Wait until this replacement of the CA has finished.
+    /// Wait until the CA replacement with this number has finished.
     Ca(u64),
 }
 
-/// One client's wait.
+/// The state of one client's progress stream.
 struct Watch {
     api: Api,
     views: watch::Receiver<Arc<View>>,
@@ -145,7 +145,7 @@ struct Watch {
     after: Revision,
     seen: Seen,
     began: Instant,
-    /// The last line.
+    /// The last line that was sent.
     told: Option<ProgressEntry>,
     over: bool,
 }

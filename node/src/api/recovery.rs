@@ -17,7 +17,7 @@ use super::types::{BackupAnswer, ErrorBody, RecoverRequest, RecoveryReport};
 
 /// Shows the state of this node, and what would be lost in a recovery.
 #[utoipa::path(get, path = "/v1/recovery", tag = "cluster",
-    responses((status = 200, description = "the survivor", body = RecoveryReport),
+    responses((status = 200, description = "the state of this node", body = RecoveryReport),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn report(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
@@ -29,7 +29,7 @@ pub(super) async fn report(State(api): State<Api>, params: Params) -> Result<Res
 /// Makes this node the only voter, without the lost members. The response is sent when the decision is stored. The
 /// node then restarts; `/v1/info` shows when the node has become the leader of the next epoch.
 #[utoipa::path(post, path = "/v1/recovery", tag = "cluster", request_body = RecoverRequest,
-    responses((status = 202, description = "decided"),
+    responses((status = 202, description = "the decision is stored"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn recover(
     State(api): State<Api>,

@@ -28,8 +28,8 @@ pub(super) fn credentials(login: RegistryLogin) -> Credentials {
 
 /// Asks a registry whether it accepts a login. The login is not stored.
 #[utoipa::path(post, path = "/v1/registries/check", tag = "images", request_body = RegistryLogin,
-    responses((status = 200, description = "the registry accepts it, or needs none"),
-        (status = 403, description = "the registry does not accept it", body = ErrorBody),
+    responses((status = 200, description = "the registry accepts the login, or needs none"),
+        (status = 403, description = "the registry refuses the login", body = ErrorBody),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn check(
     State(api): State<Api>,

@@ -57,7 +57,8 @@ impl Access {
 /// Checks whether a user may use the logins of the cluster and of this machine.
 ///
 /// # Errors
-/// When the user may not change services. `what` names the refused action.
+/// When the user may not change services, and is neither root nor the daemon's user. `what` names the refused
+/// action.
 pub(super) fn check(api: &Api, caller: &Actor, what: &str) -> Result<(), ApiError> {
     let view = api.backend.view();
     let own = view.nodes.get(&api.backend.node_id());

@@ -32,7 +32,7 @@ const ATTEMPTS: u128 = 16;
         ("keep-available" = Option<bool>, Query,
             description = "answer 409 if fewer ready tasks than MinAvailable would be left"),
         ("dry-run" = Option<bool>, Query, description = "only check the request")),
-    responses((status = 200, description = "false if it was stopping already, or has ended", body = bool),
+    responses((status = 200, description = "false if the task was already stopping or has ended", body = bool),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn replace(
     State(api): State<Api>,

@@ -40,9 +40,9 @@ pub(super) struct Write {
     pub(super) if_revision: Option<Revision>,
 }
 
-/// The parameter of changes that are based on a plan.
+/// The query parameter with the revision of the plan that a change is based on.
 pub(super) const GUARD: &str = "if-revision";
-/// The parameter of changes that are based on one object.
+/// The query parameter with the version of the object that a change is based on.
 pub(super) const VERSION: &str = "version";
 
 impl FromRequestParts<Api> for Write {
@@ -229,7 +229,7 @@ mod tests {
         assert_eq!(given.tail(), Ok(None));
         assert_eq!(given.time("since"), Ok(Some(Timestamp::from_millis(5000))));
         assert_eq!(given.time("until"), Ok(None));
-        let error = given.version().expect_err("is no number");
+        let error = given.version().expect_err("the version is not a number");
         assert!(error.message.contains("version number"), "{}", error.message);
     }
 

@@ -34,7 +34,7 @@ pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), Api
     )))
 }
 
-/// The node `reference`; `self` is the node that serves the request.
+/// The node that `reference` refers to. The reference "self" stands for `this`, the node that serves the request.
 pub(super) fn node<'a>(
     view: &'a View,
     reference: &str,
@@ -69,7 +69,7 @@ pub(super) fn nodes(view: &View, reference: &str, this: NodeId) -> Result<Vec<No
     Ok(ids(&|node| node.id.to_string().starts_with(reference)))
 }
 
-/// The service `reference`; a service that is being removed no longer has a name.
+/// The service that `reference` refers to. A service that is being removed is never found.
 pub(super) fn service<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Service>, ApiError> {
     let here = |service: &&Arc<Service>| !service.removing;
     let exact = reference.parse().ok().and_then(|id: ServiceId| view.services.get(&id));
@@ -85,7 +85,7 @@ pub(super) fn service<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Ser
     pick(Kind::Service, reference, [named.into_iter().collect(), prefixed.collect()], describe)
 }
 
-/// The config, secret or volume `reference`.
+/// The named object of `kind` (a config or a network, for example) that `reference` refers to.
 pub(super) fn object<'a>(
     view: &'a View,
     kind: Kind,
@@ -123,7 +123,7 @@ fn in_slot<'a>(view: &'a View, reference: &str) -> Option<&'a Arc<Task>> {
     let (name, slot) = reference.rsplit_once('.')?;
     let called = |name: &str| view.service_named(&name.parse().ok()?);
     let in_run = name.rsplit_once(".run").and_then(|(name, run)| Some((name, run.parse().ok()?)));
-    // A service may have a name that looks like a run of a job.
+    // A service's name may look like a run of a job. In that case the service takes precedence.
     let in_run = in_run.filter(|(job, _)| {
         called(name).is_none() && called(job).is_some_and(|job| job.spec.mode.is_job())
     });
@@ -223,10 +223,10 @@ mod tests {
         let found = pick(Kind::Node, "a", [vec![1], vec![2, 3]], i32::to_string);
         assert_eq!(found, Ok(1));
         let error = pick(Kind::Node, "a", [vec![], vec![2, 3]], i32::to_string);
-        let error = error.expect_err("two of them");
+        let error = error.expect_err("two candidates match");
         assert_eq!(error.code, "ambiguous");
         assert!(error.message.contains("2, 3"), "{}", error.message);
         let error = pick(Kind::Node, "a", [vec![], vec![]], i32::to_string);
-        assert_eq!(error.expect_err("nobody").code, "not_found");
+        assert_eq!(error.expect_err("nothing matches").code, "not_found");
     }
 }

@@ -69,7 +69,7 @@ impl Tally {
 /// Refuses an unknown time zone.
 ///
 /// # Errors
-/// The error lists the most similar time zone names.
+/// When the schedule's time zone does not exist. The error lists the most similar names.
 pub(super) fn check_zone(spec: &ServiceSpec) -> Result<(), SpecError> {
     let Some(schedule) = &spec.schedule else { return Ok(()) };
     Schedule::new(schedule).map(drop).map_err(|unknown| {
@@ -110,7 +110,7 @@ pub(super) async fn list(
 #[utoipa::path(post, path = "/v1/services/{ref}/run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),
-    responses((status = 200, description = "begun", body = Written),
+    responses((status = 200, description = "started", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn start(change: Change, params: Params) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;

@@ -29,7 +29,7 @@ use crate::api::backend::Backend;
 
 /// Maximum number of connections; further clients wait in the listen backlog.
 const CONNECTIONS_MAX: u32 = 1024;
-/// Pause when the system has no free file descriptors.
+/// Pause after a failed `accept`, for example when the system has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The API's server: bound, but not serving yet.
@@ -90,8 +90,8 @@ impl Server {
         self.closing.clone()
     }
 
-    /// Serves until the server is closed or `tasks` is shut down. Then the socket file is removed and streams end.
-    /// If a pending request cannot be completed in time, its client is told to retry.
+    /// Serves until the server is closed or `tasks` is shut down. Then the socket files are removed and streams
+    /// end. If a pending request cannot be completed in time, its client is told to retry.
     pub async fn run(self, backend: Arc<dyn Backend>, tasks: TaskGroup) {
         let Self { sockets, closing } = self;
         let facts = backend.facts();
@@ -130,7 +130,7 @@ impl Server {
                     serve(stream, native, translator, closing.clone(), slot),
                 );
             }
-            Err(error) => tracing::warn!(%error, "an API connection has no credentials"),
+            Err(error) => tracing::warn!(%error, "cannot read the peer credentials of an API connection"),
         };
         let accept = async |socket: &Socket| {
             while let Ok(slot) = slots.clone().acquire_owned().await {

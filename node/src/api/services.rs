@@ -139,7 +139,7 @@ pub(super) fn find(api: &Api, read: &Read, reference: &str) -> Result<ServiceEnt
 /// The stored form of a spec.
 ///
 /// # Errors
-/// The first invalid field.
+/// When a field is invalid; the error names the first such field.
 pub(super) fn declared(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     let spec = spec.declared().map_err(invalid)?;
     runs::check_zone(&spec).map_err(invalid)?;
@@ -172,7 +172,8 @@ fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
 /// The stored form of a new service's spec.
 ///
 /// # Errors
-/// The first invalid field. This also checks rules that apply only to new services.
+/// When a field is invalid; the error names the first such field. Rules that apply only to new services are
+/// checked too.
 pub(super) fn declared_new(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     let process = spec.task_template.runtime.program();
     process.hostname.as_deref().map_or(Ok(()), check_hostname).map_err(invalid)?;
@@ -186,7 +187,7 @@ fn invalid(error: SpecError) -> ApiError {
 /// Creates a service. The response is sent when the service is committed, before its tasks start.
 #[utoipa::path(post, path = "/v1/services/create", tag = "services", request_body = ServiceSpec,
     params(IfRevision),
-    responses((status = 201, description = "declared", body = Written),
+    responses((status = 201, description = "created", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn create(
     State(api): State<Api>,
@@ -209,7 +210,7 @@ pub(super) async fn create(
     request_body = ServiceSpec,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfVersion, IfRevision),
-    responses((status = 200, description = "declared", body = Written),
+    responses((status = 200, description = "updated", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn update(
     State(api): State<Api>,
@@ -227,7 +228,7 @@ pub(super) async fn update(
     Ok(answer::json(StatusCode::OK, &answer))
 }
 
-/// Adds warnings about known problems.
+/// Adds warnings about known problems of the service that was just created or updated.
 async fn with_warnings(api: &Api, caller: &Actor, mut answer: Written) -> Written {
     let view = api.view_at(Revision(answer.version.0)).await;
     let service = answer.id.parse().ok().and_then(|id: ServiceId| view.services.get(&id));

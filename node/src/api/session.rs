@@ -57,7 +57,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Takes the upgrade and the body out of a request.
+    /// Accepts a request to upgrade the connection, like [`Self::of`], and also parses the request's JSON body.
     pub(super) async fn asking<T: DeserializeOwned>(
         request: Request,
         api: &Api,
@@ -69,7 +69,7 @@ impl Client {
         Ok((client, asked))
     }
 
-    /// Takes the upgrade out of a request.
+    /// Accepts a request to upgrade the connection, and reserves one of this node's session slots for it.
     pub(super) fn of(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         let asked = parts.headers.get(header::UPGRADE);
         let asked = asked.is_some_and(|protocol| protocol.as_bytes() == PROTOCOL.as_bytes());
@@ -332,11 +332,11 @@ mod tests {
     #[test]
     fn a_node_is_lost_when_it_is_recorded_as_down_and_gossip_does_not_reach_it() {
         let (me, other) = (NodeId::from_raw(1), NodeId::from_raw(2));
-        // A removed node is down permanently.
+        // The view is empty: a node that is not in the view counts as down.
         let view = View::default();
         let heard = |ids: &[NodeId]| ids.iter().copied().collect();
         assert!(is_lost(&view, &heard(&[me]), me, other));
-        assert!(!is_lost(&view, &heard(&[me, other]), me, other), "the record is outdated");
+        assert!(!is_lost(&view, &heard(&[me, other]), me, other), "gossip overrides the record");
         assert!(!is_lost(&view, &heard(&[]), me, me), "this node is never lost");
     }
 }

@@ -54,7 +54,7 @@ pub enum BindError {
         /// The socket.
         path: PathBuf,
     },
-    /// The system refused.
+    /// A system call failed.
     #[error("cannot listen on {path}", path = path.display())]
     Io {
         /// The socket.
@@ -127,7 +127,7 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join(SOCKET_NAME);
         let first = bind(&path).expect("the path is free");
-        let mode = fs::metadata(&path).expect("is there").permissions().mode();
+        let mode = fs::metadata(&path).expect("it exists").permissions().mode();
         assert_eq!(mode & 0o777, MODE);
         assert!(matches!(bind(&path), Err(BindError::InUse { .. })));
         drop(first);
@@ -154,8 +154,8 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join(SOCKET_NAME);
         let _socket = restricted(&path).expect("the path is free");
-        assert_eq!(fs::metadata(&path).expect("is there").permissions().mode() & 0o777, MODE);
-        let refused = StdStream::connect(&path).expect_err("it does not listen");
+        assert_eq!(fs::metadata(&path).expect("it exists").permissions().mode() & 0o777, MODE);
+        let refused = StdStream::connect(&path).expect_err("the socket is not listening yet");
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     }
 }

@@ -1,4 +1,4 @@
-//! The state of every handler: the node, and functions for changing and reading the cluster's state.
+//! The state that all handlers share: the node, and functions for changing and reading the cluster's state.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -43,7 +43,7 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent sessions with tasks through one node's API.
 const SESSIONS_MAX: usize = 512;
 
-/// The state of every handler. Cheap to clone.
+/// The state that all handlers share. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Api {
     /// The node.
@@ -81,7 +81,7 @@ impl Api {
         self.try_propose(write, write.request, op).await.map_err(|error| self.refused(error))
     }
 
-    /// Proposes a change with the request id `request`. Returns the original error.
+    /// Proposes a change with the request id `request`. Unlike `propose`, does not convert the error for the API.
     pub(super) async fn try_propose(
         &self,
         write: &Write,
@@ -95,7 +95,7 @@ impl Api {
         in_time(write.deadline, proposal).await
     }
 
-    /// The response to a change that was not made.
+    /// The error response for a failed proposal.
     pub(super) fn refused(&self, error: ProposeError) -> ApiError {
         ApiError::of_proposal(error, || self.standing())
     }

@@ -26,7 +26,7 @@ const ATTEMPTS: u128 = 8;
 #[utoipa::path(delete, path = "/v1/tasks/{ref}", tag = "tasks", operation_id = "remove_task",
     params(("ref" = String, Path, description = "id, unique prefix of the id, or name like batch.run3.7"),
         ("dry-run" = Option<bool>, Query, description = "only check the request")),
-    responses((status = 200, description = "false if it was being removed already", body = bool),
+    responses((status = 200, description = "false if the task was already being removed", body = bool),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn remove(
     State(api): State<Api>,
@@ -77,5 +77,5 @@ fn why_needed(view: &View, task: &Task) -> Option<&'static str> {
     let mut slot = view.tasks_in(task.service, task.slot);
     let is_replaced = slot.any(|it| it.meta.created_at > task.meta.created_at);
     (is_open && !is_replaced)
-        .then_some("the job counts attempts with it until a new task replaces it")
+        .then_some("the job needs it to count attempts until a new task replaces it")
 }

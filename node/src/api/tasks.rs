@@ -64,7 +64,7 @@ pub(super) fn entry(view: &View, summary: TaskSummary) -> TaskEntry {
     }
 }
 
-/// Parses the desired states of filters.
+/// Parses a value of the `desired-state` filter.
 fn desired(word: &str) -> Result<DesiredState, ApiError> {
     match word.to_ascii_lowercase().as_str() {
         "ready" => Ok(DesiredState::Ready),

@@ -142,7 +142,7 @@ pub(super) async fn of_service(
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "the one task", body = [TopEntry]),
+    responses((status = 200, description = "a single entry", body = [TopEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_task(
     State(api): State<Api>,
@@ -160,7 +160,7 @@ fn running<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
     tasks.filter(|task| task.status.state == ObservedState::Running).collect()
 }
 
-/// Asks all nodes at the same time.
+/// The processes of `tasks`, sorted by service and slot. Their nodes are queried concurrently.
 async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEntry>, ApiError> {
     if tasks.len() > TASKS_MAX {
         let many = format!(
@@ -189,7 +189,7 @@ fn place_of(view: &View, entry: &TopEntry) -> (String, Option<Slot>, TaskId) {
     (service.to_owned(), view.tasks.get(&entry.task).map(|task| task.slot), entry.task)
 }
 
-/// Asks one node.
+/// Asks `node` for the processes of `tasks`. If that fails, each entry has the error.
 async fn of_node(
     api: &Api,
     view: &View,

@@ -92,8 +92,8 @@ impl Native {
         self.backend.now()
     }
 
-    /// The version and the content of the secret `name`; `None` unless the secret was made from the Kubernetes
-    /// Secret `owner`, like `Secret/default/db`.
+    /// The version and the content of the secret `name`; `None` unless the secret was created from the Kubernetes
+    /// Secret `owner`, such as `Secret/default/db`.
     ///
     /// # Errors
     /// [`ProposeError::Forbidden`] on a worker, and for a client that is not privileged. Another error if no
@@ -123,7 +123,7 @@ impl Native {
         async move { self.route(request).await.map(boxed) }.boxed()
     }
 
-    /// Answers a request of any connection.
+    /// Passes a request to the native API's router, on behalf of this client.
     pub(super) async fn route(
         &self,
         mut request: Request<axum::body::Body>,

@@ -130,8 +130,8 @@ pub struct Info {
     /// A warning that replicas have diverging histories and that no history has a majority.
     #[serde(default)]
     pub difference: Option<String>,
-    /// Revisions that were committed on this node and that the cluster no longer has. The revisions are shown for
-    /// 30 days after their loss was detected.
+    /// A warning about revisions that were committed on this node and that the cluster no longer has. It is shown
+    /// for 30 days after the loss was detected.
     #[serde(default)]
     pub lost: Option<String>,
     /// Members that another node tried to impersonate within the last day, using a certificate for a different
@@ -216,7 +216,8 @@ pub struct ClusterStatus {
     /// Nodes whose disk is full.
     #[serde(default)]
     pub full_disks: Vec<FullDisk>,
-    /// Disk writes of this node in the last hour, scaled to a day; `None` if the daemon has not run long enough.
+    /// Bytes that this node wrote to disk in the last hour, extrapolated to a day; `None` if the daemon has not
+    /// run long enough.
     pub disk_bytes_per_day: Option<u64>,
 }
 
@@ -383,7 +384,7 @@ pub struct TaskEntry {
     /// Whether other nodes have the same host name, so that only the id identifies the node.
     #[serde(default)]
     pub node_hostname_shared: bool,
-    /// Its outlook.
+    /// What will happen to the task.
     #[serde(default)]
     pub outlook: Outlook,
     /// An explanation: how the previous task ended, why there is no restart, or which task preempted this task.
@@ -395,7 +396,8 @@ pub struct TaskEntry {
     pub next_attempt_at: Option<Timestamp>,
     /// Whether the task has the service's current template.
     pub current: bool,
-    /// Whether every suitable node has rejected this version. The restart policy decides about further attempts.
+    /// Whether every suitable node has rejected this version of the service. The restart policy decides about
+    /// further attempts.
     #[serde(default)]
     pub rejected_everywhere: bool,
     /// The task's addresses in the networks of the cluster; empty once the task has ended.

@@ -1,5 +1,5 @@
-//! `/v1/services/{ref}/rollback`, `pause`, `history` and `diff`: the earlier specs of services, and rollbacks to
-//! those specs.
+//! `/v1/services/{ref}/rollback`, `pause`, `promote`, `history` and `diff`: control of a service's update, its
+//! earlier specs, and rollbacks to those specs.
 
 use std::collections::BTreeMap;
 

@@ -50,7 +50,7 @@ pub(super) async fn delete_data(
     registry_access::check(&api, &write.caller, DELETE)?;
     let slot = params.text("slot").map(|text| {
         let number = text.parse::<u32>().ok().filter(|it| *it > 0);
-        number.ok_or_else(|| ApiError::invalid("slot must be a number from 1"))
+        number.ok_or_else(|| ApiError::invalid("slot must be a number, at least 1"))
     });
     let (slot, view) = (slot.transpose()?, current(&api).await?);
     let node = resolve::node(&view, params.text("node").unwrap_or("self"), api.backend.node_id())?;
@@ -61,7 +61,7 @@ pub(super) async fn delete_data(
 /// node stores its data or uses the volume.
 #[utoipa::path(delete, path = "/v1/volumes/{ref}/local", tag = "volumes",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
-        ("prune" = Option<bool>, Query, description = "also refuse if a service uses it on other nodes")),
+        ("prune" = Option<bool>, Query, description = "also refuse if a service uses the volume on other nodes")),
     responses((status = 204, description = "this node has no data of the volume any more"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn remove_local(

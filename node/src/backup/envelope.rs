@@ -31,7 +31,7 @@ struct Cost {
     lanes: u32,
 }
 
-/// The parameters for deriving the key from the passphrase.
+/// The parameters of an encrypted file: those for deriving the key from the passphrase, and the nonce.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Lock {
     salt: [u8; 16],
@@ -152,7 +152,7 @@ impl Reader<'_> {
     }
 }
 
-/// The key parameters, the bytes of the head, and the rest of the file.
+/// The encryption parameters (`None` for a plain file), the bytes of the head, and the rest of the file.
 type Parted<'a> = (Option<Lock>, &'a [u8], &'a [u8]);
 
 /// Splits a file, which must be exactly as long as its head says.
@@ -222,7 +222,7 @@ fn derive(
     let (key, check) = both.split_at(32);
     let key = UnboundKey::new(&CHACHA20_POLY1305, key);
     let key = key.map_err(|error| BackupError::Crypto(error.to_string()))?;
-    let check = check.try_into().expect("48 bytes are a key of 32 and a check of 16");
+    let check = check.try_into().expect("16 bytes remain after the 32 bytes of the key");
     Ok((LessSafeKey::new(key), check))
 }
 
@@ -292,12 +292,12 @@ mod tests {
     #[test]
     fn a_backup_is_opened_with_the_passphrase_that_sealed_it() {
         let plain = seal(BODY.to_vec(), None).expect("written");
-        assert_eq!(open(&plain, None).expect("whole"), BODY);
-        assert_eq!(open(&plain, Some("needless")).expect("whole"), BODY);
+        assert_eq!(open(&plain, None).expect("intact"), BODY);
+        assert_eq!(open(&plain, Some("needless")).expect("intact"), BODY);
         let locked = locked();
         assert!(is_locked(&locked) && !is_locked(&plain));
         assert!(!locked.windows(5).any(|bytes| bytes == b"state"));
-        assert_eq!(open(&locked, Some("correct horse")).expect("whole"), BODY);
+        assert_eq!(open(&locked, Some("correct horse")).expect("intact"), BODY);
         assert_eq!(open(&locked, None), Err(BackupError::Locked));
         assert_eq!(open(&locked, Some("battery")), Err(BackupError::WrongPassphrase));
     }
@@ -314,7 +314,7 @@ mod tests {
         for at in 0..plain.len() {
             let mut bytes = plain.clone();
             bytes[at] ^= 0x10;
-            let error = open(&bytes, None).expect_err("found");
+            let error = open(&bytes, None).expect_err("a bit was flipped");
             match at {
                 0..8 => assert_eq!(error, BackupError::Foreign),
                 8 => assert_eq!(error, BackupError::Newer { found: 17, known: 1 }),
@@ -344,7 +344,7 @@ mod tests {
         for at in [20, last - 16, last] {
             let mut bytes = locked.clone();
             bytes[at] ^= 1;
-            let error = open(&bytes, Some("correct horse")).expect_err("found");
+            let error = open(&bytes, Some("correct horse")).expect_err("a bit was flipped");
             assert!(matches!(error, BackupError::Altered { .. }), "{at}: {error}");
         }
         assert!(matches!(open(&locked[..last], Some("x")), Err(BackupError::Truncated { .. })));

@@ -73,7 +73,7 @@ pub struct Part {
     pub sha256: String,
 }
 
-/// Data that the caller provides.
+/// The facts for the manifest that are not part of the replicated state.
 #[derive(Debug, Clone, Copy)]
 pub struct Facts {
     /// The node that makes the backup.
@@ -148,7 +148,7 @@ pub enum BackupError {
     /// The state cannot be encoded.
     #[error("the state cannot be written: {0}")]
     State(String),
-    /// Encryption failed.
+    /// Encryption or key derivation failed.
     #[error("the backup cannot be encrypted: {0}")]
     Crypto(String),
 }
@@ -279,7 +279,7 @@ pub(crate) mod fuzz {
     use super::{Facts, Machine, ManagerKeys, NodeId, Position, Revision, Term};
     use super::{make, read, read_manifest};
 
-    /// The content of the file.
+    /// The archive inside a backup file.
     pub(crate) const ARCHIVE: Target = Target::new(
         "node.backup-archive",
         |bytes| {
@@ -302,7 +302,7 @@ pub(crate) mod fuzz {
         let mut machine = Machine::new();
         machine.apply(Revision(3), Term(1), &command).0.expect("the first command");
         let facts = Facts { node: NodeId::from_raw(1), at, stale: false };
-        make(&machine, Position { index: 4, term: 2 }, &keys, &facts).expect("small")
+        make(&machine, Position { index: 4, term: 2 }, &keys, &facts).expect("the state can be encoded")
     }
 }
 

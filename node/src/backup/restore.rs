@@ -265,12 +265,12 @@ mod tests {
     #[test]
     fn no_node_lives_in_the_directory_before_its_state_is_verified() {
         let home = tempfile::tempdir().expect("temp dir");
-        let backup = backup::read(&backup::fuzz::archive()).expect("whole");
+        let backup = backup::read(&backup::fuzz::archive()).expect("a valid archive");
         let (dir, founder) = (home.path().join("d"), NodeId::from_raw(9));
         std::fs::create_dir(&dir).expect("made");
         let options = options(&dir);
         let begun = begin(&options, &backup, founder, &SystemClock, 7 << 64).expect("a state");
-        let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("room");
+        let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("written");
         // A crash would leave behind a directory without settings. No daemon starts in such a directory, and no
         // other program deletes it.
         let none = |result| matches!(result, Err(ConfigError::NoNode { .. }));
@@ -280,10 +280,10 @@ mod tests {
         assert!(dir.join("epoch.json").exists(), "a refused restore deleted files");
 
         std::fs::remove_dir_all(&dir).expect("removed");
-        let restored = restore(&options, &backup, &SystemClock, &mut || 7 << 64).expect("empty");
+        let restored = restore(&options, &backup, &SystemClock, &mut || 7 << 64).expect("restored");
         assert_eq!((restored.state_sha256.len(), sha256.len()), (64, 64));
-        assert_eq!(examine(&dir).expect("a survivor").epoch, restored.epoch.number);
-        let occupied = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("a node");
+        assert_eq!(examine(&dir).expect("a readable replica").epoch, restored.epoch.number);
+        let occupied = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("occupied");
         assert!(matches!(occupied, RestoreError::Setup(SetupError::Occupied { .. })), "{occupied}");
         assert!(!matches!(examine(&dir), Err(RecoverError::Config(_))));
     }

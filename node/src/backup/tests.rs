@@ -47,7 +47,7 @@ fn sample() -> (Machine, ManagerKeys) {
 fn archive() -> Vec<u8> {
     let (machine, keys) = sample();
     let facts = Facts { node: NodeId::from_raw(1), at: Timestamp::from_millis(1000), stale: false };
-    make(&machine, Position { index: 4, term: 2 }, &keys, &facts).expect("small")
+    make(&machine, Position { index: 4, term: 2 }, &keys, &facts).expect("encoded")
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn golden_form_of_the_manifest() {
 #[test]
 fn every_flipped_byte_of_a_part_is_found() {
     let archive = archive();
-    let (_, parts) = read_manifest(&archive).expect("whole");
+    let (_, parts) = read_manifest(&archive).expect("a valid archive");
     let begin = archive.len() - parts.len();
     for at in (begin..archive.len()).step_by(7) {
         let mut bytes = archive.clone();
@@ -121,8 +121,8 @@ fn numbers_that_no_cluster_reaches_are_refused() {
         if revision > 3 {
             machine.advance(Revision(revision));
         }
-        let archive = make(&machine, Position { index, term }, &keys, &facts).expect("small");
-        let refused = read(&archive).map(drop).expect_err("not a cluster's");
+        let archive = make(&machine, Position { index, term }, &keys, &facts).expect("encoded");
+        let refused = read(&archive).map(drop).expect_err("a number is too large");
         assert!(matches!(refused, BackupError::Altered { .. }), "{refused}");
     }
 }

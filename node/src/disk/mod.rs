@@ -40,7 +40,7 @@ impl DiskGuard {
     /// Whether there is enough space for clients' writes.
     ///
     /// # Errors
-    /// The message for the client if there is not enough space.
+    /// When there is not enough space. The error is the message for the client.
     pub fn check(&self) -> Result<(), String> {
         let free = self.free_bytes();
         if free >= RESERVE_BYTES {
@@ -97,8 +97,8 @@ fn is_refusal(kind: io::ErrorKind) -> bool {
     matches!(kind, QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
-/// An in-memory directory for the node in `data_dir`. It holds the files that the node's disk cannot store. The
-/// directory's name need not be secret.
+/// The path of an in-memory directory for the node in `data_dir`. It holds the files that the node's disk cannot
+/// store. The directory's name need not be secret.
 pub fn memory_dir(data_dir: &Path) -> PathBuf {
     let user = rustix::process::geteuid();
     let run = match user.is_root() {

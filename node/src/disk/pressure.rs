@@ -22,7 +22,7 @@ const LASTING: Duration = Duration::from_secs(1);
 /// Pause between two attempts to hand over the leadership, because the disk of the next leader may fill up, too.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Checks until cancelled.
+/// Checks the free space periodically, until the node stops.
 pub(crate) async fn run(core: Arc<Core>) {
     let cancel = core.tasks.token();
     cancel.run_until_cancelled(watch(&core)).await;
@@ -75,7 +75,7 @@ fn announce(core: &Core, reason: &str) {
     tracing::error!(reason, "the disk is full");
     let told = Bytes::copy_from_slice(reason.as_bytes());
     if let Err(error) = core.gossip.publish(StatusKey::DiskFull, told) {
-        tracing::debug!(%error, "the full disk is not gossiped");
+        tracing::debug!(%error, "cannot announce the full disk by gossip");
     }
 }
 
@@ -101,7 +101,7 @@ mod tests {
         let start = Instant::now();
         let mut look =
             |ms, full, leads| shortage.is_due(full, leads, start + Duration::from_millis(ms));
-        assert!(!look(0, true, true), "a short shortage is ignored");
+        assert!(!look(0, true, true), "a brief shortage is ignored");
         assert!(!look(500, false, true), "the disk has enough space again");
         assert!(!look(1_000, true, true), "a new shortage begins here");
         assert!(!look(2_500, true, false), "this node is not the leader");

@@ -73,11 +73,11 @@ mod tests {
     fn space_is_reserved_while_there_is_enough() {
         let dir = tempfile::tempdir().expect("a directory");
         for _ in 0..2 {
-            take(dir.path()).expect("room");
+            take(dir.path()).expect("the disk has enough space");
             let kept = fs::metadata(dir.path().join(FILE)).expect("the reserve was created");
             assert_eq!(kept.len(), BYTES);
         }
         release(dir.path());
-        assert!(dir.path().join(FILE).exists(), "the disk is not full");
+        assert!(dir.path().join(FILE).exists(), "the reserve was released although the disk is not full");
     }
 }

@@ -41,7 +41,8 @@ impl AssignmentSet {
         AssignmentMessage::Full { generation: self.next_generation(), tasks }
     }
 
-    /// The changes to the node's secrets. A secret is sent before the assignments that need it.
+    /// The messages that send the secrets `contents` to the node, and tell it to drop `forgotten`. Send them
+    /// before the assignments that need the secrets.
     pub fn secrets(
         &mut self,
         contents: Vec<SecretContent>,
@@ -253,7 +254,7 @@ mod tests {
         let mut set = AssignmentSet::new(NODE, Term(3));
         let mut messages = vec![set.full(&view)];
         messages.extend(set.difference(&view));
-        assert_eq!(messages.len(), 1 + 4, "three of 300 kB fit into one");
+        assert_eq!(messages.len(), 1 + 4, "each message holds three assignments of 300 kB");
         for (index, message) in messages.iter().enumerate() {
             assert_eq!(message.generation().sequence, index as u64 + 1);
         }

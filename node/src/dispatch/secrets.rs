@@ -121,7 +121,7 @@ mod tests {
         let news = told.compare(&view, NODE);
         assert_eq!(news, News { new: vec![sealed(5), sealed(7)], forgotten: Vec::new() });
 
-        // One of the secrets could not be decrypted, so it is sent again.
+        // Version 7 was not sent because it could not be decrypted, so it is still pending.
         told.note([of(5)], &[]);
         assert_eq!(told.compare(&view, NODE).new, [sealed(7)]);
         told.note([of(7)], &[]);

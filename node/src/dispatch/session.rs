@@ -87,7 +87,7 @@ pub async fn serve(
     }
 }
 
-/// Records the agent's description of its node.
+/// Records the agent's description of its node. Returns whether the session may continue.
 async fn introduce(core: &Core, node: NodeId, hello: Hello) -> bool {
     let view = core.consensus.view();
     let known = view.nodes.get(&node);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     async fn next(agent: &mut MessageStream) -> AssignmentMessage {
-        let bytes = agent.recv().await.expect("whole").expect("open");
+        let bytes = agent.recv().await.expect("no error").expect("the stream is open");
         frame::decode(&bytes).expect("an assignment")
     }
 
@@ -341,7 +341,7 @@ mod tests {
             view.nodes.insert(NODE, Arc::new(node));
             views.send_replace(Arc::new(view));
             let waited = timeout(Duration::from_secs(1), ended.as_mut()).await;
-            assert_eq!(waited.is_ok(), expect, "start {boot} is recorded");
+            assert_eq!(waited.is_ok(), expect, "with start number {boot} in the record");
         }
     }
 
@@ -427,11 +427,12 @@ mod tests {
             _ = collecting => panic!("a session ended"),
             all = async { tokio::join!(flood(flooding, until), record, now_and_then) } => all,
         };
-        // A burst of 10,000, then 2,000 per second; a few more messages are in the stream.
+        // The limit allows a burst of 10,000 reports, then 2,000 per second. A few more messages wait in the
+        // stream.
         let most = 10_000 + 2_000 * usize::try_from(seconds).expect("small");
         assert!(of_flood > most / 2, "only {of_flood} reports of the flood were recorded");
         assert!(of_flood <= most, "{of_flood} reports of one agent in {seconds} s");
-        assert!(taken <= (most / REPORTS_PER_MESSAGE) as u64 + 6, "{taken} messages were taken");
+        assert!(taken <= (most / REPORTS_PER_MESSAGE) as u64 + 6, "{taken} messages were accepted");
         assert_eq!(of_other.len(), sent.len(), "reports of a quiet agent are missing");
         for (sent, recorded) in sent.into_iter().zip(of_other) {
             let waited = recorded - sent;

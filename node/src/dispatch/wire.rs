@@ -31,10 +31,10 @@ impl StatusBatch {
     /// Checks the limits that every agent respects.
     ///
     /// # Errors
-    /// The limit that is exceeded.
+    /// When a limit is exceeded; the error names it.
     pub fn check(&self) -> Result<(), SpecError> {
         if self.reports.len() > REPORTS_PER_MESSAGE {
-            let reason = format!("{} are more than {REPORTS_PER_MESSAGE}", self.reports.len());
+            let reason = format!("{} exceed the limit of {REPORTS_PER_MESSAGE}", self.reports.len());
             return Err(SpecError::new("Reports", reason));
         }
         self.reports.iter().try_for_each(|report| report.status.validate())

@@ -47,7 +47,7 @@ fn set(now: Timestamp, issued_at: Option<Timestamp>) -> Finding {
 /// Checks how far the other members' clocks differ from the local one; `None` if no member could be asked.
 fn apart(peers: &[PeerClock]) -> Option<Finding> {
     const CHECK: &str = "clocks";
-    // The network delay is subtracted from the difference.
+    // Half of the round-trip time is subtracted, because the network delay makes the difference uncertain.
     let off = |peer: &PeerClock| {
         let apart = peer.ahead_ms.unsigned_abs();
         Duration::from_millis(apart.saturating_sub(peer.round_trip_ms / 2))

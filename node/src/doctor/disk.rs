@@ -65,7 +65,7 @@ fn unwritable(dir: &Path, error: &io::Error) -> Finding {
         io::ErrorKind::ReadOnlyFilesystem => Finding::bad(
             CHECK,
             found,
-            "mount it for writing; the kernel's log says if the disk fails",
+            "mount it for writing; check the kernel's log for disk errors",
         ),
         _ => unreadable(CHECK, dir, error),
     }
@@ -222,7 +222,7 @@ mod tests {
         let findings = check(&dir.path().join("not/there/yet"));
         assert_eq!(findings.len(), 3, "{findings:?}");
         assert!(findings.iter().all(|it| it.check != "disk sync" || it.found.contains("4 KiB")));
-        assert_eq!(fs::read_dir(dir.path()).expect("there").count(), 0);
+        assert_eq!(fs::read_dir(dir.path()).expect("readable").count(), 0);
         let file = dir.path().join("file");
         fs::write(&file, "").expect("written");
         assert_eq!(check(&file.join("below"))[0].verdict, Verdict::Bad);

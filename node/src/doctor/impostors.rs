@@ -26,7 +26,7 @@ mod tests {
     #[test]
     fn an_impostor_is_reported_with_the_member() {
         assert_eq!(check(&[]), None);
-        let found = check(&[NodeId::from_raw(7)]).expect("one").found;
+        let found = check(&[NodeId::from_raw(7)]).expect("a finding").found;
         assert!(found.contains(&NodeId::from_raw(7).to_string()), "{found}");
     }
 }

@@ -25,7 +25,7 @@ fn port(listen: SocketAddr, is_running: bool, bound: io::Result<()>) -> Finding 
             Finding::bad(
                 CHECK,
                 found,
-                "restart the daemon; its log has the reason why it closed the port",
+                "restart the daemon; its log says why it closed the port",
             )
         }
         (Ok(()), false) => {
@@ -51,7 +51,7 @@ fn port(listen: SocketAddr, is_running: bool, bound: io::Result<()>) -> Finding 
     }
 }
 
-/// The active interfaces, except for loopback, each with its MTU.
+/// The active interfaces, except for loopback, each with its MTU. The smallest MTU comes first.
 fn interfaces() -> Vec<(String, u32)> {
     let read = |name: &str, what: &str| {
         fs::read_to_string(format!("/sys/class/net/{name}/{what}")).unwrap_or_default()
@@ -71,7 +71,7 @@ fn interfaces() -> Vec<(String, u32)> {
     all.into_iter().map(|(mtu, name)| (name, mtu)).collect()
 }
 
-/// Whether an interface is enabled according to its flags, such as `0x1003` (`IFF_UP`).
+/// Whether an interface's flags, such as `0x1003`, include `IFF_UP`.
 fn is_switched_on(flags: &str) -> bool {
     let flags = flags.strip_prefix("0x").and_then(|digits| u32::from_str_radix(digits, 16).ok());
     flags.is_some_and(|flags| flags & 1 == 1)

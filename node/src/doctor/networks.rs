@@ -93,7 +93,7 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
         Ok(closed) => {
             let names: Vec<&str> = closed.iter().map(HostFirewall::name).collect();
             let found = format!(
-                "{} drops packets between containers and the outside, also those to published ports",
+                "{} drops packets between containers and the outside, including those to published ports",
                 names.join(" and ")
             );
             let remedies: Vec<String> = closed.iter().map(|it| it.remedy(interface)).collect();
@@ -113,8 +113,8 @@ fn problems(status: &Status) -> Option<Finding> {
     (!status.problems.is_empty()).then(|| Finding::warn("data plane", found, fix))
 }
 
-/// Checks that peers answer on the port for frames. Each peer has already exchanged keys over the mesh. If a peer
-/// is silent, the usual cause is a firewall that allows only the mesh port.
+/// Checks that peers answer on the data plane's UDP port. Each peer has already exchanged keys over the mesh. If a
+/// peer is silent, the usual cause is a firewall that allows only the mesh port.
 fn frames(status: &Status) -> Finding {
     const CHECK: &str = "frames";
     let silent = status.peers.values().filter(|peer| peer.is_silent);

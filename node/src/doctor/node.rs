@@ -1,4 +1,4 @@
-//! Checks whether the node in the data directory takes part in its cluster, or waits for a user.
+//! Checks whether the node in the data directory takes part in its cluster, or needs a user's intervention.
 
 use std::io;
 

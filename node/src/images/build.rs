@@ -29,7 +29,7 @@ impl NodeImages {
         self.here().pull_base(name, digest, platform, how).await?;
         let (here, name, platform) = (self.here().clone(), name.clone(), platform.clone());
         let keep = move || here.keep_base(&name, digest, &platform).map_err(Box::new);
-        // This fails only while the daemon shuts down.
+        // The blocking task fails to finish only while the daemon shuts down.
         let kept = tokio::task::spawn_blocking(keep).await.unwrap_or(Ok(()));
         kept.map(|()| digest).map_err(|error| *error)
     }

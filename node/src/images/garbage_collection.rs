@@ -43,7 +43,7 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
                 tracing::info!(count = freed.count, bytes = freed.bytes, "unused images removed");
             }
             Ok(_nothing) => {}
-            Err(error) => tracing::warn!(%error, "unused images not removed"),
+            Err(error) => tracing::warn!(%error, "cannot remove unused images"),
         }
     }
 }

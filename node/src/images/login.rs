@@ -75,14 +75,14 @@ async fn ask(core: &Core, registry: &str) -> Result<Data, String> {
 /// Answers [`Method::RegistryLogin`].
 ///
 /// # Errors
-/// When the cluster has no login for the registry, or the caller has no active task with an image from that
-/// registry.
+/// When the cluster has no login for the registry, the login cannot be decrypted, or the caller is a worker
+/// without an active task that uses an image from that registry.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let LoginAsk { registry } = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
     let view = core.consensus.view();
     if from.role != Role::Manager && !needs(&view, from.node_id, &registry) {
-        let message = format!("no active task of this node has an image of {registry}");
+        let message = format!("no active task of this node uses an image from {registry}");
         return Err(Refusal::new(RefusalCode::NotAllowed, message));
     }
     let absent = || Refusal::new(RefusalCode::NotFound, format!("no login for {registry}"));

@@ -6,7 +6,7 @@ use swarm_images::{Digest, Images, Reference};
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Ask {
-    /// The image with this name.
+    /// Which image has this name on the node.
     Name(Reference),
     /// Whether the node has this blob, completely or in part.
     Blob(Digest),
@@ -32,7 +32,7 @@ impl Named {
 /// The answer to a request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Has {
-    /// Nothing.
+    /// The node does not have the image or the blob.
     Nothing,
     /// The node has a part of the blob, and is still receiving the rest.
     Part,

@@ -209,15 +209,15 @@ impl NodeImages {
         let pulled = self.here().pull(&pinned, how).await?;
         let (here, name) = (self.here().clone(), name.clone());
         let tag = move || here.tag(&pinned, &name).map_err(Box::new);
-        // This fails only while the daemon shuts down.
+        // The blocking task fails to finish only while the daemon shuts down.
         let tagged = tokio::task::spawn_blocking(tag).await.unwrap_or(Ok(()));
         tagged.map(|()| pulled.digest).map_err(|error| *error)
     }
 
     /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
     /// this node or a manager takes precedence. Otherwise the registry is asked, with the login in `how`. If the
-    /// registry does not respond, an image that a node already has is used. The last resort is the image that an
-    /// existing service runs under this name.
+    /// registry fails or does not respond in time, an image that this node or a manager already has is used. The
+    /// last resort is the image that an existing service runs under this name.
     ///
     /// # Errors
     /// The registry's error, if no node has the image.
@@ -237,11 +237,11 @@ impl NodeImages {
         match timeout(REGISTRY_PATIENCE, asked).await {
             Ok(Ok(resolved)) => Ok(resolved.digest),
             Ok(Err(error)) => {
-                tracing::warn!(image = %name, %error, "the tag is not resolved: using the image of a node");
+                tracing::warn!(image = %name, %error, "cannot resolve the tag: using a node's copy of the image");
                 Ok(digest)
             }
             Err(_elapsed) => {
-                tracing::warn!(image = %name, "the registry does not answer: using the image of a node");
+                tracing::warn!(image = %name, "the registry does not answer: using a node's copy of the image");
                 Ok(digest)
             }
         }

@@ -18,7 +18,7 @@ use super::messages::{Ask, Has, Named};
 /// Time limit for the other node's answer.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// The connection to another node.
+/// Another node as a source of image blobs.
 #[derive(Debug)]
 pub(super) struct Peer {
     transport: Arc<dyn Transport>,

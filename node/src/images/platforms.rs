@@ -23,7 +23,8 @@ pub(crate) fn is_mixed(view: &View) -> bool {
 }
 
 impl NodeImages {
-    /// The machines that cannot run `image`, which is a name with a digest; `None` if there was no answer in time.
+    /// The machines that cannot run `image`, which is a name with a digest; `None` if the lookup failed or timed
+    /// out.
     pub(crate) async fn lacks(&self, image: &str) -> Option<Lacks<String>> {
         let name: Reference = image.parse().ok()?;
         let ask = async {

@@ -26,7 +26,8 @@ impl ImageProvider for NodeImages {
     ) -> BoxFuture<'static, Result<Image, String>> {
         let images = self.clone();
         async move {
-            // Check the user first, so that an image is not downloaded only to fail during unpacking.
+            // Check first that the daemon's user can run containers, so that an image is not downloaded only to
+            // fail during unpacking.
             swarm_runtime::check_user()?;
             let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
             if let Ok(digest) = images.here().find(&name)

@@ -49,7 +49,7 @@ impl Schedule {
         }
     }
 
-    /// The directories in `layers` that were not read recently.
+    /// The directories in `layers` that were not verified recently.
     pub(super) fn suspicious(
         &mut self,
         mut layers: BTreeSet<PathBuf>,

@@ -77,7 +77,7 @@ async fn begin(core: &Core, images: &NodeImages, reach: &Reach) -> Option<Scrub>
     }
 }
 
-/// Reads the next part, and replaces a damaged layer. Returns the scrub if it is not complete.
+/// Verifies the next part, and replaces its layer if the part is damaged. Returns the scrub if it is not complete.
 async fn step(core: &Core, images: &NodeImages, mut scrub: Scrub) -> Option<Scrub> {
     let here = images.here().clone();
     let read = core.work.run(move || (scrub.step(&here, PART), scrub));

@@ -115,7 +115,8 @@ async fn look(core: &Core, term: Term, meters: &mut Meters) -> Result<(), Error>
     Ok(())
 }
 
-/// The working tasks of a service, with their nodes. Other tasks do not reflect the service's load.
+/// The active and ready tasks of a service on nodes that are not down, each with its node. Other tasks do not
+/// reflect the service's load.
 fn working(view: &View, service: ServiceId) -> Vec<(NodeId, TaskId)> {
     let heard = |node: &NodeId| {
         let node = view.nodes.get(node);
@@ -126,7 +127,7 @@ fn working(view: &View, service: ServiceId) -> Vec<(NodeId, TaskId)> {
     tasks.filter_map(|task| Some((task.node.filter(heard)?, task.id))).collect()
 }
 
-/// Asks all nodes of `tasks`, a limited number at a time.
+/// Asks the nodes of `tasks` for the tasks' CPU times, a limited number of nodes at a time.
 async fn ask(core: &Core, tasks: impl Iterator<Item = (NodeId, TaskId)>) -> Times {
     let mut by_node: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
     for (node, task) in tasks {

@@ -75,7 +75,7 @@ mod tests {
             meter.read(&asked, seen).iter().map(|(id, used)| (id.raw(), used.0)).collect()
         };
         assert_eq!(read(&[1, 2, 3], &seen(0, &[(1, 500), (2, 0), (3, 900)])), []);
-        // The tasks use two CPUs and no CPU, respectively. The third task's counter was reset.
+        // The first task uses two CPUs, and the second task is idle. The third task's counter was reset.
         let second = seen(10, &[(1, 20_500), (2, 0), (3, 100)]);
         assert_eq!(read(&[1, 2, 3], &second), [(1, 2000), (2, 0)]);
         assert_eq!(read(&[1, 2, 3], &second), [], "no time has passed");

@@ -18,7 +18,7 @@ pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// Reports by node.
 pub(super) type Reports = BTreeMap<NodeId, Vec<StatusReport>>;
 
-/// Recent records, and delayed reports.
+/// When each task was last recorded, and the reports that are being delayed.
 #[derive(Debug, Default)]
 pub(super) struct Debounce {
     recorded: BTreeMap<TaskId, Instant>,
@@ -127,7 +127,7 @@ mod tests {
         let (mut leader, began) = (Leader::new(), Instant::now());
         let at = |millis| began + Duration::from_millis(millis);
         assert_eq!(leader.hears(at(0), Some(status(Running, true))), 1);
-        assert_eq!(leader.hears(at(10), Some(status(Running, false))), 0, "the report waits");
+        assert_eq!(leader.hears(at(10), Some(status(Running, false))), 0, "the report is delayed");
         assert_eq!(leader.hears(at(20), Some(status(Running, true))), 0);
         assert_eq!(leader.hears(at(30), Some(status(Running, false))), 0);
         assert_eq!(leader.debounce.next(), Some(at(1000)));
@@ -135,7 +135,7 @@ mod tests {
         assert!(!leader.recorded().is_ready());
         assert_eq!(leader.debounce.next(), None);
         assert_eq!(leader.hears(at(1010), Some(status(Running, true))), 0);
-        assert_eq!(leader.hears(at(1020), Some(status(Failed, false))), 1, "an end does not wait");
+        assert_eq!(leader.hears(at(1020), Some(status(Failed, false))), 1, "a new state is not delayed");
         assert_eq!(leader.hears(at(9000), None), 0, "the delayed report is outdated");
         assert_eq!(
             leader.hears(at(9010), Some(status(Failed, true))),
@@ -148,14 +148,14 @@ mod tests {
     fn reports_of_tasks_on_other_nodes_are_passed_on_at_once() {
         let (mut leader, now) = (Leader::new(), Instant::now());
         assert_eq!(leader.hears(now, Some(status(Running, true))), 1);
-        assert_eq!(leader.hears(now, Some(status(Running, false))), 0, "the report waits");
+        assert_eq!(leader.hears(now, Some(status(Running, false))), 0, "the report is delayed");
         let (liar, task) = (NodeId::from_raw(2), TaskId::from_raw(1));
         for lie in [status(Running, true), status(Failed, false)] {
             let lies = vec![StatusReport { task, status: lie }];
             let admitted = leader.debounce.admit(&leader.view, now, [(liar, lies.clone())].into());
             assert_eq!(admitted, Reports::from([(liar, lies)]));
         }
-        assert_eq!(leader.hears(now + PAUSE, None), 1, "the delayed report");
+        assert_eq!(leader.hears(now + PAUSE, None), 1, "the delayed report is still recorded");
     }
 
     proptest! {
@@ -178,7 +178,7 @@ mod tests {
                     leader.hears(now, Some(status(Running, ready)));
                 }
                 let seconds = (now - began).as_secs();
-                assert!(leader.records as u64 <= seconds + 2, "{} in {seconds} s", leader.records);
+                assert!(leader.records as u64 <= seconds + 2, "{} records in {seconds} s", leader.records);
                 if let Some(next) = leader.debounce.next() {
                     leader.hears(next, None);
                 }

@@ -65,8 +65,8 @@ impl ImagePlatforms {
         }
     }
 
-    /// The images whose platforms have to be requested now. Pure, except that it records these images as
-    /// requested.
+    /// The images whose platforms have to be requested now. Records these images as requested, and removes the
+    /// services that must wait for an answer from `scope`.
     fn questions(&mut self, view: &View, scope: &mut Scope) -> Vec<String> {
         let mut asks = Vec::new();
         if scope.services.is_empty() || !is_mixed(view) {

@@ -80,7 +80,7 @@ async fn nodes(core: &Core) {
     }
 }
 
-/// Waits for a view whose nodes differ from those of `old`.
+/// Waits for a view whose nodes differ from those of `old`. Returns `false` if consensus has stopped.
 async fn node_changed(
     views: &mut tokio::sync::watch::Receiver<std::sync::Arc<swarm_model::view::View>>,
     old: &swarm_model::view::View,
@@ -169,7 +169,7 @@ async fn propose(core: &Core, node: &Node, reachability: Reachability, message: 
     };
     let recorded = core.consensus.propose(&core.own_command(op)).await;
     if let Err(error) = &recorded {
-        tracing::warn!(node_id = %node.id, %error, "reachability not recorded, trying again");
+        tracing::warn!(node_id = %node.id, %error, "cannot record a node's reachability, trying again");
     }
     recorded.is_ok()
 }

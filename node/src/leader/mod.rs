@@ -31,7 +31,7 @@ pub(crate) use voters::hand_over;
 const REPORTS_WAITING: usize = 256;
 /// Maximum number of waiting readmission requests.
 const READMISSIONS_WAITING: usize = 16;
-/// Pause between two terms of the same leader.
+/// Pause before the leader's work is resumed after it has ended.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Does the leader's work whenever this node leads, until cancelled.
@@ -60,7 +60,7 @@ pub async fn run(core: Arc<Core>) {
         });
         core.leadership.send_replace(Some(leadership.clone()));
         let work = async {
-            // All of these tasks are needed, so the whole term ends as soon as one task exits.
+            // All of these loops are needed, so all of them end as soon as one exits.
             tokio::select! {
                 () = reconciler::run(&core, term) => {}
                 () = recorder::run(&core, waiting) => {}

@@ -86,7 +86,7 @@ async fn record(core: &Core, node: NodeId, reports: Vec<StatusReport>) -> bool {
             // Agents report everything again to the next leader.
             Err(Error::NotLeader { .. } | Error::Stopped { .. }) => return false,
             Err(error) => {
-                tracing::warn!(node_id = %node, %error, "task statuses not recorded, trying again");
+                tracing::warn!(node_id = %node, %error, "cannot record task statuses, trying again");
                 parts.push(reports);
                 tokio::time::sleep(RETRY).await;
             }
@@ -164,8 +164,8 @@ mod tests {
         check(&[], &[]);
         check(&[batch(1, &[(1, Preparing), (1, Running)])], &[(1, 1, Running)]);
         check(&[batch(1, &[(1, Failed)]), batch(1, &[(1, Running)])], &[(1, 1, Failed)]);
-        // A node's report about another node's task is kept separate from the real report. The state machine
-        // ignores the false report.
+        // A node's report about another node's task is kept separate from the real report. The false report is
+        // dropped later.
         let lie = [batch(1, &[(1, Running)]), batch(2, &[(1, Failed), (2, Running)])];
         check(&lie, &[(1, 1, Running), (2, 1, Failed), (2, 2, Running)]);
     }
@@ -183,7 +183,7 @@ mod tests {
         let (_, reports) = batch(1, &[(1, Running)]);
         let view = with_task(node, Preparing);
         assert!(is_news(&view, node, &reports[0]));
-        assert!(!is_news(&with_task(node, Running), node, &reports[0]), "known");
+        assert!(!is_news(&with_task(node, Running), node, &reports[0]), "already recorded");
         assert!(!is_news(&with_task(node, Failed), node, &reports[0]), "the task has ended");
         assert!(!is_news(&view, other, &reports[0]), "the task belongs to another node");
         let mut long = reports[0].clone();

@@ -35,8 +35,8 @@ pub(super) async fn run(core: &Core) {
     }
 }
 
-/// Removes one released and unused volume together with its claim. The command carries the objects' versions, so
-/// it fails if the claim is applied again in the meantime.
+/// The command that removes one released and unused volume together with its claim, if there is such a volume. The
+/// command carries the objects' versions, so it fails if the claim is applied again in the meantime.
 fn next_removal(view: &View) -> Option<Op> {
     let is_claim = |owner: &String| {
         owner.starts_with("PersistentVolumeClaim/") || owner.starts_with("StatefulSet/")

@@ -148,7 +148,8 @@ fn someone_is_gone(view: &View) -> bool {
     view.nodes.values().any(|node| node.status.reachability == Reachability::Down)
 }
 
-/// Whether any learner is a manager that may become a voter for its zone after being reachable for long enough.
+/// Whether any learner is a manager. Such a manager may become a voter for its zone after being reachable for long
+/// enough.
 fn someone_stands_by(view: &View, group: &Status) -> bool {
     let mut managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     managers.any(|node| group.learners.contains(&node.id))
@@ -210,7 +211,7 @@ fn candidate(leader: &Leader, group: &Status, node: &Node) -> Candidate {
     }
 }
 
-/// The step that makes `voters` the new voter set, provided that a majority of that set responds. Without such a
+/// The step that makes `voters` the new voter set; `Wait` unless a majority of that set responds. Without such a
 /// majority, the change would stall the cluster and could be neither completed nor undone.
 fn vote(leader: &Leader, voters: BTreeSet<NodeId>) -> Step {
     let answering = voters.intersection(&leader.answering).count();

@@ -171,7 +171,7 @@ fn a_returning_manager_becomes_a_learner_before_workers_and_replaces_one() {
     assert_eq!(step(&full), Some(Step::Drop(NodeId::from_raw(2))));
     assert_eq!(step(&full[1..]), Some(Step::Follow(manager)));
     let more: Vec<u128> = (2..=34).collect();
-    assert_eq!(step(&more), Some(Step::Drop(NodeId::from_raw(2))), "more than there are places");
+    assert_eq!(step(&more), Some(Step::Drop(NodeId::from_raw(2))), "there are too many learners");
     // Workers do not make room for workers.
     assert_eq!(step(&[&full[1..], &[40]].concat()), None);
 }

@@ -207,7 +207,8 @@ mod tests {
         addresses.iter().map(one).collect()
     }
 
-    /// Listening and advertised address after the change, for a node whose interface was `eth0`.
+    /// The listening and advertised addresses when the machine has the addresses `now`, for a node whose interface
+    /// was `eth0`.
     fn moved(chosen: (&str, &str), now: &[(&str, &str)], route: Option<&str>) -> Option<String> {
         let addr = |text: &str| text.parse().expect("is an address");
         let chosen = Place { listen: addr(chosen.0), advertise: addr(chosen.1) };

@@ -213,7 +213,7 @@ pub(crate) async fn follow(core: &Core) {
         let dir = core.data_dir.clone();
         if let Err(error) = core.work.run(move || now.save(&dir)).await {
             // This is not fatal, because the replica has the CAs as well.
-            tracing::warn!(%error, "the cluster's CAs are not stored for the next start");
+            tracing::warn!(%error, "cannot store the cluster's CAs for the next start");
         }
     }
 }
@@ -240,7 +240,7 @@ pub(crate) async fn run(core: &Core) {
         match core.consensus.propose(&core.own_command(Op::RetireCa { ca })).await {
             Ok(_) => tracing::info!(number = ca, "the cluster's former CA is no longer valid"),
             Err(error) => {
-                tracing::debug!(%error, "the former CA is not retired yet");
+                tracing::debug!(%error, "cannot retire the former CA yet");
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -265,7 +265,7 @@ mod tests {
         let of = |ca: &Root| {
             let issued = ca.issue(&request, id, Role::Worker, now, Duration::from_secs(60));
             Identity::new(key.clone(), issued.expect("issued"), ca.cert_der().to_vec())
-                .expect("fits")
+                .expect("a valid identity")
         };
         let view = |ca: &Root| {
             let cluster = Cluster { ca_certificate: ca.cert_der().to_vec(), ..sample::cluster() };
@@ -275,7 +275,7 @@ mod tests {
         let takes = |view: &View, ca| is_known(view, &own, &of(ca));
         assert!(takes(&view(&first), &first) && takes(&view(&present), &present));
         assert!(!takes(&view(&present), &other), "the replica does not name this CA");
-        assert!(!takes(&view(&first), &present), "the replica is behind: it asks again");
-        assert!(takes(&View::default(), &present), "an empty replica cannot tell");
+        assert!(!takes(&view(&first), &present), "a lagging replica does not know the new CA yet");
+        assert!(takes(&View::default(), &present), "an empty replica accepts any CA");
     }
 }

@@ -12,7 +12,7 @@ use swarm_net::ca::Identity;
 /// The certificates that managers have offered to a node.
 #[derive(Debug)]
 pub(crate) struct CaOffers {
-    /// The CA of the node's present certificate.
+    /// The CA of the node's current certificate.
     known: Vec<u8>,
     /// Number of managers that the node's replica lists; 0 if the replica is empty.
     managers: usize,
@@ -110,8 +110,8 @@ mod tests {
         View { nodes: (1..=managers).chain([9]).map(node).collect(), ..View::default() }
     }
 
-    /// The number of the CA that node `id` accepts after these offers, in a cluster with this number of managers.
-    /// 0 is the known CA.
+    /// The index of the CA that node `id` accepts after `offers`, in a cluster with `managers` managers. Index 0
+    /// is the node's current CA.
     fn takes(id: u128, managers: u128, offers: &[usize]) -> Result<usize, String> {
         let now = Default::default();
         let first = Root::create(ClusterId::from_raw(5), now).expect("a CA");
@@ -124,9 +124,9 @@ mod tests {
         };
         let number = |taken: Accepted| {
             let found = cas.iter().position(|ca| ca.cert_der() == taken.identity.ca_der());
-            found.expect("one of them")
+            found.expect("one of the three CAs")
         };
-        let mut all = CaOffers::new(&view(managers), &of(&cas[0]).expect("fits"));
+        let mut all = CaOffers::new(&view(managers), &of(&cas[0]).expect("a valid identity"));
         for offer in offers {
             if let Some(taken) = all.add(of(&cas[*offer]).map_err(|error| error.to_string())) {
                 return Ok(number(taken));
@@ -140,11 +140,11 @@ mod tests {
         assert_eq!(takes(9, 3, &[0]), Ok(0), "the known CA needs no confirmation");
         assert_eq!(takes(9, 3, &[1, 1]), Ok(1));
         assert_eq!(takes(9, 3, &[2, 1, 1]), Ok(1), "the removed manager is outvoted");
-        assert_eq!(takes(9, 3, &[1, 0, 1]), Ok(1), "one manager was away, too");
-        assert_eq!(takes(1, 5, &[0, 1, 1, 1]), Ok(1), "and answers first");
+        assert_eq!(takes(9, 3, &[1, 0, 1]), Ok(1), "one manager also missed the replacement");
+        assert_eq!(takes(1, 5, &[0, 1, 1, 1]), Ok(1), "the outdated manager answers first");
         assert_eq!(takes(9, 3, &[1, 0, 0]), Ok(0), "only a removed manager names another CA");
         assert_eq!(takes(9, 1, &[1]), Ok(1));
-        assert_eq!(takes(9, 0, &[1]), Ok(1), "an empty replica lists nobody");
+        assert_eq!(takes(9, 0, &[1]), Ok(1), "an empty replica lists no managers");
         let refused = |id, managers, offers| takes(id, managers, offers).expect_err("no majority");
         assert!(refused(9, 3, &[1]).contains("only 1 of the 3 managers"));
         assert!(refused(9, 3, &[]).contains("no manager"));

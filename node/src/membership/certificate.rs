@@ -200,8 +200,8 @@ fn is_believed(by: NodeId, leader: Option<NodeId>, silent: Option<Duration>) -> 
     leader.is_none_or(|leader| leader == by) || silent.is_none_or(|silent| silent >= LEADERLESS)
 }
 
-/// Installs a new certificate if it expires later than the current certificate. The check is needed because a
-/// signer with a wrong clock can issue a certificate that expires sooner.
+/// Installs a new certificate, unless it has the same role and CA and needs renewal as urgently as the current
+/// certificate. A signer with a wrong clock can issue such a useless certificate.
 async fn install(
     core: &Core,
     identity: &Identity,
@@ -392,7 +392,7 @@ mod tests {
         let (key, id) = (NodeKey::generate().expect("a key"), NodeId::from_raw(9));
         let request = key.request().expect("signed");
         let certificate = root.issue(&request, id, Role::Manager, NOW, LIFE).expect("issued");
-        let identity = Identity::new(key, certificate, root.cert_der().to_vec()).expect("fits");
+        let identity = Identity::new(key, certificate, root.cert_der().to_vec()).expect("a valid identity");
         (root, identity)
     }
 
@@ -428,10 +428,10 @@ mod tests {
         .expect("written");
         let ring = KeyRing::open(dir.path()).expect("readable");
         let early = at_start(dir.path(), identity.clone(), &ring, NOW.after(DAY * 80));
-        assert_eq!(early.expires_at(), identity.expires_at(), "the leader renews it");
+        assert_eq!(early.expires_at(), identity.expires_at(), "not expired: left to the leader");
         let renewed = at_start(dir.path(), identity, &ring, later);
         assert_eq!(renewed.expires_at(), later.after(LIFE));
-        let loaded = Identity::load(dir.path()).expect("kept");
+        let loaded = Identity::load(dir.path()).expect("stored");
         assert_eq!(loaded.expires_at(), renewed.expires_at());
     }
 
@@ -450,6 +450,6 @@ mod tests {
         let own = NOW.after(DAY);
         assert_eq!(issue_time(Timestamp::default(), NOW, own), own);
         assert_eq!(issue_time(NOW.after(DAY * 2), NOW, own), NOW.after(DAY * 2));
-        assert_eq!(issue_time(NOW, NOW, own), NOW, "behind, but possible");
+        assert_eq!(issue_time(NOW, NOW, own), NOW, "the clock is behind, but not before the founding");
     }
 }

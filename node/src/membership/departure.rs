@@ -56,7 +56,7 @@ pub(crate) enum Failed {
     /// The cluster would have no manager left.
     #[error("{}", Rejection::LastManager { node: *.0 })]
     LastManager(NodeId),
-    /// Another leader would fail, too.
+    /// Any other reason. Another leader would fail, too.
     #[error("{0}")]
     Because(String),
 }
@@ -206,9 +206,9 @@ pub(crate) async fn undo(core: &Core, node: NodeId, actor: &Actor, before: &Node
         match tokio::time::timeout(UNDO_ATTEMPT, restored).await {
             Ok(Ok(())) => return,
             Ok(Err(reason)) => {
-                tracing::warn!(node_id = %node, %reason, "a leave could not be undone yet");
+                tracing::warn!(node_id = %node, %reason, "a departure could not be undone yet");
             }
-            Err(_late) => tracing::warn!(node_id = %node, "a leave could not be undone in time"),
+            Err(_late) => tracing::warn!(node_id = %node, "a departure could not be undone in time"),
         }
     }
 }

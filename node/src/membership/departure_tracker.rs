@@ -54,7 +54,7 @@ mod tests {
         assert!(nothing.is_none());
         departures.done(node);
         first.expect("the first caller carries out the departure").send_replace(Some(Ok(())));
-        let ended = second.wait_for(Option::is_some).await.expect("told").clone();
+        let ended = second.wait_for(Option::is_some).await.expect("a result").clone();
         assert_eq!(ended, Some(Ok(())));
         assert!(departures.enter(node).1.is_some(), "a later request starts a new departure");
     }

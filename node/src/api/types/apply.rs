@@ -61,7 +61,7 @@ impl ApplyRequest {
         let Self { configs, secrets, volumes, networks, balancers, .. } = &request;
         let listed =
             configs.len() + secrets.len() + volumes.len() + networks.len() + balancers.len();
-        assert_eq!(listed, objects.len(), "translators only make objects that `apply` can declare");
+        assert_eq!(listed, objects.len(), "an object has a kind that `apply` does not support");
         request
     }
 }

@@ -111,7 +111,7 @@ pub struct FileChange {
     pub kind: ChangeKind,
 }
 
-/// A new image with the files of a container.
+/// A request to create an image from the files of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CommitRequest {

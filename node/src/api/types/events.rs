@@ -34,7 +34,7 @@ pub struct EventEntry {
     pub cursor: String,
     /// When it happened.
     pub time: Timestamp,
-    /// `service`, `task`, `node`, `config`, `cluster`, `token`.
+    /// The kind of the object, such as `service`, `task`, `node`, `config`, `cluster` or `token`.
     #[serde(rename = "Type")]
     pub kind: String,
     /// `create`, `update`, `remove`.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use swarm_model::kind::Kind;
 
-/// Fields of all specs.
+/// The fields that are not specific to one kind of object.
 const COMMON: [&str; 3] = ["Name", "Labels", "Data"];
 
 /// A field of a spec.

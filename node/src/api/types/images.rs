@@ -119,7 +119,7 @@ pub struct ImageName {
     pub id: String,
 }
 
-/// A stored part of an image.
+/// A stored blob of an image, such as a layer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ImageBlob {
@@ -141,7 +141,7 @@ pub struct ImageProgress {
     pub size: u64,
 }
 
-/// A line of a transfer: progress, and finally the image.
+/// A line in the response to a transfer. Progress lines come first, and the last line names the image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum ImageLine {

@@ -23,7 +23,7 @@ impl NetworkAddresses {
     /// The addresses of `network`; `None` for an object of another kind.
     pub(crate) fn of(view: &View, network: ObjectId) -> Option<Self> {
         let subnet = view.subnet(network)?;
-        // Services precede tasks in the order of holders.
+        // The addresses are sorted by holder: `Holder::Last` first, then services, then tasks.
         let all = view.addresses.range((network, Holder::Last)..);
         let all = all.skip_while(|(key, _)| **key == (network, Holder::Last));
         let services = all.map_while(|(key, address)| match *key {

@@ -38,7 +38,7 @@ pub struct RunEntry {
 }
 
 impl RunEntry {
-    /// The numbers of succeeded, running and failed tasks in words.
+    /// The numbers of succeeded, running and failed tasks, as text.
     pub fn tally(&self) -> String {
         let running = (self.state == "active").then_some(self.running);
         tally(self.succeeded, self.completions, running, self.failures)

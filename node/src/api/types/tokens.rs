@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use swarm_model::node::Role;
 
-/// A join token with the commands that use it.
+/// A join token, and the addresses at which a new node can use it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenAnswer {

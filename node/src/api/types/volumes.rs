@@ -36,8 +36,8 @@ pub struct VolumeCopy {
 /// The direction of a copy of a volume's files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum VolumeTransfer {
-    /// From the node.
+    /// Copy the files from the node.
     Export,
-    /// Copy the files to the node. The volume has no data on that node yet.
+    /// Copy the files to the node. The volume must not have data on that node yet.
     Import,
 }
