@@ -22,12 +22,12 @@ impl Registry {
         self.by_name.get(if name == "container" { "process" } else { name }).cloned()
     }
 
-    /// All runtimes, by name.
+    /// All runtimes, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<dyn TaskRuntime>> {
         self.by_name.values()
     }
 
-    /// Their names, sorted.
+    /// The names of all runtimes, sorted.
     pub fn names(&self) -> Vec<&'static str> {
         self.by_name.keys().copied().collect()
     }

@@ -1,5 +1,5 @@
 //! Black-box tests of the log ring: readers get exactly what a writer wrote, in order and within the limits.
-#![expect(clippy::unwrap_used, reason = "tests end at the first surprise")]
+#![expect(clippy::unwrap_used, reason = "a test should panic on an unexpected error")]
 
 use std::fs;
 use std::path::Path;
@@ -146,7 +146,7 @@ async fn the_ring_is_bounded_and_keeps_the_newest_lines_over_rotations() {
     assert_eq!(texts, expect);
     let names = names(&ring.path());
     assert_eq!(names.iter().filter(|name| name.ends_with(".gz")).count(), 2, "{names:?}");
-    assert_eq!(names.len(), 4, "two compressed, one plain, the end mark: {names:?}");
+    assert_eq!(names.len(), 4, "expected two compressed files, one plain file and the end mark: {names:?}");
     let usage = ring.store.usage().await.unwrap();
     assert!(usage[&TASK] < Bytes(3 * (128 << 10)), "{usage:?}");
 }

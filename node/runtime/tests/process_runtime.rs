@@ -1,6 +1,6 @@
 //! Tests with real processes under real supervisors: the rules for all runtimes, and the features that only
 //! processes have.
-#![expect(clippy::unwrap_used, reason = "tests end at the first surprise")]
+#![expect(clippy::unwrap_used, reason = "a test should panic on an unexpected error")]
 
 mod conformance;
 #[path = "process_runtime/containers.rs"]
@@ -56,7 +56,7 @@ impl Clock for Fixed {
 
 struct ProcessBench {
     home: tempfile::TempDir,
-    /// Tests share the machine's cgroups, so ids are random.
+    /// The random base of this bench's task ids. It is random because all tests share the machine's cgroups.
     base: u128,
     logs: LogStore,
     runtime: Arc<ProcessRuntime>,
@@ -102,7 +102,7 @@ impl ProcessBench {
             .collect()
     }
 
-    /// Runs a shell script to its end and returns its output.
+    /// Runs a task to its end, asserts that it succeeded, and returns its standard output.
     async fn script(&self, launch: Launch) -> Vec<String> {
         let task = launch.task;
         let exit = self.run(launch).await;
@@ -221,7 +221,7 @@ fn is_alive(pid: &str) -> bool {
 async fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let deadline = tokio::time::Instant::now() + DEADLINE;
     while !holds() {
-        assert!(tokio::time::Instant::now() < deadline, "{what}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -470,7 +470,7 @@ async fn lose_a_supervisor(mut bench: ProcessBench) {
         unreachable!()
     };
     kill(supervisor, Signal::KILL);
-    wait_until("the program dies without any daemon", || !is_alive(program)).await;
+    wait_until("the program dies with its supervisor", || !is_alive(program)).await;
     let exit = within(bench.runtime.wait(task)).await;
     assert!(exit.is_lost(), "{exit:?}");
     wait_until("the child is dead", || !is_alive(child)).await;
@@ -552,7 +552,7 @@ async fn limits_are_enforced_and_out_of_memory_is_reported() {
     let mut launch = shell("for i in $(seq 50); do sleep 5 & done; wait");
     launch.limits = Limits { pids: Some(10), ..Limits::default() };
     let exit = bench.run(launch).await;
-    assert_ne!(exit.code, Some(0), "a fork was refused: {exit:?}");
+    assert_ne!(exit.code, Some(0), "the pids limit should make a fork fail: {exit:?}");
 }
 
 #[tokio::test]
@@ -573,7 +573,7 @@ async fn a_task_is_in_a_group_that_has_its_share_of_the_processor() {
     let said = bench.output(task, LogStream::Stdout).await.join(" ");
     let numbers: Vec<u64> = said.split_whitespace().filter_map(|it| it.parse().ok()).collect();
     let [quota, period] = numbers[..] else { panic!("the program printed {said:?}: {exit:?}") };
-    assert_eq!(quota * 2, period, "half a processor");
+    assert_eq!(quota * 2, period, "the quota should be half of the period");
 }
 
 #[tokio::test]
@@ -596,7 +596,7 @@ async fn a_flood_is_held_back_and_its_newest_lines_are_kept() {
     let first: u64 = lines[0].parse().unwrap();
     assert!(first > 1 && lines.len() > 10_000);
     let expect: Vec<String> = (first..=200_000).map(|number| number.to_string()).collect();
-    assert!(lines == expect, "from {first} on all are there");
+    assert!(lines == expect, "the log should have every line from {first} on");
     assert_eq!(bench.output(task, LogStream::Stderr).await, ["end"]);
     let usage = bench.logs.usage().await.unwrap();
     assert!(usage[&task] < Bytes(3 << 20), "{usage:?}");

@@ -1,4 +1,5 @@
-//! Decides whether the companions that run beside a task's program keep running. Pure: no clock, no tasks, no I/O.
+//! Decides whether the companions that run beside a task's program are starting, steady or crashing. Pure: no
+//! clock, no tasks, no I/O.
 //!
 //! All times are relative to the start of monitoring.
 
@@ -42,7 +43,7 @@ struct Companion {
 #[derive(Debug)]
 pub(super) struct CompanionHealth {
     all: BTreeMap<String, Companion>,
-    /// Whether all companions have been steady at the same time.
+    /// Whether all companions have ever been steady at the same time.
     have_started: bool,
 }
 

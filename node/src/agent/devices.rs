@@ -62,7 +62,7 @@ pub(super) fn variables(devices: &Devices) -> BTreeMap<String, String> {
         let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
         let name: String = class.chars().map(plain).collect();
         let told = variables.entry(format!("SWARM_DEVICE_{name}")).or_default();
-        // Classes whose names differ only in punctuation share a variable.
+        // Classes whose names differ only in punctuation or case share a variable.
         let before = if told.is_empty() { "" } else { "," };
         told.extend([before, &paths.join(",")]);
     }

@@ -31,8 +31,8 @@ use super::task::Beginning;
 use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, REWRITE};
 use crate::agent::node_settings::Devices;
 
-/// How long to wait for an assignment's configs to reach the replica. The configs usually arrive within a
-/// heartbeat or two.
+/// How long to wait for an assignment's configs to reach the replica, and how long until an assignment whose
+/// configs are late is tried again. The configs usually arrive within a heartbeat or two.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Waits until the agent may start its stored assignments without hearing from the leader.
@@ -146,7 +146,7 @@ impl Agent {
                     (None, _) => {}
                     (Some(late), Ok(_)) => drop(self.late.insert(task, late)),
                     (Some(_), Err(error)) => {
-                        tracing::warn!(task_id = %task, error, "a task keeps its old configs");
+                        tracing::warn!(task_id = %task, error, "invalid config: the task keeps its old configs");
                     }
                 }
                 if let Life::Live(desired, record) = &entry.life {
@@ -165,7 +165,7 @@ impl Agent {
             });
             let ((devices, ports), ended) = match given {
                 Ok(given) => (given, None),
-                // A running task keeps its devices and ports.
+                // A task that already runs is not rejected: it keeps the devices and ports that it has.
                 Err(_few) if state.is_some() => Default::default(),
                 Err(few) => (Default::default(), Some(refusal(now, ObservedState::Rejected, few))),
             };
@@ -195,7 +195,8 @@ impl Agent {
         }
     }
 
-    /// Rejects new tasks that cannot be stored on this node. The leader then places them on other nodes.
+    /// Fails new tasks whose assignments cannot be stored on this node. The leader then places replacements on
+    /// other nodes.
     fn refuse(&mut self, tasks: Vec<TaskId>) {
         for task in tasks {
             if let Some(entry) = self.entries.get_mut(&task) {
@@ -211,7 +212,7 @@ impl Agent {
         }
     }
 
-    /// The device paths of `assignments` that exist now.
+    /// The paths of this node's devices that exist now, for the classes that `assignments` need.
     async fn devices_there(&self, assignments: &[Assignment]) -> BTreeSet<String> {
         let offered = &self.options.devices;
         let of = |it: &Assignment| {

@@ -24,7 +24,7 @@ pub(crate) async fn launch(
     supply: Arc<dyn ImageProvider>,
     volumes: VolumeDisk,
 ) -> Result<(Launch, Box<dyn Any + Send + Sync>), String> {
-    let spec = service.template.runtime.container().ok_or("it is not a container")?;
+    let spec = service.template.runtime.container().ok_or("the service is not a container")?;
     let context = Context::of(service.id, service.spec.name.as_str(), task, Slot::Replica(1));
     let Container { mounts, read_only, kept, .. } =
         expanded(spec, service.id, &context).map_err(|error| error.to_string())?;

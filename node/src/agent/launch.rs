@@ -148,7 +148,7 @@ fn environment(
 pub(super) fn check_options(template: &TaskTemplate) -> Result<(), String> {
     let options = StandaloneOptions::read(template.standalone())?;
     if options.sharing.network.is_some() && !template.runtime.program().networks.is_empty() {
-        return Err("a container with the network of another one cannot join networks".to_owned());
+        return Err("a container that shares another container's network cannot join networks".to_owned());
     }
     Ok(())
 }
@@ -256,7 +256,7 @@ pub(super) fn expanded(
     Ok(container)
 }
 
-/// Identifies the versions of the configs and secrets of an assignment.
+/// A text that identifies the versions of an assignment's configs and secrets.
 fn files_version(assignment: &Assignment) -> String {
     let versions = assignment.configs.iter().map(|(id, version)| format!("{id}@{version}"));
     versions.collect::<Vec<_>>().join(" ")
@@ -465,7 +465,7 @@ mod tests {
         let template = Arc::make_mut(&mut record.assignment.template);
         template.runtime = RuntimeSpec::Container(Box::new(spec));
         let here = Here { dirs: FileDirs::in_container(), ..here() };
-        let made = container(&record.assignment, &here).expect("valid").expect("is one");
+        let made = container(&record.assignment, &here).expect("valid").expect("a container");
         assert_eq!(made.entrypoint, Some(words(&["--config=/web.conf"])));
     }
 
@@ -473,7 +473,7 @@ mod tests {
     fn templates_in_commands_of_hooks_and_sidecars_are_expanded() {
         let command = words(&["tell", "{{.Service.Name}}.{{.Task.Slot}}"]);
         let hook = Some(Hook::new(command.clone(), 7));
-        let sidecar = Sidecar::new("tail".parse().expect("is a name"), command);
+        let sidecar = Sidecar::new("tail".parse().expect("a valid name"), command);
         let process = Program {
             pre: hook.clone(),
             post: hook,

@@ -77,15 +77,15 @@ pub struct Options {
     pub devices: Devices,
     /// The runtimes for tasks.
     pub runtimes: Registry,
-    /// Connects tasks to their networks if this node has no root.
+    /// Connects tasks to their networks if the daemon does not run as root.
     pub proxy: Proxy,
     /// The source of images for containers.
     pub images: Arc<dyn ImageProvider>,
     /// The containers' volumes.
     pub volumes: VolumeDisk,
-    /// Receives the statuses.
+    /// The table to which the statuses of tasks are posted.
     pub board: Arc<StatusTable>,
-    /// The replica, for the contents of configs.
+    /// The replica, for the contents of configs and for the cluster's records of the node's tasks.
     pub views: watch::Receiver<Arc<View>>,
     /// For timestamps.
     pub clock: Arc<dyn Clock>,
@@ -132,7 +132,8 @@ struct Entry {
 enum Life {
     /// The task has an actor. The channels carry the desired state and the record.
     Live(watch::Sender<DesiredState>, watch::Sender<Arc<Record>>),
-    /// The daemon has restarted, and the task is held until the leader answers or a timeout expires.
+    /// The task has no actor yet. After a restart of the daemon, a task that is not running stays in this state
+    /// until the leader answers or a timeout expires.
     Held(Beginning),
     /// The task has ended.
     Ended,
@@ -268,7 +269,7 @@ impl Agent {
         });
     }
 
-    /// Starts the actor of a task that was waiting.
+    /// Starts the actor of a held task.
     fn begin(&mut self, task: TaskId) {
         let Some(entry) = self.entries.get_mut(&task) else { return };
         let assignment = &entry.record.assignment;
@@ -357,8 +358,8 @@ impl Agent {
         }
     }
 
-    /// Writes to the table. A full or broken disk must not stop running tasks: the failure is logged, and
-    /// [`Agent::rewrite`] repeats the write.
+    /// Writes to the table, and returns whether that succeeded. A full or broken disk must not stop running tasks:
+    /// the failure is logged, and [`Agent::rewrite`] repeats the write.
     async fn write(&mut self, writes: Vec<AgentWrite>) -> bool {
         if writes.is_empty() {
             return true;

@@ -1,7 +1,7 @@
 //! The secrets of this node's tasks.
 //!
 //! The secrets are stored on disk, encrypted with a key of this node, so that tasks can start after a reboot
-//! without the leader. A secret is decrypted only when a task starts.
+//! without the leader. A secret is decrypted only when a task starts or gets new versions of its files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,7 +38,7 @@ struct Inner {
     arrived: watch::Sender<()>,
 }
 
-/// The context of an encrypted value.
+/// The context that binds an encrypted value to its secret and version.
 fn context((secret, version): SecretVersion) -> String {
     format!("version {version} of secret {secret}")
 }
@@ -62,7 +62,7 @@ impl Secrets {
             let of = (secret, version);
             match self.0.key.seal(&context(of), data.as_slice()) {
                 Ok(sealed) => writes.push(SecretWrite::Put(of, sealed)),
-                Err(error) => tracing::error!(%secret, %error, "a secret cannot be sealed"),
+                Err(error) => tracing::error!(%secret, %error, "cannot encrypt a secret"),
             }
         }
         self.unwritten().retain(|of, _| !forgotten.contains(of));

@@ -21,7 +21,7 @@ use crate::dispatch::wire::{REPORTS_PER_MESSAGE, StatusBatch};
 const LINGER: Duration = Duration::from_millis(50);
 /// Initial pause before a session is opened again. The pause doubles after each failure, up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_millis(20);
-/// See [`RETRY_MIN`].
+/// Maximum pause before a session is opened again.
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// A session that lasted this long resets the pause.
@@ -191,7 +191,7 @@ mod tests {
     impl Bench {
         async fn opened(&mut self) -> (NodeId, MessageStream) {
             let opened = tokio::time::timeout(LIMIT, self.opened.recv()).await;
-            opened.expect("a session within the time limit").expect("the session lives")
+            opened.expect("a session within the time limit").expect("the session loop is running")
         }
     }
 

@@ -56,7 +56,7 @@ pub enum Urgency {
 }
 
 impl StatusTable {
-    /// An empty board.
+    /// An empty table.
     pub fn new(gossip: Arc<dyn PublishStatus>) -> Self {
         Self { inner: Mutex::default(), news: Notify::new(), gossip }
     }
@@ -83,7 +83,8 @@ impl StatusTable {
         self.lock().stops.get(&task).copied().unwrap_or_default()
     }
 
-    /// Records a task's status.
+    /// Records a task's status. The status is ignored if its state is earlier than the recorded one, or if the
+    /// recorded state is final.
     pub fn post(&self, task: TaskId, status: TaskStatus) {
         let mut status = status.shortened();
         {

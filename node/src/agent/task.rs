@@ -82,7 +82,7 @@ pub(super) struct TaskActor {
     pub(super) chosen_ports: Vec<HostPort>,
     /// Its runtime.
     pub(super) runtime: Arc<dyn TaskRuntime>,
-    /// Receives its statuses.
+    /// The table to which its statuses are posted.
     pub(super) board: Arc<StatusTable>,
     /// For timestamps.
     pub(super) clock: Arc<dyn Clock>,
@@ -126,8 +126,8 @@ impl TaskActor {
         TaskStatus { error: failure.to_line(), ..self.status(state, "did not start") }
     }
 
-    /// Pulls the task's image and completes the task with the image's defaults. Ends early if the task is no
-    /// longer desired.
+    /// Pulls the task's image, provides its volumes, and completes the task with the image's defaults. Ends early
+    /// if the task is no longer desired.
     ///
     /// # Errors
     /// The reason why the task cannot run.
@@ -163,7 +163,7 @@ impl TaskActor {
         env.extend(variables);
     }
 
-    /// Adds the contents of the task's secrets to the launch.
+    /// Puts the newest configs, and the contents of the task's secrets, into the launch.
     ///
     /// # Errors
     /// The name of a missing secret, and the reason.
@@ -429,7 +429,7 @@ impl TaskActor {
         tokio::time::timeout(self.drain_delay, end).await.ok()
     }
 
-    /// Stops the task, repeating the attempt if necessary.
+    /// Stops the task, repeating the attempt if necessary. Returns the message for the task's status.
     async fn stop(&self) -> &'static str {
         let Launch { task, stop_signal, stop_grace, .. } = *self.launch;
         let asked = self.board.stop_of(task);

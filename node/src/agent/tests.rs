@@ -123,7 +123,7 @@ impl Daemon {
     async fn full(&mut self, tasks: &[u128]) {
         let tasks = tasks.iter().copied().map(id).collect();
         let message = AssignmentMessage::Full { generation: self.generation(), tasks };
-        self.inputs.send(message).await.expect("the agent lives");
+        self.inputs.send(message).await.expect("the agent is running");
     }
 
     async fn assign(&mut self, changed: Vec<Assignment>) {
@@ -134,7 +134,7 @@ impl Daemon {
         let removed = removed.iter().copied().map(id).collect();
         let generation = self.generation();
         let message = AssignmentMessage::Delta { generation, changed, removed };
-        self.inputs.send(message).await.expect("the agent lives");
+        self.inputs.send(message).await.expect("the agent is running");
     }
 
     async fn until(&self, task: u128, state: Option<ObservedState>) -> Option<TaskStatus> {
@@ -256,7 +256,7 @@ async fn runs_two_without_a_daemon() -> Machine {
 async fn after_the_loss_of_the_table_assigned_tasks_keep_running_and_others_are_removed() {
     let machine = runs_two_without_a_daemon().await;
     let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
-    Store::set_aside_on(&disk, Path::new("/d"), Table::Agent).expect("room");
+    Store::set_aside_on(&disk, Path::new("/d"), Table::Agent).expect("the table is set aside");
     let mut daemon = machine.boot().await;
     tokio::time::sleep(LEADER_PATIENCE * 2).await;
     assert_eq!(machine.runtime.running().len(), 2, "the leader has not decided yet");
@@ -274,7 +274,7 @@ async fn after_a_reboot_tasks_wait_for_the_leader_for_a_limited_time() {
     machine.runtime.lose_power();
     let mut daemon = machine.boot().await;
     tokio::time::sleep(LEADER_PATIENCE / 2).await;
-    assert!(machine.runtime.running().is_empty(), "the leader may have moved them");
+    assert!(machine.runtime.running().is_empty(), "tasks started without waiting for the leader");
     daemon.assign(vec![assignment(1, "web", DesiredState::Shutdown)]).await;
     daemon.until(1, SHUTDOWN).await;
     daemon.until(2, RUNNING).await;
@@ -381,7 +381,7 @@ async fn messages_of_a_deposed_leader_are_ignored() {
     daemon.until(1, RUNNING).await;
     let generation = Generation { term: Term(1), sequence: 9 };
     let stale = AssignmentMessage::Full { generation, tasks: Vec::new() };
-    daemon.inputs.send(stale).await.expect("the agent lives");
+    daemon.inputs.send(stale).await.expect("the agent is running");
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(machine.runtime.running().len(), 1);
 }
@@ -398,7 +398,7 @@ async fn a_failed_write_is_repeated_when_the_disk_has_space() {
     daemon.assign(vec![large]).await;
     let kept = |daemon: &Daemon| daemon.table.scan().expect("reads")[0].1.len();
     tokio::time::sleep(REWRITE * 3).await;
-    assert!(kept(&daemon) < 900_000, "the disk is full");
+    assert!(kept(&daemon) < 900_000, "the write succeeded on a full disk");
     machine.disk.set_free(None);
     tokio::time::sleep(REWRITE * 2).await;
     assert!(kept(&daemon) > 900_000, "the write was not repeated");

@@ -16,7 +16,7 @@ const JSON_LINES: HeaderValue = HeaderValue::from_static("application/x-ndjson")
 /// Maximum number of lines that are sent in one chunk.
 const LINES_AT_ONCE: usize = 64;
 
-/// One document.
+/// A response with one JSON document.
 pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
     let (status, body) = match serde_json::to_vec(value) {
         Ok(body) => (status, body),
@@ -32,7 +32,7 @@ pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
     response
 }
 
-/// A document that is already serialized.
+/// A response with a JSON document that is already serialized.
 pub(super) fn written_json(body: &'static str) -> Response {
     let mut response = Response::new(Body::from(body));
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);

@@ -174,9 +174,9 @@ fn op(steps: &Steps) -> Option<Op> {
 }
 
 impl Complete {
-    /// The request with encrypted secrets. If the content of a secret is unchanged, the leader returns the stored
-    /// encrypted form, so that a comparison finds no difference. New secrets are encrypted if `is_stored` is set;
-    /// otherwise their content is omitted.
+    /// The declaration with encrypted secrets. If the content of a secret is unchanged, the leader returns the
+    /// stored encrypted form, so that a comparison finds no difference. New secrets are encrypted only if
+    /// `is_stored` is set; in a dry run, their content is omitted.
     ///
     /// # Errors
     /// When no leader can encrypt, or users of this node may not store secrets.
@@ -263,7 +263,7 @@ fn reference(text: &str) -> Result<(Kind, Name), ApiError> {
         let mut kinds = Kind::NAMED.iter().chain(&[Kind::Service]);
         Some((*kinds.find(|it| it.to_string() == kind)?, name.parse().ok()?))
     });
-    read.ok_or_else(|| ApiError::invalid(format!("Removed: {text:?} must be like config/web.conf")))
+    read.ok_or_else(|| ApiError::invalid(format!("Removed: {text:?} is not KIND/NAME, like config/web.conf")))
 }
 
 /// Converts a declared service to its stored form, except for the ids of its configs and secrets.

@@ -43,7 +43,7 @@ impl Change {
         &self.reference
     }
 
-    /// The request.
+    /// The request's caller, id, deadline and revision guard.
     pub(super) fn write(&self) -> &Write {
         &self.write
     }

@@ -81,7 +81,7 @@ impl Read {
         })
     }
 
-    /// The leader according to `consensus`; `None` if no node has a majority.
+    /// The leader according to `consensus`; `None` if no leader is known or the quorum is lost.
     pub(super) fn leader(&self, consensus: &Consensus) -> Option<NodeId> {
         consensus.leader.filter(|_| !self.lost)
     }
@@ -91,7 +91,7 @@ impl Read {
         self.mark(answer::json(StatusCode::OK, value))
     }
 
-    /// Adds the headers.
+    /// Adds the consistency headers to `response`.
     pub(super) fn mark(&self, mut response: Response) -> Response {
         let headers = response.headers_mut();
         headers.insert(REVISION, HeaderValue::from(self.view.revision.0));

@@ -71,7 +71,7 @@ impl ApiError {
         Self::new(StatusCode::REQUEST_TIMEOUT, "invalid", message)
     }
 
-    /// The route does not exist.
+    /// The route does not exist, or this node does not have the requested container, image or blob.
     pub(super) fn no_route(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, "not_found", message)
     }

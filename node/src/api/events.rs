@@ -133,7 +133,8 @@ pub(super) async fn stream(
         Some(Point::Event(cursor)) => (Some(cursor), None),
         Some(Point::Time(time)) => (None, Some(time)),
     };
-    // Events are stored and returned by whole revisions.
+    // The history returns only whole revisions. For a cursor within a revision, read that whole revision; `had`
+    // skips the events that the client already has.
     let whole = after.map(|Cursor(revision, number)| match number {
         u64::MAX => revision,
         _ => Revision(revision.0.saturating_sub(1)),
@@ -290,7 +291,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Waits for a newer view, or until `end`; `false` if the daemon ends.
+    /// Waits for a newer view, or until `end`. Returns `false` if the daemon is shutting down.
     async fn changed(&mut self, end: Option<Instant>) -> bool {
         let changed = self.views.changed();
         match end {
@@ -421,7 +422,7 @@ fn services_called(view: &View, kept: &[Arc<Event>], reference: &str) -> BTreeSe
     ids.filter(|id| id.to_string().starts_with(reference)).collect()
 }
 
-/// The service of an event, or of its task.
+/// The service that an event is about. For the event of a task, this is the task's service.
 fn service_of(event: &Event) -> Option<ServiceId> {
     match event.subject {
         Subject::Service(service) | Subject::Task { service, .. } => Some(service),

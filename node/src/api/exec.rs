@@ -151,7 +151,7 @@ mod tests {
         refused(&["a"], &["=B"], "NAME=VALUE");
         refused(&["a"], &["SWARM_TASK_ID=1"], "set by swarm");
         refused(&[&"a".repeat(WORDS_MAX + 1)], &[], "over the limit");
-        let made = spec(&["a", ""], &["B=c=d"]).expect("is fine");
+        let made = spec(&["a", ""], &["B=c=d"]).expect("the spec is valid");
         assert_eq!(made.env, [("B".to_owned(), "c=d".to_owned())]);
     }
 }

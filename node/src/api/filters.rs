@@ -76,7 +76,7 @@ impl Filters {
         self.any(key, |value| text.starts_with(value))
     }
 
-    /// Whether the labels match each `KEY` or `KEY=VALUE`.
+    /// Whether every value of `key`, written as `KEY` or `KEY=VALUE`, matches one of the maps in `labels`.
     pub(super) fn labels(&self, key: &str, labels: &[&BTreeMap<String, String>]) -> bool {
         let meets = |value: &String| {
             labels.iter().any(|labels| match value.split_once('=') {
@@ -141,7 +141,7 @@ mod tests {
     fn unknown_keys_and_values_are_refused_with_a_list_of_valid_ones() {
         let error = parse(r#"{"color":["red"]}"#).expect_err("no such key");
         assert!(error.message.contains("name, label, role"), "{}", error.message);
-        let error = parse(r#"{"role":["boss"]}"#).expect("is a key").words::<Role>("role");
+        let error = parse(r#"{"role":["boss"]}"#).expect("a known key").words::<Role>("role");
         let error = error.expect_err("no such role");
         assert!(error.message.contains("worker, manager"), "{}", error.message);
         assert!(parse("name=web").is_err());

@@ -39,7 +39,7 @@ const HEAD_START: Duration = Duration::from_secs(1);
 fn port(params: &Params) -> Result<u16, ApiError> {
     let port = params.allow(&["port", "stale"])?.text("port").and_then(|text| text.parse().ok());
     port.filter(|port| *port > 0).ok_or_else(|| {
-        ApiError::invalid("the parameter `port` is missing: give a port from 1 to 65535")
+        ApiError::invalid("the parameter `port` is missing or invalid: give a port from 1 to 65535")
     })
 }
 
@@ -141,7 +141,7 @@ pub(super) async fn to_task(
     Ok(client.forward(&api, stream, place))
 }
 
-/// Waits until the task has accepted the connection.
+/// Connects to `port` of the task, and waits at most [`PATIENCE`] until the task has accepted the connection.
 async fn connect(
     api: &Api,
     view: &View,

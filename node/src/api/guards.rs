@@ -1,6 +1,6 @@
 //! The description of the parameters that guard a change, for the OpenAPI document.
 //!
-//! `request` parses them.
+//! The module `request` parses these parameters.
 
 use utoipa::openapi::Required;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};

@@ -80,7 +80,7 @@ fn failed(error: Error) -> ApiError {
     }
 }
 
-/// The images of this node, of other nodes, and of registries.
+/// Supplies the base images of a build: from this node, from other nodes, or from registries.
 #[derive(Debug)]
 struct Bases(NodeImages);
 

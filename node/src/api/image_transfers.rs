@@ -116,7 +116,7 @@ where
     answer::lines(lines, &api.ending)
 }
 
-/// Sends the progress of each part, at most once per percent.
+/// Returns a callback that sends the progress of each part to `lines`, at most once per percent.
 fn report(lines: mpsc::Sender<Result<ImageLine, ApiError>>) -> Report {
     let steps = Mutex::<BTreeMap<Digest, u64>>::default();
     Arc::new(move |Progress { digest, done, size }| {
@@ -130,7 +130,7 @@ fn report(lines: mpsc::Sender<Result<ImageLine, ApiError>>) -> Report {
     })
 }
 
-/// Loads the images of an archive in the format of `docker save` or of builders.
+/// Loads the images of an archive, as written by `docker save` or by image builders.
 #[utoipa::path(post, path = "/v1/images/load", tag = "images",
     request_body(content = Vec<u8>, description = "the archive, which may be compressed",
         content_type = "application/x-tar"),

@@ -184,7 +184,8 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
     Ok(removed(with_images(&api, remove).await?))
 }
 
-/// Removes the images without a name from this node; with `all`, every image that no service or task needs.
+/// Removes the images without a name from this node; with `all`, every image that no service or task needs. Also
+/// removes the cache mounts of builds, unless they are in use.
 #[utoipa::path(post, path = "/v1/images/prune", tag = "images",
     params(("all" = Option<bool>, Query, description = "also images with a name")),
     responses((status = 200, description = "removed", body = ImagesRemoved),
@@ -242,7 +243,7 @@ mod tests {
             assert_eq!(refers(pattern, tag), expected, "{pattern} {tag}");
         }
         let many = "*a".repeat(100);
-        assert!(!fits(&many, &"a".repeat(99)), "a pattern with many stars takes no time");
+        assert!(!fits(&many, &"a".repeat(99)), "the pattern needs one more letter than the text has");
     }
 
     #[test]
@@ -256,7 +257,7 @@ mod tests {
             size: 0,
         };
         let check = |filters: &str, tags: &[&str], expected: Option<&[&str]>| {
-            let filters = Filters::parse(Some(filters), FILTERS).expect("are filters");
+            let filters = Filters::parse(Some(filters), FILTERS).expect("valid filters");
             let found = shown(image(tags), &filters).map(|image| image.repo_tags);
             let expected = expected.map(|tags| image(tags).repo_tags);
             assert_eq!(found, expected, "{filters:?}");

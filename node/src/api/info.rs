@@ -50,7 +50,7 @@ pub(super) struct VersionInfo {
 
 /// Confirms that the daemon is serving.
 #[utoipa::path(get, path = "/v1/ping", tag = "info",
-    responses((status = 200, description = "it serves", body = String)))]
+    responses((status = 200, description = "the daemon is serving", body = String)))]
 pub(super) async fn ping(params: Params) -> Result<Response, ApiError> {
     params.allow(&[])?;
     Ok(answer::json(StatusCode::OK, &"OK"))
@@ -212,8 +212,8 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
     short.collect()
 }
 
-/// The reason why tasks do not run. In order of preference, this is a permanent obstacle, the error of the newest
-/// failed task, or the reason why tasks are waiting.
+/// The reason why tasks do not run. In order of preference, this is a permanent obstacle, that the tasks have
+/// completed, the newest error of a task, or the reason why tasks are waiting.
 fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
     let tasks = || view.tasks_of(service).map(AsRef::as_ref);
     let (mut given_up, mut waits, mut done, mut open) = (None, None, 0, 0);

@@ -113,13 +113,13 @@ impl Clock for WallClock {
     }
 }
 
-/// The time of day.
+/// The current time of the system's clock.
 pub(super) fn wall_clock() -> Timestamp {
     WallClock.now()
 }
 
-/// Detaches this process from everything that could terminate it together with the daemon, and sets the process
-/// name to `name`. Each fork has to call this function again.
+/// Detaches this process from everything that could terminate it together with the daemon, makes it the reaper of
+/// its orphaned descendants, and sets the process name to `name`. Each fork has to call this function again.
 pub(super) fn detach(name: &std::ffi::CStr) {
     // `setsid` is allowed, because this process is not a session leader yet. If one of these calls fails, the
     // process still works, but with less protection.

@@ -125,7 +125,8 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
     }
 }
 
-/// The program's output descriptors, and this process's ends of them.
+/// Returns this process's ends of the program's standard output and standard error, and the spawn options with the
+/// program's ends. For a program with a terminal, the first descriptor is the terminal's master.
 fn wire(launch: &LaunchRecord) -> io::Result<(OwnedFd, OwnedFd, SpawnOptions)> {
     let (copy, beside, first) = (None, None, launch.inside.is_some());
     let (errors, stderr) = pipe_with(PipeFlags::CLOEXEC)?;

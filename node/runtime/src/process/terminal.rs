@@ -19,7 +19,7 @@ pub(super) struct Terminal {
     pub(super) slave: OwnedFd,
 }
 
-/// Creates a terminal that belongs to `account`.
+/// Creates a terminal. If an `account` is given, it owns the program's end.
 pub(super) fn open(size: Size, account: Option<&Account>) -> io::Result<Terminal> {
     let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
     let master = openpt(flags)?;

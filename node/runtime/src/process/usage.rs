@@ -103,7 +103,7 @@ impl Machine {
     fn one(&self, pid: i32) -> Option<ProcessSample> {
         let stat = Stat::read(pid).filter(|stat| !stat.zombie)?;
         let status = fs::read(format!("/proc/{pid}/status")).ok()?;
-        // Names may have any bytes.
+        // A process name need not be valid UTF-8.
         let status = String::from_utf8_lossy(&status);
         let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
         let uid: u32 = field("Uid:")?.split_whitespace().next()?.parse().ok()?;
@@ -120,7 +120,7 @@ impl Machine {
     }
 }
 
-/// Converts seconds with a fraction, as the kernel writes them.
+/// Converts fractional seconds, as in `/proc/uptime`, to milliseconds.
 fn millis(seconds: f64) -> u64 {
     std::time::Duration::try_from_secs_f64(seconds).map_or(0, units::millis)
 }

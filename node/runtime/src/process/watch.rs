@@ -38,7 +38,7 @@ pub(super) enum State {
     Between,
     /// The task is running, and `start` records its stage. `supervisor` is a pidfd for the task's supervisor.
     Running { start: StartRecord, supervisor: OwnedFd },
-    /// It has ended.
+    /// The task has ended.
     Exited(Exit),
     /// The task ended before its program was started.
     NotStarted(NotStarted),
@@ -87,7 +87,7 @@ async fn outlast_shutdown(inner: Arc<Inner>, task: TaskId) {
     }
 }
 
-/// Waits until the task has ended.
+/// Waits until the task has ended. Unlike `wait`, this does not delay the result during a shutdown of the machine.
 pub(super) async fn ended(inner: Arc<Inner>, task: TaskId) -> Exit {
     end(inner, task).await.exit
 }
@@ -174,7 +174,7 @@ enum Progress {
     Started(Started),
     /// The start cannot continue until the process with this handle has exited.
     Behind(OwnedFd),
-    /// The start is being completed at this moment.
+    /// The state is changing at this moment: check again shortly.
     Soon,
 }
 

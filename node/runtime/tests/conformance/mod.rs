@@ -22,7 +22,7 @@ pub(crate) trait Bench {
     fn restart(&mut self);
     /// The task id for `number`. Ids are unique to this test, and sort in the order of their numbers.
     fn task(&self, number: u128) -> TaskId;
-    /// One run of a program of this runtime.
+    /// A `Launch` that runs `command` as the task with this `number`.
     fn launch(&self, number: u128, command: Vec<String>) -> Launch {
         Launch::new(self.task(number), command)
     }
@@ -42,7 +42,7 @@ pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(DEADLINE, work).await.expect("done before the deadline")
 }
 
-/// Prepares and starts.
+/// Prepares and starts a task.
 pub(crate) async fn begin(runtime: &dyn TaskRuntime, launch: Launch) -> Arc<Launch> {
     let launch = Arc::new(launch);
     within(runtime.prepare(Arc::clone(&launch))).await.expect("prepared");
@@ -59,7 +59,7 @@ pub(crate) async fn a_program_that_ends_tells_its_code_to_everyone_who_waits(ben
                 .await;
         assert_eq!((first.code, first.signal, first.oom_killed), (Some(code), None, false));
         assert_eq!(first, second);
-        assert_eq!(within(runtime.wait(task)).await, first, "later too");
+        assert_eq!(within(runtime.wait(task)).await, first, "a later wait returns the same exit");
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn a_stopped_program_ends_by_the_signal_within_its_grace(bench:
     begin(&*runtime, bench.launch(1, bench.runs())).await;
     let begun = tokio::time::Instant::now();
     within(runtime.stop(bench.task(1), Signal::TERM, GRACE)).await.expect("stopped");
-    assert!(begun.elapsed() < GRACE, "not only after the grace period");
+    assert!(begun.elapsed() < GRACE, "the stop waited for the whole grace period");
     assert_eq!(within(runtime.wait(bench.task(1))).await.signal, Some(Signal::TERM.number()));
     within(runtime.stop(bench.task(1), Signal::TERM, GRACE)).await.expect("stopping again is fine");
     within(runtime.signal(bench.task(1), Signal::TERM)).await.expect("a late signal is fine");
@@ -106,7 +106,7 @@ pub(crate) async fn only_prepared_tasks_start_and_only_ended_ones_are_removed(be
     within(runtime.stop(bench.task(1), Signal::TERM, GRACE)).await.expect("stopped");
     within(runtime.remove(bench.task(1))).await.expect("removed");
     assert!(unknown(within(runtime.signal(bench.task(1), Signal::TERM)).await));
-    assert!(within(runtime.wait(bench.task(1))).await.is_lost(), "waiting for nobody ends at once");
+    assert!(within(runtime.wait(bench.task(1))).await.is_lost(), "a removed task counts as lost");
 }
 
 pub(crate) async fn a_missing_program_is_refused_for_good_and_leaves_nothing(
@@ -116,7 +116,7 @@ pub(crate) async fn a_missing_program_is_refused_for_good_and_leaves_nothing(
     let missing = Arc::new(bench.launch(1, bench.missing()));
     let mut refused = within(runtime.prepare(missing.clone())).await;
     if refused.is_ok() {
-        // The program is looked up in the image at the start.
+        // A container's program is looked up in the image only when the task starts.
         refused = within(runtime.start(missing)).await.map(drop);
         within(runtime.remove(bench.task(1))).await.expect("removed");
     }
@@ -138,7 +138,7 @@ pub(crate) async fn a_restarted_daemon_finds_what_runs_and_what_has_ended(mut be
     let runtime = bench.runtime();
     let adopted = within(runtime.adopt()).await.expect("adopted");
     let tasks: Vec<_> = adopted.iter().map(|adopted| adopted.task).collect();
-    assert_eq!(tasks, [bench.task(1), bench.task(2)], "what never started is forgotten");
+    assert_eq!(tasks, [bench.task(1), bench.task(2)], "only started tasks are adopted");
     assert!(matches!(adopted[0].state, AdoptedState::Running { .. }), "{adopted:?}");
     assert_eq!(adopted[1].state, AdoptedState::Exited(ended));
     within(runtime.stop(bench.task(1), Signal::TERM, GRACE)).await.expect("stopped");

@@ -17,7 +17,7 @@ use super::conformance::within;
 use super::probes::{ends, long_sleep, sleepers, stays};
 use super::{ProcessBench, draw, groups, is_root, isolation, wait_until};
 
-/// The result of a script in the task, and the start of its output.
+/// Runs a script in the task. Returns its result and the beginning of its output.
 pub(super) async fn told(bench: &ProcessBench, task: TaskId, script: &str) -> (Ended, String) {
     let asked = ExecRequest::run(["/bin/sh", "-c", script]);
     let session = within(bench.runtime.exec(task, asked)).await.unwrap();
@@ -40,7 +40,7 @@ pub(super) fn well() -> Ended {
     Ended { code: 0, message: String::new() }
 }
 
-/// The subgroups of a task.
+/// The names of the cgroups that execs and probes have inside the task's cgroup.
 fn parts(task: TaskId) -> Vec<String> {
     let within = groups("swarm-test", task).into_iter().flat_map(fs::read_dir).flatten().flatten();
     let names = within.map(|entry| entry.file_name().to_string_lossy().into_owned());
@@ -52,7 +52,7 @@ async fn leaves_nothing(bench: ProcessBench, namespaces: &[Namespace]) {
     let seconds = long_sleep();
     let leaves = format!("(sleep {seconds} &); setsid sleep {seconds} >/dev/null 2>&1 & exit 0");
     assert_eq!(told(&bench, task, &leaves).await.0, well());
-    assert_eq!(sleepers(&seconds), 0, "what it left runs on");
+    assert_eq!(sleepers(&seconds), 0, "background processes outlived the program");
     // A process that keeps writing does not delay the end.
     assert_eq!(told(&bench, task, "(yes &); exit 0").await.0, well());
     assert_eq!(parts(task), [""; 0]);
@@ -96,7 +96,7 @@ async fn an_additional_program_has_the_namespaces_of_the_task() {
     ends(&bench, task).await;
 }
 
-/// The result of copying these bytes as an archive into a task's directory.
+/// Unpacks `archive` into the task's directory. Returns the result and the error output.
 pub(super) async fn copied(bench: &ProcessBench, task: TaskId, archive: &[u8]) -> (Ended, String) {
     let transfer = Transfer::Unpack { path: "/".to_owned(), naming: Naming::Kept };
     transferred(bench, task, transfer, archive).await

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::conformance::{DEADLINE, begin, within};
 use super::{GRACE, ProcessBench, draw, is_root, isolation, shell, wait_until};
 
-/// A task that keeps running, and its id.
+/// Starts a task that keeps running, and returns its id.
 pub(super) async fn stays(bench: &ProcessBench, namespaces: &[Namespace]) -> TaskId {
     started(bench, isolation::apart(namespaces.iter().copied(), "exec sleep 1000")).await
 }
@@ -37,7 +37,7 @@ async fn asked(bench: &ProcessBench, task: TaskId, text: &str) -> Answer {
 fn failed(answer: Answer) -> String {
     match answer {
         Answer::Failed(why) => why,
-        other => unreachable!("not failed: {other:?}"),
+        other => unreachable!("the probe did not fail: {other:?}"),
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn long_sleep() -> String {
     (1_000_000_000 + draw().raw() % 1_000_000_000).to_string()
 }
 
-/// Number of processes that sleep for this time.
+/// The number of processes that run `sleep` with this argument.
 pub(super) fn sleepers(seconds: &str) -> usize {
     let processes = fs::read_dir("/proc").unwrap().flatten();
     let command = |entry: fs::DirEntry| fs::read(entry.path().join("cmdline")).unwrap_or_default();
@@ -64,7 +64,8 @@ pub(super) fn sleepers(seconds: &str) -> usize {
         .count()
 }
 
-/// Starts processes that a command could leave behind: children, grandchildren, one in its own session.
+/// A script that hangs after it has started processes that are easy to leave behind: children, grandchildren, and
+/// a process in its own session.
 fn hanging(seconds: &str) -> String {
     format!(
         "(sleep {seconds} & sleep {seconds}) & setsid sleep {seconds} & \
@@ -140,7 +141,7 @@ async fn a_command_runs_as_a_part_of_its_task() {
     }
     let task = started(&bench, launch).await;
     let here = bench.work(task).join("here");
-    wait_until("the probe has created its file", || here.exists()).await;
+    wait_until("the task has created its file", || here.exists()).await;
     assert_eq!(asked(&bench, task, "test -e here && test $COLOUR = blue").await, Answer::Passed);
     if is_root() {
         assert_eq!(asked(&bench, task, "test $(id -u) = 1234").await, Answer::Passed);
@@ -158,13 +159,13 @@ async fn leaves_nothing(bench: ProcessBench, namespaces: &[Namespace]) {
     let answer = within(bench.runtime.probe(task, script(&hanging(&seconds)), short)).await;
     assert_eq!(failed(answer), "no answer within 300ms: stuck");
     assert!(began.elapsed() >= short);
-    assert_eq!(sleepers(&seconds), 0, "what it started runs on");
+    assert_eq!(sleepers(&seconds), 0, "child processes outlived the timeout of the probe");
     // Only the probe was killed.
     assert_eq!(asked(&bench, task, "exit 0").await, Answer::Passed);
     // Processes that a successful command leaves behind must not stay in the task either.
     let leaves = format!("setsid sleep {seconds} >/dev/null 2>&1 & exit 0");
     assert_eq!(asked(&bench, task, &leaves).await, Answer::Passed);
-    assert_eq!(sleepers(&seconds), 0, "what it left runs on");
+    assert_eq!(sleepers(&seconds), 0, "a background process outlived the probe");
     ends(&bench, task).await;
 }
 
@@ -204,7 +205,7 @@ async fn a_cancelled_probe_ends_and_does_not_delay_the_end_of_the_task() {
         let seconds = long_sleep();
         let probe = bench.runtime.probe(task, script(&hanging(&seconds)), DEADLINE);
         tokio::select! {
-            answer = probe => unreachable!("the probe hangs: {answer:?}"),
+            answer = probe => unreachable!("the probe should hang, but answered {answer:?}"),
             () = wait_until("the probe hangs", || sleepers(&seconds) == 4) => {}
         }
         ends(&bench, task).await;

@@ -82,21 +82,21 @@ impl Image {
         Container::new([self.layer()])
     }
 
-    /// Runs a shell script in a container with changed settings.
+    /// A `Launch` for a shell script in a container whose settings `change` modifies.
     fn with(&self, script: &str, change: impl FnOnce(&mut Container)) -> Launch {
         let mut launch = self.shell(script);
         launch.container.as_mut().map(change);
         launch
     }
 
-    /// Runs a shell script.
+    /// A `Launch` for a shell script in a container with the default settings.
     pub(super) fn shell(&self, script: &str) -> Launch {
         let container = Some(self.spec());
         Launch { container, ..Launch::new(draw(), ["sh", "-c", script]) }
     }
 }
 
-/// Runs the conformance suite for all runtimes with containers.
+/// The bench that runs the conformance suite with containers.
 struct Contained {
     processes: ProcessBench,
     image: Image,

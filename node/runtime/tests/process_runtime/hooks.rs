@@ -28,7 +28,7 @@ pub(super) fn hook(script: &str, timeout: Duration) -> Option<Hook> {
     Some(Hook::new(command, u64::try_from(timeout.as_millis()).unwrap()))
 }
 
-/// Prepares a task whose start is expected to fail, and starts it.
+/// Prepares a task whose start is expected to fail, starts and removes it, and returns the failure.
 pub(super) async fn refused(bench: &ProcessBench, launch: Launch) -> Failure {
     let launch = Arc::new(launch);
     within(bench.runtime.prepare(launch.clone())).await.unwrap();
@@ -37,7 +37,8 @@ pub(super) async fn refused(bench: &ProcessBench, launch: Launch) -> Failure {
     failure
 }
 
-/// Starts a task with a slow pre hook. The returned handle yields the result of the start.
+/// Starts a task in the background, because a start waits for the pre hook. The returned handle yields the result
+/// of the start.
 #[expect(clippy::disallowed_methods, reason = "the test waits for the task")]
 fn starts(
     bench: &ProcessBench,
@@ -51,7 +52,7 @@ fn starts(
     })
 }
 
-/// The process with this role in a task's record.
+/// The pid of the `supervisor` or the `program` in a task's start record. Empty if there is no record yet.
 pub(super) fn pid_of(bench: &ProcessBench, task: TaskId, role: &str) -> String {
     let start = bench.home.path().join("tasks").join(task.to_string()).join("start");
     let text = fs::read_to_string(start).unwrap_or_default();
@@ -59,7 +60,7 @@ pub(super) fn pid_of(bench: &ProcessBench, task: TaskId, role: &str) -> String {
     after.chars().take_while(char::is_ascii_digit).collect()
 }
 
-/// A task with hooks that each report their name and their environment.
+/// A task whose pre hook, program and post hook each run the script `say` and then print their name.
 fn told(say: &str) -> Launch {
     let mut launch = shell(&format!("{say}; echo program; exit 3"));
     launch.pre = hook(&format!("{say}; echo pre"), LONG);
@@ -240,17 +241,18 @@ async fn no_stage_leaves_a_process() {
             launch.post = hook(&format!("{}; touch over; sleep 0.3", leave(2)), LONG);
             let task = launch.task;
             begin(&*bench.runtime, launch).await;
-            assert_eq!(sleepers(&all[0]), 0, "a process of the first hook still runs");
-            wait_until("the last hook runs", || sleepers(&all[2]) == 2).await;
+            assert_eq!(sleepers(&all[0]), 0, "a process of the pre hook still runs");
+            wait_until("the post hook runs", || sleepers(&all[2]) == 2).await;
             assert_eq!(sleepers(&all[1]), 0, "a process of the program still runs");
             assert_eq!(within(bench.runtime.wait(task)).await.code, Some(0));
-            assert_eq!(sleepers(&all[2]), 0, "a process of the last hook still runs");
+            assert_eq!(sleepers(&all[2]), 0, "a process of the post hook still runs");
             within(bench.runtime.remove(task)).await.unwrap();
         }
     }
 }
 
-/// A task that starts children and hangs at this stage. Also returns the number of its processes.
+/// A task that starts children and hangs at `stage`: 0 is the pre hook, 1 the program, 2 the post hook. Also
+/// returns the number of its `sleep` processes.
 fn hangs(stage: usize, seconds: &str) -> (Launch, usize) {
     let hang = format!("(setsid sleep {seconds} & sleep {seconds}) & echo up; sleep {seconds}");
     let at = |own: usize| if own == stage { hang.as_str() } else { "true" };
@@ -282,7 +284,7 @@ async fn a_supervisor_that_is_killed_at_any_stage_leaves_no_process() {
                     assert!(failure.to_line().contains("lost with the task's supervisor"));
                 }
                 1 => assert!(exit.is_lost() && started.is_ok()),
-                // The result of the program was known.
+                // The program's result was recorded before the supervisor was killed.
                 _ => assert_eq!((exit.code, exit.post), (Some(0), Some(HookEnd::Lost))),
             }
             wait_until("no process is left", || sleepers(&seconds) == 0).await;
@@ -346,7 +348,7 @@ async fn the_result_of_the_program_is_known_while_its_post_hook_runs() {
     let mut whole = next.wait(task);
     assert!(futures::poll!(&mut whole).is_pending());
     let early = tokio::time::timeout(Duration::from_millis(300), &mut whole).await;
-    assert!(early.is_err(), "ended during its post hook: {early:?}");
+    assert!(early.is_err(), "the task ended during its post hook: {early:?}");
     fs::write(&go, "").unwrap();
     let exit = within(whole).await;
     assert_eq!((exit.code, exit.post), (Some(5), None));

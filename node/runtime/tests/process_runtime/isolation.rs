@@ -116,8 +116,8 @@ async fn all_processes_of_a_private_namespace_end_with_its_program_or_its_superv
     for (number, bench) in
         [ProcessBench::new(), ProcessBench::without_cgroup()].into_iter().enumerate()
     {
-        // The process has no environment and its own session, so only its namespace shows that it belongs to the
-        // task.
+        // The background process has an empty environment and its own session, so only its namespace shows that it
+        // belongs to the task.
         let (left, killed) =
             (format!("{}.{number}1", base(&bench)), format!("{}.{number}2", base(&bench)));
         let hide = |name: &str| format!("env -i setsid sleep {name} >/dev/null 2>&1 & sleep 0.1");
@@ -128,9 +128,9 @@ async fn all_processes_of_a_private_namespace_end_with_its_program_or_its_superv
         let task = launch.task;
         begin(&*bench.runtime, launch).await;
         bench.first_line(task).await;
-        let hidden = asleep(&killed).expect("the program runs");
+        let hidden = asleep(&killed).expect("the background process runs");
         kill(&supervisor_of(&bench, task), Signal::KILL);
-        wait_until("the program ended without a daemon", || !is_alive(&hidden)).await;
+        wait_until("the background process ends with the supervisor", || !is_alive(&hidden)).await;
         assert!(within(bench.runtime.wait(task)).await.is_lost());
     }
 }

@@ -17,7 +17,8 @@ use super::execs::{told, well};
 use super::probes::{ends, started};
 use super::{ProcessBench, conformance, draw, groups};
 
-/// Two workers that listen on one port of an address. They print the port that they see.
+/// A server with two sockets that listen on the same address and port. It prints the port that each socket
+/// reports.
 const SERVER: &str = r#"use IO::Socket::IP; $| = 1; my ($host, $port) = @ARGV;
     my @all = map { IO::Socket::IP->new(LocalHost => $host, LocalPort => $port, Listen => 9,
         ReusePort => 1, V6Only => 0) or die "$host $port: $@" } 1, 2;
@@ -62,7 +63,7 @@ async fn is_open(ip: &str, port: u16) -> bool {
     TcpStream::connect((ip.parse::<IpAddr>().unwrap(), port)).await.is_ok()
 }
 
-/// Whether a program in the task gets a connection.
+/// Whether a program in the task can connect to `ip` and `port`.
 async fn reaches(bench: &ProcessBench, task: TaskId, ip: &str, port: u16) -> bool {
     let connect = "IO::Socket::IP->new(PeerHost => shift, PeerPort => shift) or exit 7";
     let script = format!("/usr/bin/perl -MIO::Socket::IP -e '{connect}' {ip} {port}");
@@ -209,6 +210,6 @@ async fn two_containers_on_one_node_both_listen_on_port_80() {
         ends(&bench, task).await;
         assert!(!is_open("127.0.0.1", published).await, "{name}");
         let left = groups("swarm-test", task);
-        assert!(left.is_empty(), "the programs of {name} ended with its group: {left:?}");
+        assert!(left.is_empty(), "cgroups of {name} are left: {left:?}");
     }
 }

@@ -161,8 +161,8 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-/// A sidecar that exits once `go` exists, and is restarted at once. The second run prints the secret once the
-/// secret has been replaced.
+/// A sidecar that exits once `/shared/go` exists, and is then restarted. The second run waits until the secret has
+/// been replaced, and prints it.
 const RESTARTED: &str = "[ -e /shared/go ] || { until [ -e /shared/go ]; do sleep 0.01; done; exit; }; \
     until [ -e /shared/replaced ]; do sleep 0.01; done; cat /run/secrets/key; exec sleep 1000";
 

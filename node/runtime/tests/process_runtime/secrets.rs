@@ -1,4 +1,4 @@
-//! Secrets of programs of the host: only in memory, and visible to the whole task.
+//! Secrets of tasks without a container: they exist only in memory, and all programs of the task see them.
 
 use std::fs;
 use std::path::Path;
@@ -63,7 +63,7 @@ async fn a_secret_is_a_file_of_the_task_and_on_no_disk() {
     assert_eq!(said[1..], [twice.as_str(), "440", "read-only"]);
     assert!(!is_below(&bench.home.path().join("tasks")));
     if is_root() {
-        assert_eq!(fs::read_dir(&said[0]).unwrap().count(), 0, "the machine sees it, too");
+        assert_eq!(fs::read_dir(&said[0]).unwrap().count(), 0, "the secrets are visible outside the task");
     }
     // Programs that join the task later see the same files.
     assert_eq!(told(&bench, task, "cat $SWARM_SECRETS_DIR/key").await, (well(), SECRET.to_owned()));

@@ -19,7 +19,8 @@ fn shut_down(pids: &[&str]) {
     }
 }
 
-/// Starts a task that reports when it is running; returns its supervisor and its program.
+/// Starts a task and waits until it prints `up`. Returns the task's id, and the pids of its supervisor and its
+/// program.
 async fn start(bench: &ProcessBench, launch: Launch) -> (TaskId, String, String) {
     let task = launch.task;
     begin(&*bench.runtime, launch).await;

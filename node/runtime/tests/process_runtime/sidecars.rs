@@ -25,7 +25,7 @@ fn sidecar(name: &str, script: &str) -> Sidecar {
     Sidecar::new(name.parse().unwrap(), command)
 }
 
-/// A task of this program with these sidecars.
+/// A task that runs the shell script `program`. Each of `sidecars` is a name and a shell script.
 fn beside(program: &str, sidecars: &[(&str, &str)]) -> Launch {
     let sidecars = sidecars.iter().map(|(name, script)| sidecar(name, script)).collect();
     Launch { sidecars, ..shell(program) }
@@ -38,7 +38,7 @@ async fn writes(bench: &ProcessBench, task: TaskId, expect: &[&str]) -> Vec<Stri
     let mut seen: Vec<String> = Vec::new();
     let all = async {
         while !expect.iter().all(|line| seen.iter().any(|it| it == line)) {
-            let line = lines.next().await.expect("the task goes on").unwrap();
+            let line = lines.next().await.expect("the log has more lines").unwrap();
             seen.push(String::from_utf8(line.text.to_vec()).unwrap());
         }
     };
@@ -143,7 +143,7 @@ async fn programs_that_a_sidecar_leaves_behind_do_not_accumulate() {
         begin(&*bench.runtime, launch).await;
         let third = "[swarm] sidecar s ended with exit code 0; it is started again in 400ms";
         writes(&bench, task, &[third]).await;
-        wait_until("what it left was ended", || sleepers(&seconds) == 0).await;
+        wait_until("the sidecar's background processes have ended", || sleepers(&seconds) == 0).await;
         within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
         assert_eq!(sleepers(&seconds), 0);
     }
@@ -233,7 +233,7 @@ async fn sidecars_count_towards_the_limits_of_their_task() {
     let task = launch.task;
     bench.run(launch).await;
     let errors = bench.output(task, LogStream::Stderr).await;
-    assert!(errors.iter().any(|line| line.contains("fork")), "a fork was refused: {errors:?}");
+    assert!(errors.iter().any(|line| line.contains("fork")), "no fork was refused: {errors:?}");
 }
 
 #[tokio::test]
@@ -247,7 +247,7 @@ async fn a_sidecar_killed_for_its_memory_does_not_change_the_program_s_result() 
     let mut launch = beside("while ! [ -e over ]; do sleep 0.05; done; exit 3", &[("s", greedy)]);
     launch.limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
     let exit = bench.run(launch).await;
-    // With v2, reaching the limit ends the whole task.
+    // With cgroup v2, reaching the limit ends the whole task.
     let is_whole = exit.signal == Some(9);
     assert_eq!((exit.code, exit.oom_killed), ((!is_whole).then_some(3), is_whole), "{exit:?}");
 }

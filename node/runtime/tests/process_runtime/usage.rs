@@ -12,7 +12,7 @@ const SCRIPT: &str = "i=0; while [ $i -lt 30 ]; do i=$((i+1)); \
     sh -c 'j=0; while [ $j -lt 20000 ]; do j=$((j+1)); done'; done; \
     times > new; mv new spent; exec sleep 1000";
 
-/// Converts a time as printed by `times`: `0m1.250000s`.
+/// Converts a time as printed by `times`, such as `0m1.250000s`, to microseconds.
 fn micros(text: &str) -> u64 {
     let (minutes, seconds) = text.trim_end_matches('s').split_once('m').unwrap();
     let (seconds, part) = seconds.split_once('.').unwrap();
@@ -33,11 +33,11 @@ async fn ended_processes_count_towards_the_cpu_time_of_a_task() {
         let times = bench.runtime.cpu_times(vec![draw(), task]).await;
         let known: Vec<_> = times.into_iter().collect();
         let [(known, used)] = known[..] else {
-            panic!("only the running task is known: {known:?}")
+            panic!("expected only the running task, but got {known:?}")
         };
         assert_eq!(known, task);
         assert!(spent > 100_000, "the task used too little CPU time: {spent}");
         // Some kernels measure each process's CPU time only in ticks, while others measure it exactly.
-        assert!((spent / 2..spent * 2).contains(&used), "{used} us, it says {spent}");
+        assert!((spent / 2..spent * 2).contains(&used), "measured {used} us, `times` says {spent}");
     }
 }

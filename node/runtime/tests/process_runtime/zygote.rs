@@ -12,7 +12,7 @@ use super::{GRACE, ProcessBench, conformance, is_alive, kill, shell, wait_until}
 
 const SLEEP: &str = "exec sleep 1000";
 
-/// The zygote of this bench, once it has started.
+/// The pid of this bench's zygote, if one is running.
 fn zygote(bench: &ProcessBench) -> Option<String> {
     let tasks = bench.home.path().join("tasks");
     let start = format!("swarm\0task-zygote\0{}\0", tasks.display());
@@ -125,10 +125,10 @@ async fn supervisors_outlive_the_zygote_of_their_daemon() {
     begin(&*bench.runtime, launch).await;
     let first = zygote(&bench).unwrap();
     bench.restart();
-    wait_until("it ends with its daemon", || !is_alive(&first)).await;
+    wait_until("the zygote ends with its daemon", || !is_alive(&first)).await;
     let adopted = within(bench.runtime.adopt()).await.unwrap();
     assert!(matches!(adopted[0].state, AdoptedState::Running { .. }), "{adopted:?}");
-    assert!(zygote(&bench).is_none(), "it starts with the first task");
+    assert!(zygote(&bench).is_none(), "a zygote runs before any task was started");
     within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
     assert!(!within(bench.runtime.wait(task)).await.is_lost());
 }

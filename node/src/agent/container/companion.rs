@@ -64,7 +64,8 @@ pub(super) fn add_companion(
     Ok(lease)
 }
 
-/// Adds the companion `spec` to the launch of `task`. Returns the lease of its image.
+/// Adds the companion `spec` of the container `task` to the launch `made`. Returns the lease of the companion's
+/// image.
 ///
 /// # Errors
 /// When neither the service nor the image names a program.
@@ -116,7 +117,7 @@ mod tests {
     #[test]
     fn a_sidecar_with_its_own_image_uses_the_defaults_of_that_image() {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        let name = "proxy".parse().expect("is a name");
+        let name = "proxy".parse().expect("the name is valid");
         let sidecar = Sidecar { image: Some("envoy:1".to_owned()), ..Sidecar::new(name, vec![]) };
         let pre = Hook { image: Some("flyway:9".to_owned()), ..Hook::new(words("migrate up"), 1) };
         let launch = Launch {

@@ -70,8 +70,8 @@ pub(in crate::agent) fn complete(
     Ok(Ready { launch, probes, lease, fresh: None })
 }
 
-/// Whether the service mounts nothing at `path`. If the image declares a volume at such a path, that volume needs
-/// a directory of its own.
+/// Whether a volume that the image declares at `path` gets a directory of its own. The path must be absolute, must
+/// not be `/` or contain `..`, and the service must mount nothing there.
 fn is_free(path: &str, container: &Container) -> bool {
     let plain = |path: &str| path.trim_end_matches('/').to_owned();
     let is_whole = path.starts_with('/') && path.split('/').all(|part| part != "..");
@@ -195,12 +195,12 @@ mod tests {
         assert_eq!(made.workdir.as_deref(), Some("/data"));
         assert_eq!(made.stop_signal.to_string(), "SIGINT");
         assert_eq!(made.env.len(), 2, "{:?}", made.env);
-        let container = made.container.expect("is one");
+        let container = made.container.expect("a container");
         assert_eq!(container.layers.len(), 2);
         assert_eq!(container.image, Some(Digest::of(b"image").to_string()));
         let own = |target: &str| Mount { target: target.to_owned(), source: Source::Own {} };
         assert_eq!(container.mounts, [own("/data"), own("/log/")]);
-        let health = ready.probes.health.expect("the image has one");
+        let health = ready.probes.health.expect("the image has a health check");
         let shell = ["/bin/sh", "-c", "pg_isready -q"].map(str::to_owned).to_vec();
         assert_eq!(health.check, Check::Command(shell));
         assert_eq!((health.interval_ms, health.retries), (30_000, 3));
@@ -219,9 +219,9 @@ mod tests {
         let mut asked = asked;
         let data = Source::Tmpfs { size: None, mode: 0o700, noexec: false, owner: (0, 0) };
         let data = Mount { target: "/data/".to_owned(), source: data };
-        asked.container.as_mut().expect("is one").mounts.push(data.clone());
+        asked.container.as_mut().expect("a container").mounts.push(data.clone());
         let ready = filled(&spec, &asked, postgres());
-        let mounts = ready.launch.container.as_ref().expect("is one").mounts.clone();
+        let mounts = ready.launch.container.as_ref().expect("a container").mounts.clone();
         assert!(mounts.len() == 2 && mounts[0] == data, "{mounts:?}");
         assert_eq!(ready.launch.command, words("docker-entrypoint.sh postgres -c fsync=off"));
         assert_eq!(ready.launch.user.as_deref(), Some("root"));

@@ -6,7 +6,7 @@ use swarm_model::container::{ContainerSpec, Network, Seccomp};
 use swarm_model::mount::{Mount, MountSource, Propagation, VolumeSource};
 use swarm_runtime as runtime;
 
-/// Permission bits of a tmpfs mount.
+/// Default permission bits of a tmpfs mount.
 const TMPFS_MODE: u32 = 0o1777;
 
 /// The container for `spec`, without the layers of its image.

@@ -32,7 +32,7 @@ pub(super) struct Order {
 }
 
 impl Order {
-    /// Provides the image and completes the task with its defaults.
+    /// Provides the task's images and volumes, and completes the task with the defaults of the images.
     ///
     /// # Errors
     /// The reason why the task cannot run, for users.

@@ -34,7 +34,7 @@ pub(super) struct Health {
     pub(super) message: String,
     /// A failure only counts if its probe begins at least an interval after this time.
     since: Duration,
-    /// Number of probes so far. Counting stops once the number no longer affects the interval.
+    /// Number of probes so far.
     asked: u32,
 }
 
@@ -117,8 +117,8 @@ mod tests {
         Answer::Failed("port 80: connection refused".to_owned())
     }
 
-    /// Simulates probes at the right times. Each answer comes with the duration of its probe. Returns the start
-    /// time of each probe, and the state after that probe.
+    /// Simulates probes at the right times. Each answer comes with the duration of its probe. Returns, for each
+    /// probe, its start time, its answer and the state after it.
     fn run(
         probe: &Probe,
         from: Duration,

@@ -275,7 +275,8 @@ impl Watcher {
         self.lock().posted.as_ref().map(|(status, _)| status.clone())
     }
 
-    /// Posts the current health if it has changed.
+    /// Posts the current status if it has changed. A change that affects only the message is posted at most once
+    /// per `MESSAGE_PAUSE`.
     fn post(&self, seen: &mut Seen) {
         let status = self.status(seen);
         let is_passing = status.health.as_ref().is_none_or(|health| health.status.is_passing());

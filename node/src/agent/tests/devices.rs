@@ -27,7 +27,7 @@ impl Lab {
     }
 
     fn unplug(&self, name: &str) {
-        std::fs::remove_file(self.path(name)).expect("was there");
+        std::fs::remove_file(self.path(name)).expect("the device exists");
     }
 
     /// The cameras in the environment of a task.
@@ -73,7 +73,7 @@ async fn assigned_devices_and_refusals_survive_a_restart() {
     daemon.assign(vec![needs_cameras(2, 2, DesiredState::Running)]).await;
     daemon.until(2, Some(ObservedState::Rejected)).await;
     daemon.stop().await;
-    // Later changes only apply to new tasks.
+    // A change to the node's devices only applies to new tasks.
     let paths = ["b", "a"].map(|name| lab.path(name)).to_vec();
     lab.machine.devices.insert("camera".to_owned(), paths);
     let mut daemon = lab.machine.boot().await;

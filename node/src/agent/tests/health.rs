@@ -47,7 +47,7 @@ impl Daemon {
             }
         };
         let seen = tokio::time::timeout(Duration::from_secs(600), seen).await;
-        seen.unwrap_or_else(|_| panic!("not {what}: {:?}", self.board.status(id(1))))
+        seen.unwrap_or_else(|_| panic!("the task is not {what}: {:?}", self.board.status(id(1))))
     }
 }
 
@@ -66,8 +66,8 @@ async fn a_task_counts_as_running_after_its_first_successful_probe() {
     daemon.assign(vec![watched("web")]).await;
     daemon.until(1, STARTING).await;
     let waits = daemon
-        .sees("told why", |it| it.health.as_ref().is_some_and(|health| !health.message.is_empty()));
-    let waits = waits.await.health.expect("has one");
+        .sees("failing its probe", |it| it.health.as_ref().is_some_and(|health| !health.message.is_empty()));
+    let waits = waits.await.health.expect("a health status");
     assert_eq!((waits.status, waits.ready), (HealthState::Starting, false));
     assert_eq!(waits.message, "the task is not up yet");
     let running = daemon.until(1, RUNNING).await.expect("a status");
@@ -329,7 +329,7 @@ async fn an_adopted_task_keeps_the_time_since_which_it_runs() {
         if is_on_record {
             assert_eq!(adopted.since, before.since);
         } else {
-            assert!(adopted.since < before.since, "running since the start of its program");
+            assert!(adopted.since < before.since, "without a record, `since` is the program's start");
         }
     }
 }

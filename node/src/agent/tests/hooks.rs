@@ -18,7 +18,8 @@ fn hooked(pre: Option<Hook>, post: Option<Hook>, desired: DesiredState) -> Assig
     asked
 }
 
-/// A machine on which program `slow` succeeds after an hour, and `never` runs for ever.
+/// A machine on which the program `slow` succeeds after an hour, `fails` exits with code 3 at once, and `never`
+/// runs until it is killed.
 fn machine() -> Machine {
     let machine = Machine::new();
     let after = Duration::from_secs(3600);

@@ -41,7 +41,7 @@ impl Machine {
         });
     }
 
-    /// The number of signals after a while.
+    /// Waits for a minute, then returns the number of reload signals so far.
     async fn signals(&self) -> usize {
         tokio::time::sleep(Duration::from_secs(60)).await;
         let signal = MockEventKind::Signalled(Signal::TERM);

@@ -20,7 +20,7 @@ async fn set_paused(params: Params, target: Target, is_paused: bool) -> Result<R
 /// Freezes all processes of a standalone container, until it is unpaused or stopped.
 #[utoipa::path(post, path = "/v1/containers/{ref}/pause", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 200, description = "false if it was paused", body = bool),
+    responses((status = 200, description = "false if it was already paused", body = bool),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(in crate::api) async fn pause(params: Params, target: Target) -> Result<Response, ApiError> {
     set_paused(params, target, true).await

@@ -28,14 +28,14 @@ const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
 /// How long to wait until the cluster shows the exit of a task that has ended.
 const EXIT_SHOWN: Duration = Duration::from_secs(5);
 
-/// An attribute of an event.
+/// The value of the event's attribute `name`.
 pub(super) fn attribute<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
     event.attributes.get(name).map(String::as_str)
 }
 
 impl Target {
-    /// Proposes a change, and waits until the view includes it. If the change stops the running task, the settings
-    /// in `stop` apply.
+    /// Proposes a change, and waits until the view includes it. Returns the events up to that view. If the change
+    /// stops the running task, the settings in `stop` apply.
     pub(super) async fn change(
         &mut self,
         write: &Write,
@@ -109,7 +109,7 @@ impl Target {
         let is_chosen = stop.signal.is_some() || stop.grace.is_some();
         let how = is_chosen.then(|| (signal, stop.grace.unwrap_or(grace)));
         self.local()?.stop(task.id, how).await.map_err(ApiError::conflict)?;
-        // Without a quorum, the view does not show the exit.
+        // The wait is limited, because without a quorum the view never shows the exit.
         timeout(EXIT_SHOWN, self.exited()).await.unwrap_or(Ok(()))
     }
 

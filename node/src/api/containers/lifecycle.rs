@@ -42,7 +42,7 @@ fn changed(is_changed: bool) -> Result<Response, ApiError> {
         ("restart" = Option<bool>, Query, description = "if it runs, stop it first"),
         ("signal" = Option<String>, Query, description = "default: its stop signal"),
         ("grace-ms" = Option<u64>, Query, description = "time until SIGKILL; default: its grace period")),
-    responses((status = 200, description = "false if it was running", body = bool),
+    responses((status = 200, description = "false if it was already running", body = bool),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(in crate::api) async fn start(
     params: Params,
@@ -142,7 +142,8 @@ pub(in crate::api) async fn remove(
     changed(true)
 }
 
-/// Waits for a container. The response headers are sent at once; any exit after that point is reported.
+/// Waits until a container has exited or has been removed, depending on `condition`. The response headers are sent
+/// at once; any exit after that point is reported.
 #[utoipa::path(get, path = "/v1/containers/{ref}/wait", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("condition" = Option<String>, Query, description = "not-running (default), next-exit or removed")),

@@ -66,7 +66,7 @@ pub(super) async fn inspect(params: Params, target: Target) -> Result<Response, 
     Ok(answer::json(StatusCode::OK, &entry))
 }
 
-/// Asks the runtime which containers are paused.
+/// Asks the runtime which containers are paused, and sets `paused` in their entries.
 async fn mark_paused(api: &Api, entries: &mut [ContainerEntry]) {
     let Some(local) = api.backend.containers() else { return };
     let mut running = Vec::new();
@@ -79,7 +79,7 @@ async fn mark_paused(api: &Api, entries: &mut [ContainerEntry]) {
     }
 }
 
-/// The job of a standalone container.
+/// The spec of the job that represents a standalone container.
 fn job(
     id: ServiceId,
     view: &View,

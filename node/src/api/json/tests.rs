@@ -14,7 +14,7 @@ fn misspelt_fields_are_named_at_any_depth() {
         )
     };
     let read = |text: String| strict::<ServiceSpec>(text.as_bytes());
-    assert_eq!(read(spec("Priority", "Env")).expect("is right").priority.0, 3);
+    assert_eq!(read(spec("Priority", "Env")).expect("a valid spec").priority.0, 3);
     let one = read(spec("Priorty", "Env")).expect_err("misspelt").to_string();
     assert_eq!(one, "there is no field Priorty");
     let both = read(spec("Priorty", "Envs")).expect_err("misspelt").to_string();
@@ -57,8 +57,8 @@ fn written_specs_are_read_back() {
         ServiceMode::GlobalJob {},
     ];
     for spec in modes.map(sample::service).into_iter().chain([sample::job()]) {
-        let text = serde_json::to_vec(&spec).expect("is json");
-        assert_eq!(strict::<ServiceSpec>(&text).expect("is right"), spec);
+        let text = serde_json::to_vec(&spec).expect("serializable");
+        assert_eq!(strict::<ServiceSpec>(&text).expect("a valid spec"), spec);
     }
 }
 

@@ -49,7 +49,7 @@ pub(in crate::process) struct Home<'a> {
     pub(in crate::process) binary: &'a Path,
     /// The parent directory of the run directories.
     pub(in crate::process) root: &'a Path,
-    /// The groups for supervisors.
+    /// The cgroups of the supervisors, which the zygote joins.
     pub(in crate::process) refuge: &'a [PathBuf],
 }
 
@@ -59,7 +59,8 @@ impl Zygote {
     /// `None` means that no supervisor was started. If the zygote has exited, the next call starts a new zygote.
     ///
     /// # Errors
-    /// When it is unknown whether a supervisor was started. In that case, the task must not be started again.
+    /// Fails if the pipe cannot be created, or if it is unknown whether a supervisor was started. In the latter
+    /// case, the task must not be started again.
     pub(in crate::process) fn fork(
         &self,
         home: &Home<'_>,

@@ -94,6 +94,6 @@ mod tests {
         drop(ours);
         assert!(receive(&theirs).unwrap().is_none());
         let dir = Path::new("/");
-        assert!(send(&theirs, dir, [null.as_fd(); 3]).is_err(), "nobody receives it");
+        assert!(send(&theirs, dir, [null.as_fd(); 3]).is_err(), "the other end is closed");
     }
 }

@@ -43,7 +43,7 @@ pub(in crate::process) fn run() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Runs in the fork.
+/// Runs in the forked process, and turns it into the supervisor that `order` requests.
 fn supervise(order: Order, title: Option<Title>) -> ExitCode {
     let Order { dir, stdio: [lock, report, files] } = order;
     // This also closes the socket to the daemon.

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 use std::ptr::with_exposed_provenance_mut;
 
-/// Fields of `/proc/PID/stat` after the name: where the arguments begin and end.
+/// Indexes of `arg_start` and `arg_end` among the fields that follow the process name in `/proc/PID/stat`.
 const ARGUMENTS: [usize; 2] = [45, 46];
 
 /// The memory with the arguments of this process.

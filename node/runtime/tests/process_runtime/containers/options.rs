@@ -108,7 +108,8 @@ async fn a_custom_profile_decides_about_system_calls() {
 
 #[tokio::test]
 async fn programs_with_threads_run_behind_the_default_filter() {
-    // The test uses this machine's binaries, so it needs a machine that keeps all its binaries in /usr.
+    // The test mounts this machine's /usr into the container, so it needs a machine that keeps all its binaries
+    // and libraries in /usr.
     if !can_run() || !std::path::Path::new("/lib").is_symlink() {
         return;
     }
@@ -174,7 +175,7 @@ async fn directories_of_the_host_are_mounted_as_requested() {
     let script = "cat /ro/part/file /part/file; touch /ro/x 2>&1; echo back >/part/back; cat /one";
     let lines = said(script, |it| {
         it.mounts = vec![
-            // The deeper mount comes first here.
+            // `/srv/deep/er` is deliberately listed before its parent `/srv`.
             bind("/srv/deep/er", None, true),
             tmpfs("/srv"),
             bind("/ro", None, true),

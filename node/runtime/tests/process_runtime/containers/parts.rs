@@ -25,7 +25,7 @@ use super::super::probes::ends;
 use super::super::{GRACE, ProcessBench, conformance};
 use super::{Image, can_run};
 
-/// Prints all privileges of a program, one per line.
+/// A script that prints how it is isolated: its ids, capabilities, cgroup, limits and namespaces.
 pub(super) const WALLS: &str = "grep -E '^(Uid|Gid|Groups|Cap|NoNew|Seccomp)' /proc/self/status; \
     grep ^0:: /proc/self/cgroup; umask; ulimit -Sn; \
     for kind in mnt pid net ipc uts; do readlink /proc/self/ns/$kind; done; echo $HOME";
@@ -51,12 +51,12 @@ async fn programs_and_probes_have_the_isolation_of_the_container() {
     }
 }
 
-/// The output of a request, and its result.
+/// Runs a request in the task, and returns its exit code and its output.
 async fn exec(bench: &ProcessBench, launch: &Launch, asked: ExecRequest) -> (u8, String) {
     result(within(bench.runtime.exec(launch.task, asked)).await.unwrap()).await
 }
 
-/// The remaining output of a session, and its result.
+/// Reads a session to its end. Returns the exit code, and the remaining output followed by the final message.
 pub(super) async fn result(mut session: ExecSession) -> (u8, String) {
     let mut said = String::new();
     loop {
@@ -186,7 +186,7 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_share_network_memory_and_
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-/// The cgroup of a privileged task allows all devices.
+/// The cgroup of a privileged task allows all devices, so its unprivileged containers must not have `CAP_MKNOD`.
 #[tokio::test]
 async fn an_unprivileged_container_in_a_privileged_task_cannot_create_devices() {
     if !can_run() {

@@ -36,7 +36,7 @@ async fn an_image_whose_own_directories_are_links_does_not_start() {
         symlink(victim.path(), image.layer().join(name)).unwrap();
         let failure = refused(&bench, image.shell("echo no")).await;
         assert!(failure.to_line().contains(&format!("/{name}")), "{failure}");
-        // Links inside of the image are handled in the same way.
+        // A link to a directory inside the image is refused as well.
         fs::remove_file(image.layer().join(name)).unwrap();
         symlink("etc", image.layer().join(name)).unwrap();
         refused(&bench, image.shell("echo no")).await;
@@ -79,7 +79,7 @@ async fn users_of_the_host_cannot_enter_directories_that_a_container_writes_to()
     let work = bench.work(launch.task);
     assert_eq!(bench.script(launch).await, ["made"]);
     let run_dir = fs::metadata(work.parent().unwrap()).unwrap();
-    assert_eq!(run_dir.mode() & 0o077, 0, "other users can enter it");
+    assert_eq!(run_dir.mode() & 0o077, 0, "other users can enter the run directory");
 }
 
 #[tokio::test]
@@ -242,7 +242,7 @@ async fn endless_lists_of_users_do_not_block_a_start() {
     assert_eq!(bench.script(image.shell("echo up")).await, ["up"]);
 }
 
-/// The supervisor that is starting this task.
+/// The pid of the task's supervisor, found by its command line, so it is known before the start record exists.
 fn starting(task: TaskId) -> Option<String> {
     let all = fs::read_dir("/proc").unwrap().flatten();
     let pids = all.filter_map(|entry| entry.file_name().into_string().ok());
@@ -278,7 +278,7 @@ async fn a_start_that_is_killed_at_any_moment_leaves_no_process() {
         within(bench.runtime.start(launch)).await.ok();
         killer.join().unwrap();
         within(bench.runtime.wait(task)).await;
-        // Only empty cgroups can be removed.
+        // This also checks that no process is left, because only empty cgroups can be removed.
         within(bench.runtime.remove(task)).await.unwrap();
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
         assert!(!mounts.contains(&task.to_string()), "{mounts}");
@@ -304,7 +304,7 @@ async fn a_killed_supervisor_leaves_no_mount_and_no_process() {
         assert!(!mounts.contains(&task.to_string()), "{mounts}");
         let program = pid_of(&bench, task, "program");
         kill(&pid_of(&bench, task, "supervisor"), Signal::KILL);
-        wait_until("the program ends without any daemon", || !is_alive(&program)).await;
+        wait_until("the program ends with its supervisor", || !is_alive(&program)).await;
         let mark = format!("x={name}\0");
         let runs = || {
             let all = fs::read_dir("/proc").unwrap().flatten();
