@@ -357,7 +357,8 @@ fn unavailable(why: &str) -> ProposeError {
     ProposeError::Unavailable { reason: why.to_owned() }
 }
 
-/// A rotation number that no permanent token ever reaches.
+/// The rotation number from which the secret of a limited token is derived. The top bit is set, so no permanent
+/// token ever has the same number.
 fn secret_number(request: RequestId) -> u64 {
     let folded = request.raw() ^ (request.raw() >> 64);
     u64::try_from(folded & u128::from(u64::MAX)).unwrap_or_default() | (1 << 63)

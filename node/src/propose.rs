@@ -36,8 +36,8 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 /// Pause between attempts.
 const RETRY: Duration = Duration::from_millis(25);
 
-/// Marks a refusal as caused by a full disk. Waiting helps if the leader is overloaded, but not if its disk is
-/// full.
+/// The detail of a `Busy` refusal that is caused by a full disk. The caller retries if the leader is only
+/// overloaded, but gives up if the leader's disk is full.
 const DISK_FULL: &[u8] = b"disk full";
 
 /// A command that is forwarded to the leader.
@@ -227,7 +227,7 @@ async fn while_leading<T>(
     }
 }
 
-/// Whether users of this node may store secrets.
+/// Checks whether users of the node `from` may store secrets.
 ///
 /// # Errors
 /// A refusal that gives the reason and says on which nodes users may store secrets.
@@ -239,7 +239,7 @@ pub(crate) fn may_store(core: &Core, from: Peer) -> Result<(), Refusal> {
 /// Answers another node's [`Method::Propose`].
 ///
 /// # Errors
-/// When this node does not lead, or the caller lacks the permission.
+/// When this node does not lead, the caller lacks the permission, or the command cannot be committed.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let mut forward: Forward = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
@@ -326,7 +326,7 @@ pub(crate) mod fuzz {
     pub(crate) const FORWARD: Target = Target::new("node.propose", message::<Forward>, || {
         let forward = |op| {
             let command = sample::command(op);
-            let request = command.request.expect("has one");
+            let request = command.request.expect("sample commands have a request id");
             let (actor, op) = (command.actor, command.op);
             // One of the operations has a field that the first format does not know.
             let if_revision = matches!(op, super::Op::RemoveService { .. }).then_some(Revision(7));

@@ -169,7 +169,7 @@ async fn while_member(
 }
 
 fn not_allowed() -> Refusal {
-    Refusal::new(RefusalCode::NotAllowed, "this method is not called in this way")
+    Refusal::new(RefusalCode::NotAllowed, "this method cannot be called in this way")
 }
 
 #[cfg(test)]

@@ -21,14 +21,14 @@ use crate::membership::removal_notice;
 
 /// Time limit for the leader to accept a session.
 const OPEN_DEADLINE: Duration = Duration::from_secs(3);
-/// Maximum number of messages between an agent and a leader loop in the same process.
+/// Maximum number of queued messages between an agent and a leader loop in the same process.
 const LOCAL_MESSAGES: usize = 16;
 
 /// Opens sessions for one node.
 #[derive(Debug)]
 pub(crate) struct MeshSessions {
     core: Arc<Core>,
-    /// The address that the newest session reported.
+    /// This node's address. The value that the newest session reported to the leader is marked as seen.
     told: Mutex<watch::Receiver<SocketAddr>>,
 }
 

@@ -25,8 +25,8 @@ use crate::standalone_options::StandaloneOptions;
 
 /// Maximum number of queued messages of a session.
 const MESSAGES: usize = 4;
-/// The timeout can be long: both ends of a session are in this process, so each end notices at once when the other
-/// end closes.
+/// How long the client of a session may be silent. The limit can be long: both ends of a session are in this
+/// process, so each end notices at once when the other end closes.
 const SILENCE: Duration = Duration::from_secs(3600);
 
 /// The containers of this node. Cheap to clone.
@@ -205,7 +205,7 @@ impl LocalContainers {
             // This fails if the task has not started.
             drop(runtime.stop(task, Signal::KILL, Duration::ZERO).await);
             if let Err(error) = runtime.remove(task).await {
-                tracing::warn!(task_id = %task, %error, "cannot remove the task of a copy");
+                tracing::warn!(task_id = %task, %error, "cannot remove the temporary task of a copy");
             }
             // A failure is harmless, because the logs of unknown tasks are also purged later.
             drop((core.logs.remove(task).await, lease));

@@ -71,7 +71,7 @@ impl StandaloneOptions {
     pub fn write(&self, spec: &mut StandaloneSpec) {
         spec.annotations.remove(KEY);
         if *self != Self::default() {
-            let text = serde_json::to_string(self).expect("the keys of all maps are texts");
+            let text = serde_json::to_string(self).expect("the keys of all maps are strings");
             spec.annotations.insert(KEY.to_owned(), text);
         }
     }
@@ -111,7 +111,7 @@ mod tests {
             "cpu":{"shares":2,"set":"0"},"log":{"max_file":1000000,"max_files":2},
             "borrowed":[{"owner":"0000000000000000000000001","position":0,"target":"/v","read_only":true}],
             "bound":[[{"TargetPort":80},"127.0.0.1"]],"links":{"db":{"name":"c","variables":{"A":"1"}}}}"#;
-        let options = read(stored).expect("is valid");
+        let options = read(stored).expect("the stored settings are valid");
         assert_eq!(options.sharing.containers(), [Some("a"), None, Some("b")]);
         assert_eq!(options.addresses(&options.bound[0].0), [Ipv4Addr::LOCALHOST]);
         let mut spec = StandaloneSpec::default();

@@ -1,4 +1,4 @@
-//! Finds the users of a volume in the state: services, tasks, and claims of Kubernetes.
+//! Finds the users of a volume in the state: services, tasks, and Kubernetes claims.
 
 use std::sync::Arc;
 
@@ -51,7 +51,8 @@ pub(crate) fn claim_record<'a>(view: &'a View, volume: &Object) -> Option<&'a Ar
     })
 }
 
-/// The Kubernetes object that claims a volume. The claims of a StatefulSet exist while they have data.
+/// The Kubernetes object that claims a volume. A StatefulSet counts while at least one of its slots has data in
+/// the volume.
 pub(crate) fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String> {
     let owner = volume.spec.labels().get(KUBE_OWNER_LABEL)?;
     let data = view.volume_data.get(&volume.id);

@@ -153,7 +153,7 @@ pub(crate) async fn delete_unused(
     Ok(())
 }
 
-/// What the cluster knows about a volume.
+/// The result of telling the cluster that this node holds data for a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Existence {
     /// The volume exists, and the cluster knows that this node holds data for the volume.

@@ -101,7 +101,7 @@ fn start(number: u128, root: &Root, dir: &Path) -> Node {
     let day = Duration::from_secs(86_400);
     let certificate = root.issue(&request, id, Role::Manager, NOW, day).expect("issued");
     let identity =
-        Identity::new(key, certificate, root.cert_der().to_vec()).expect("they belong together");
+        Identity::new(key, certificate, root.cert_der().to_vec()).expect("a matching key");
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -175,7 +175,7 @@ fn writes(leader: &Node, clients: usize, next: &Arc<AtomicU64>) {
                 while Instant::now() < until {
                     let command = command(next.fetch_add(1, Ordering::Relaxed));
                     let began = Instant::now();
-                    consensus.propose(&command).await.expect("a quiet group");
+                    consensus.propose(&command).await.expect("the leader stays the same");
                     took.push(began.elapsed());
                 }
                 took
@@ -197,11 +197,11 @@ fn writes(leader: &Node, clients: usize, next: &Arc<AtomicU64>) {
 /// Measures the disk's own limit: appends one record at a time, and syncs after each record.
 fn raw(dir: &Path) {
     let file = std::fs::File::create(dir.join("raw")).expect("a file");
-    (&file).write_all(&vec![0; 16 << 20]).expect("room");
+    (&file).write_all(&vec![0; 16 << 20]).expect("written");
     file.sync_all().expect("synced");
     let (began, mut count) = (Instant::now(), 0u64);
     while began.elapsed() < Duration::from_secs(2) {
-        file.write_all_at(&[7; 300], (count % 50_000) * 300).expect("room");
+        file.write_all_at(&[7; 300], (count % 50_000) * 300).expect("written");
         file.sync_data().expect("synced");
         count += 1;
     }
@@ -230,7 +230,7 @@ fn main() {
     }
     nodes[0].runtime.block_on(async {
         let first = &nodes[0].consensus;
-        first.bootstrap().await.expect("fresh");
+        first.bootstrap().await.expect("a new group");
         for node in &nodes[1..] {
             first.add_learner(node.id, None).await.expect("added");
         }

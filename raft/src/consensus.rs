@@ -260,7 +260,7 @@ impl Consensus {
         Some(self.inner.contact.last().elapsed())
     }
 
-    /// Whether this node's replica takes part in the group.
+    /// The gate that decides whether this node's replica takes part in the group.
     pub fn gate(&self) -> &Gate {
         &self.inner.gate
     }
@@ -324,7 +324,8 @@ impl Consensus {
         self.inner.records.save_position()
     }
 
-    /// Answers a member's call: a heartbeat, a vote, a pre-vote or a leadership transfer.
+    /// Answers a member's call: a heartbeat, a vote, a pre-vote, a leadership transfer, or a request for the log's
+    /// outline.
     pub fn handle_call(
         &self,
         from: Peer,
@@ -334,7 +335,7 @@ impl Consensus {
         Box::pin(self.inner.service.clone().call(from, method, body))
     }
 
-    /// Serves a member's stream: records or a snapshot.
+    /// Serves a member's stream: records or a snapshot from the leader, or a request to read this replica's log.
     pub fn handle_stream(
         &self,
         from: Peer,

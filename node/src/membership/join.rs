@@ -43,14 +43,14 @@ pub struct JoinRequest {
     pub secret: [u8; 16],
     /// A certificate request for the node's key (DER).
     pub certificate_request: Vec<u8>,
-    /// Its own description.
+    /// The node's description of itself.
     pub description: NodeDescription,
     /// Whether the node accepts tasks.
     pub availability: Availability,
     /// The address at which peers reach the node. If the address is unspecified, the source address of the node's
     /// packets is used.
     pub advertise: SocketAddr,
-    /// Its wall clock.
+    /// The time on the node's wall clock.
     pub now: Timestamp,
     /// Labels for placement.
     #[serde(default)]
@@ -62,11 +62,11 @@ pub struct JoinRequest {
 pub struct JoinGrant {
     /// The cluster.
     pub cluster_id: ClusterId,
-    /// Its id.
+    /// The id of the new node.
     pub node_id: NodeId,
     /// The node's role, according to the token.
     pub role: Role,
-    /// Its certificate, DER.
+    /// The node's certificate (DER).
     pub certificate: Vec<u8>,
     /// The CA's certificate, DER.
     pub ca_certificate: Vec<u8>,
@@ -194,7 +194,7 @@ fn check_labels(role: Role, labels: &BTreeMap<String, String>) -> Result<(), Ref
     Err(refuse(RefusalCode::NotAllowed, message))
 }
 
-/// The role and token id for a token's secret.
+/// The role that a token's secret grants, and the token's id if it is a limited token.
 fn open_token(
     cluster: &Cluster,
     keys: &ManagerKeys,
@@ -249,7 +249,7 @@ async fn add(core: &Core, request: RequestId, node: NewNode) -> Result<NodeId, R
     match core.consensus.propose(&command).await {
         Ok(applied) => match applied.outcome {
             Ok(Done::Node(id, _)) => Ok(id),
-            Ok(other) => Err(refuse(RefusalCode::Internal, format!("not a member: {other:?}"))),
+            Ok(other) => Err(refuse(RefusalCode::Internal, format!("unexpected outcome: {other:?}"))),
             Err(Rejection::TokenExpired) => {
                 Err(refuse(RefusalCode::Invalid, format!("the join token is used up: {GET_NEW}")))
             }
@@ -343,7 +343,7 @@ mod tests {
         let old = secret(&cluster, Role::Worker);
         cluster.tokens.worker += 1;
         let check = |secret: [u8; 16], expect: &str| {
-            let refusal = open_token(&cluster, &keys, &secret, NOW).expect_err("opens nothing");
+            let refusal = open_token(&cluster, &keys, &secret, NOW).expect_err("the token is invalid");
             assert!(refusal.message.contains(expect), "{}", refusal.message);
         };
         check(old, "was replaced");

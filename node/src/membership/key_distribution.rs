@@ -15,7 +15,7 @@ use crate::core::Core;
 
 /// Deadline of a call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long to wait for the remaining managers once a majority has stored a new key.
+/// How long to wait for all managers, counted from the start of the calls. After that, a majority is enough.
 const COURTESY: Duration = Duration::from_millis(500);
 
 /// The other managers, the leader first.

@@ -331,10 +331,10 @@ fn load_sealing(path: &Path) -> Result<Vec<SealKey>, KeyError> {
 /// Why keys cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// An error of the CA's file.
+    /// The CA's file cannot be read or written.
     #[error("cannot use the cluster's CA on this node")]
     Root(#[from] swarm_net::Error),
-    /// An error of the secret's file.
+    /// The file of the cluster secret cannot be read or written.
     #[error("cannot use the cluster secret {}", path.display())]
     Secret {
         /// The file.
@@ -343,7 +343,7 @@ pub enum KeyError {
         #[source]
         source: io::Error,
     },
-    /// An error of the sealing keys' file.
+    /// The file of the sealing keys cannot be read or written.
     #[error("cannot use the sealing keys {}", path.display())]
     Sealing {
         /// The file.
@@ -370,7 +370,7 @@ mod tests {
     }
 
     fn held(ring: &KeyRing) -> Vec<u8> {
-        let keys = ring.keys().expect("a manager's");
+        let keys = ring.keys().expect("the ring has keys");
         keys.sealing.iter().map(|key| key.expose()[0]).collect()
     }
 
@@ -385,7 +385,7 @@ mod tests {
         let first = draw(&[1, 2]);
         assert_eq!((draw(&[1, 2]), draw(&[1, 2, 3])), (first, first));
         let second = draw(&[1, 2]);
-        assert_ne!(second, first, "node 3 may have it");
+        assert_ne!(second, first, "the former manager 3 may have the first key");
         ring.sealing_in_use(first);
         assert_eq!(draw(&[1, 2]), second);
         ring.sealing_in_use(second);
@@ -396,27 +396,27 @@ mod tests {
     fn a_prepared_ca_is_used_once_the_cluster_has_it_and_earlier_keys_are_removed() {
         let dir = tempfile::tempdir().expect("temp dir");
         let ring = KeyRing::open(dir.path()).expect("empty");
-        ring.store(keys(&[1])).expect("room");
+        ring.store(keys(&[1])).expect("writable");
         let now = Default::default();
-        let first = ring.keys().expect("a manager's");
+        let first = ring.keys().expect("the ring has keys");
         let second = first.root.successor(now).expect("a CA");
         let third = second.successor(now).expect("a CA");
         let [one, two, three] = [&first.root, &second, &third].map(|root| root.cert_der().to_vec());
         let failed = first.root.successor(now).expect("a CA");
         assert!(!ring.promote(&two).expect("readable"), "this node does not have the CA yet");
         for ca in [failed, second, third] {
-            assert!(ring.prepare(ca).expect("room"));
+            assert!(ring.prepare(ca).expect("writable"));
         }
         let has = |ring: &KeyRing| {
-            let keys = ring.keys().expect("a manager's");
+            let keys = ring.keys().expect("the ring has keys");
             (keys.root.cert_der().to_vec(), keys.next.len(), keys.ca(&three).is_some())
         };
         assert_eq!(has(&ring), (one.clone(), 3, true));
-        assert!(ring.promote(&two).expect("room"));
+        assert!(ring.promote(&two).expect("writable"));
         for ring in [ring, KeyRing::open(dir.path()).expect("readable")] {
             assert_eq!(has(&ring), (two.clone(), 1, true));
-            assert!(ring.keys().expect("a manager's").ca(&one).is_none());
-            assert!(ring.promote(&two).expect("room"), "again");
+            assert!(ring.keys().expect("the ring has keys").ca(&one).is_none());
+            assert!(ring.promote(&two).expect("writable"), "promoting twice succeeds");
         }
     }
 
@@ -425,14 +425,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let ring = KeyRing::open(dir.path()).expect("empty");
         let more = [SealKey::from_bytes([2; 32])];
-        assert!(!ring.add_sealing(&more).expect("no manager"));
-        ring.store(keys(&[1])).expect("room");
-        assert!(ring.add_sealing(&more).expect("room"));
-        ring.store(keys(&[3, 1])).expect("room");
+        assert!(!ring.add_sealing(&more).expect("nothing is written on a worker"));
+        ring.store(keys(&[1])).expect("writable");
+        assert!(ring.add_sealing(&more).expect("writable"));
+        ring.store(keys(&[3, 1])).expect("writable");
         assert_eq!(held(&ring), [3, 1, 2]);
         let again = KeyRing::open(dir.path()).expect("readable");
         assert_eq!(held(&again), [3, 1, 2]);
-        assert!(again.keys().expect("there").sealing_key(more[0].id()).is_some());
+        assert!(again.keys().expect("the ring has keys").sealing_key(more[0].id()).is_some());
         again.discard();
         assert_eq!(std::fs::read_dir(dir.path()).expect("readable").count(), 0);
     }

@@ -106,7 +106,7 @@ fn is_last_manager(view: &View, me: NodeId) -> bool {
     view.nodes.get(&me).is_some_and(|node| manager(node)) && !others.any(|node| manager(node))
 }
 
-/// Describes the changes that a failed departure left behind, and what to do about them. Pure.
+/// Describes the changes that a failed departure left behind, and how to finish or undo them. Pure.
 fn left_over(before: Option<&NodeSpec>, now: Option<&Arc<Node>>) -> String {
     let (Some(before), Some(now)) = (before, now) else {
         return "use --force to leave anyway".to_owned();
@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn a_node_learns_from_the_leader_that_it_is_the_last_manager() {
-        let refusal = Failed::LastManager(NodeId::from_raw(1)).refusal().expect("it is final");
+        let refusal = Failed::LastManager(NodeId::from_raw(1)).refusal().expect("the failure is final");
         assert_eq!(meaning(refusal), Answer::Refused(LeaveRefusal::LastManager));
     }
 }

@@ -192,7 +192,7 @@ pub(crate) fn serve_keys(core: &Core) -> Result<Bytes, Refusal> {
     core.keys.keys().map(|keys| keys.encode(view.cluster.as_deref())).ok_or_else(none)
 }
 
-/// Answers [`Method::NodeStatus`]: the lag of each other member in records, as known to the leader.
+/// Answers [`Method::NodeStatus`]: how many log records each other member is behind, as far as the leader knows.
 ///
 /// # Errors
 /// When this node does not lead.
@@ -222,7 +222,7 @@ async fn purge_logs(core: &Core) {
             if *looks >= LOOKS_BEFORE_PURGE
                 && let Err(error) = core.logs.remove(task).await
             {
-                tracing::debug!(task_id = %task, %error, "old output not removed");
+                tracing::debug!(task_id = %task, %error, "cannot remove the output of an old task");
             }
         }
     }

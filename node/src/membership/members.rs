@@ -275,7 +275,7 @@ mod tests {
             members.met(told.clone());
             assert_eq!(members.membership(unlisted), expect, "n{me}: {accepted_by:?}");
             let counts = !members.take_meetings().is_empty();
-            assert_eq!(counts, expect == Membership::Unlisted, "its epoch");
+            assert_eq!(counts, expect == Membership::Unlisted, "the epoch of an unconfirmed node is ignored");
             members
         };
         for (me, few, most) in [(1, &[2, 4, 7, 9], &[2, 3][..]), (9, &[1, 2, 4, 7], &[1, 2, 3])] {

@@ -11,7 +11,7 @@ use swarm_raft::Sources;
 
 use crate::config::Peers;
 
-/// The sources of log records for node `me`. `peers` are used until gossip has reached any other node.
+/// The sources of log records for node `me`. `peers` are used while gossip knows no live node.
 pub(crate) fn sources(
     me: NodeId,
     gossip: Gossip,
@@ -31,9 +31,9 @@ pub(crate) fn sources(
     })
 }
 
-/// The position of `node` among the sources. Round trips that differ by less than a factor of two count as equal.
-/// Each node breaks ties differently, so that the nodes do not all ask the same peer. An unknown round trip counts
-/// as the longest.
+/// The sort key of `node` among the sources. Round trips are rounded down to a power of two, so similar ones count
+/// as equal. Each node breaks ties differently, so that the nodes do not all ask the same peer. An unknown round
+/// trip counts as the longest.
 fn rank(me: NodeId, node: NodeId, round_trip: Option<Duration>) -> (u32, u128) {
     let doublings = round_trip.map_or(u32::MAX, |way| (way.as_millis() + 1).ilog2());
     (doublings, me.raw() ^ node.raw())

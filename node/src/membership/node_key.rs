@@ -91,7 +91,7 @@ mod tests {
         let lacks =
             |view: &View, node| lacks_key(view, NodeId::from_raw(1), NodeId::from_raw(node), KEY);
         assert!(lacks(&view(&[new, new, new], None), 2));
-        assert!(!lacks(&view(&[new, new, "0.2.0"], None), 2), "node 3 would stop");
+        assert!(!lacks(&view(&[new, new, "0.2.0"], None), 2), "node 3 cannot read the record");
         assert!(!lacks(&view(&[new, new, new], Some(KEY)), 2), "the key is recorded");
         assert!(!lacks(&view(&[new], None), 2), "the node is not a member");
     }

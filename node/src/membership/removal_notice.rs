@@ -40,7 +40,8 @@ fn managers(core: &Core) -> Vec<NodeId> {
     managers.map(|node| node.id).filter(|node| *node != core.id).collect()
 }
 
-/// Calls an arbitrary method. Any method works, because every call from a removed node is refused.
+/// Asks `manager` whether this node was removed. Any method would do, because every call from a removed node is
+/// refused.
 async fn ask(core: &Core, manager: NodeId) {
     let answer = core.transport.call(manager, Method::Clock, Bytes::new(), DEADLINE).await;
     if let Err(CallError::Refused(refusal)) = answer {

@@ -32,9 +32,9 @@ use crate::propose;
 
 /// Deadline of a call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long to wait for a leader that can encrypt.
+/// How long to keep retrying until a leader can encrypt the secret.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// Pause between attempts.
+/// Pause between attempts to encrypt a secret.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// Pause between attempts to replace the key.
 const RETRY: Duration = Duration::from_secs(1);

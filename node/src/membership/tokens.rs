@@ -22,7 +22,7 @@ use crate::core::Core;
 use crate::membership::keys::ManagerKeys;
 use crate::propose;
 
-/// Time limit for this node to apply a drawn token.
+/// How long to wait until this node's replica has a newly drawn token.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 /// For this many rotations, a replaced token is still recognized as replaced instead of unknown.
 const ROTATIONS_KNOWN: u64 = 100;
@@ -39,7 +39,7 @@ impl TokenSecrets {
     /// The secrets of `cluster`.
     ///
     /// # Errors
-    /// When this manager does not have the key of the present CA yet.
+    /// When this manager does not have the key of the current CA yet.
     pub(crate) fn of(keys: &ManagerKeys, cluster: &Cluster) -> Result<Self, &'static str> {
         match cluster.authority.number {
             0 => Ok(Self(vec![keys.secret.clone()])),
@@ -197,7 +197,7 @@ mod tests {
     /// Simulates the API: draws for `rotation` with the id `fresh`.
     fn draw(cluster: &mut Cluster, rotation: u64, fresh: u128) {
         for op in steps(cluster, &secrets(), ROLE, rotation, TokenId::from_raw(fresh)) {
-            let Op::CreateToken { id, token } = op else { unreachable!("tokens only") };
+            let Op::CreateToken { id, token } = op else { unreachable!("a step creates a token") };
             cluster.limited_tokens.insert(id, token);
         }
     }
@@ -212,7 +212,7 @@ mod tests {
     fn a_removed_manager_cannot_derive_later_tokens() {
         let mut cluster = cluster();
         let before = standing(&cluster, &secrets(), ROLE);
-        assert_eq!(before, [secret().token_secret(ROLE, 0)], "released tokens stay valid");
+        assert_eq!(before, [secret().token_secret(ROLE, 0)], "tokens of 0.1.0 stay valid");
         let known = cluster.clone();
         rotate(&mut cluster, 10);
         let now = standing(&cluster, &secrets(), ROLE);
@@ -220,7 +220,7 @@ mod tests {
         for rotation in 0..1000 {
             let tokens = TokenRotation { manager: rotation, worker: 0 };
             let guess = standing(&Cluster { tokens, ..known.clone() }, &secrets(), ROLE);
-            assert!(!guess.contains(&now[0]), "derived for rotation {rotation}");
+            assert!(!guess.contains(&now[0]), "rotation {rotation} reveals the new token");
         }
         assert!(was_replaced(&cluster, &secrets(), &before[0]));
         assert!(!was_replaced(&cluster, &secrets(), &[0; 16]));
@@ -242,7 +242,7 @@ mod tests {
         cluster.tokens.manager = 7;
         cluster.ca_certificate = new.cert_der().to_vec();
         let mut keys = ManagerKeys { root, next: vec![], secret: secret(), sealing: vec![] };
-        TokenSecrets::of(&keys, &cluster).expect_err("the new key is not here yet");
+        TokenSecrets::of(&keys, &cluster).expect_err("this manager lacks the new CA's key");
         keys.next.push(new);
         let secrets = TokenSecrets::of(&keys, &cluster).expect("this manager has the secret");
         assert!(standing(&cluster, &secrets, ROLE).is_empty());
@@ -251,7 +251,7 @@ mod tests {
         draw(&mut cluster, 7, 10);
         assert_eq!(standing(&cluster, &secrets, ROLE).len(), 1, "the permanent token stays valid");
         for op in steps(&cluster, &secrets, ROLE, 8, TokenId::from_raw(20)) {
-            let Op::CreateToken { id, token } = op else { unreachable!("tokens only") };
+            let Op::CreateToken { id, token } = op else { unreachable!("a step creates a token") };
             cluster.limited_tokens.insert(id, token);
         }
         cluster.tokens.manager = 8;

@@ -61,8 +61,8 @@ pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     }
 }
 
-/// Agrees on new keys with the nodes whose keys are missing or old. Returns the time until the next key is due for
-/// replacement; `None` if a node did not answer.
+/// Agrees on new keys with the nodes in `heard` whose keys are missing or old. Returns the time until the next key
+/// is due for replacement; `None` if the exchange with a node failed.
 async fn renew(core: &Core, heard: &BTreeSet<NodeId>) -> Option<Duration> {
     let peers = status(core).await.unwrap_or_default().peers;
     let left = |age: Option<u64>| LIFETIME.checked_sub(Duration::from_secs(age?));

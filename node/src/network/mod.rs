@@ -58,7 +58,7 @@ pub(crate) fn client(data_dir: &Path) -> Client {
     Client::new(&data_dir.join(DIR))
 }
 
-/// Performs a request on a thread for blocking work.
+/// Sends a request to the data plane, on a thread for blocking work.
 async fn ask(core: &Core, ask: Request) -> Result<Response, Error> {
     let client = client(&core.data_dir);
     core.work.run(move || client.ask(&ask, PATIENCE)).await
@@ -198,8 +198,8 @@ async fn remove(core: &Core) {
 async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     match status(core).await {
         Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,
-        // Stop the older data plane. The new data plane takes over the network devices, so existing connections
-        // survive.
+        // Stop the data plane of the other version. The new data plane takes over the network devices, so existing
+        // connections survive.
         Some(_older) => drop(ask(core, Request::End).await),
         None => {}
     }
@@ -214,7 +214,7 @@ async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     };
     let late = |_elapsed| {
         let why = std::fs::read_to_string(&failure);
-        why.unwrap_or_else(|_none| "their data plane does not start".to_owned())
+        why.unwrap_or_else(|_none| "the data plane did not start in time".to_owned())
     };
     tokio::time::timeout(STARTS_WITHIN, answers).await.map_err(late)?;
     connect(core).await

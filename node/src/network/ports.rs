@@ -140,7 +140,7 @@ mod tests {
         tasks: &[(NodeId, &TaskTemplate)],
     ) {
         let id = ServiceId::from_raw(service);
-        let name = format!("s{service}").parse().expect("is a name");
+        let name = format!("s{service}").parse().expect("a valid name");
         let spec = ServiceSpec::new(name, ServiceMode::Global {}, declared.clone());
         view.put_service(Service {
             id,
@@ -160,7 +160,7 @@ mod tests {
             (task.service, task.node) = (id, Some(*node));
             task.template = Arc::new((*template).clone());
             task.status.state = ObservedState::Running;
-            let last = u8::try_from(service * 10 + number).expect("is small");
+            let last = u8::try_from(service * 10 + number).expect("the task's number fits in an octet");
             view.set_address(NETWORK, Holder::Task(task.id), Some([10, 0, 0, last].into()));
             view.put_task(task);
         }

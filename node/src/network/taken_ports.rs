@@ -39,7 +39,7 @@ pub(crate) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
         );
         let value = Bytes::copy_from_slice(now.as_bytes());
         if let Err(error) = core.gossip.publish(StatusKey::TakenPorts, value) {
-            tracing::debug!(%error, "the taken ports are not gossiped");
+            tracing::debug!(%error, "cannot gossip the occupied ports");
         }
     }
     *told = now;

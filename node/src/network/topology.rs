@@ -99,7 +99,7 @@ fn local(
     LocalTask { addresses, ports, resolvers: dns.servers, links: links.collect() }
 }
 
-/// Whether a task can serve, as far as node `own` knows.
+/// Whether a task can take connections, as far as node `own` knows.
 pub(crate) fn takes_connections(task: &Task, own: NodeId, heard: &BTreeSet<NodeId>) -> bool {
     task.takes_work() && task.node.is_some_and(|node| node == own || heard.contains(&node))
 }

@@ -78,7 +78,7 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
     }
 }
 
-/// Checks whether users of a node with this role may request a change from this leader.
+/// Checks whether the node `from` may request the change `op` from this leader.
 ///
 /// # Errors
 /// A refusal that gives the reason and says on which nodes users may request the change.

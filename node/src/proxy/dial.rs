@@ -17,14 +17,14 @@ use crate::core::Core;
 
 /// Maximum number of tasks that are tried for one connection.
 const TRIES_MAX: usize = 8;
-/// Time limit for a node to admit the stream.
+/// Time limit for opening a stream to the task's node.
 const OPEN_DEADLINE: Duration = Duration::from_secs(3);
 /// Time limit for the response from the task's node. This limit is longer than that node's own timeouts.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(6);
 
 /// Why a task did not get the connection.
 enum Miss {
-    /// Its node refused.
+    /// The task's node refused the connection.
     Refused(String),
     /// The task's node did not respond, so the other tasks on that node are not tried.
     Unreachable(String),
@@ -55,7 +55,7 @@ pub(super) async fn forward(
         };
         unreachable.extend(matches!(miss, Miss::Unreachable(_)).then_some(node));
         let (Miss::Refused(error) | Miss::Unreachable(error)) = miss;
-        tracing::debug!(task_id = %task, peer = %node, port, error, "a task did not get a connection");
+        tracing::debug!(task_id = %task, peer = %node, port, error, "cannot connect to a task");
     }
 }
 

@@ -79,7 +79,8 @@ impl Proxy {
         self.listeners.add_permits(descriptors / DESCRIPTORS_PER_LISTENER);
     }
 
-    /// Waits until the endpoints of `task` are open, and returns the variables with their addresses.
+    /// Waits until the endpoints of `task` are open, and returns the environment variables that hold their
+    /// addresses.
     ///
     /// # Cancel safety
     /// Safe.

@@ -18,7 +18,8 @@ use crate::core::Core;
 
 /// Pause after a failed `accept`, for example while the daemon has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// After a warning about too many connections, this many permits must become free before the warning is repeated.
+/// After a warning about too many connections, the warning is repeated only once this many permits have been free
+/// at the same time.
 const RELIEF: usize = 16;
 /// Number of connections that the kernel queues for a socket.
 const BACKLOG: i32 = 1024;

@@ -17,7 +17,7 @@ pub(super) const PORT: u16 = 12_377;
 const TASKS: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);
 /// The addresses of endpoints are in 127.128.0.0/10.
 const ENDPOINTS: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 0);
-/// The host part of these ranges.
+/// The mask for the host part of these ranges.
 const HOST_MASK: u32 = (1 << 22) - 1;
 
 /// A hash that is the same in all versions and on all machines.

@@ -46,7 +46,8 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Plan {
     plan
 }
 
-/// The address and the services of each name and port in a network. Several services can share an alias.
+/// For each name and port in a network: its loopback address, and the services behind it. Several services can
+/// share an alias.
 type Names<'a> = BTreeMap<(String, u16), (SocketAddrV4, Vec<&'a Service>)>;
 
 /// The service names in every network. All networks are included, so that an address does not depend on the tasks

@@ -178,7 +178,7 @@ mod tests {
                 client.shutdown().await.unwrap();
                 let mut answer = Vec::new();
                 client.read_to_end(&mut answer).await.unwrap();
-                assert!(answer == request, "{} bytes came back", answer.len());
+                assert!(answer == request, "the echo of {} bytes differs from the request", answer.len());
             };
             let echo = async move {
                 let mut all = Vec::new();

@@ -13,7 +13,7 @@ use swarm_model::view::View;
 
 /// The engine label of a node whose daemon does not run as root. Its value is `true`.
 pub(crate) const ROOTLESS_LABEL: &str = "swarm.rootless";
-/// The service label with TCP ports that are not published, like `9000,9001`.
+/// The service label that declares TCP ports without publishing them, like `9000,9001`.
 pub(super) const PORTS_LABEL: &str = "swarm.ports";
 /// Maximum number of ports in [`PORTS_LABEL`].
 const LABEL_PORTS_MAX: usize = 64;

@@ -75,6 +75,6 @@ pub(super) async fn connect(core: &Core, caller: NodeId, ask: Ask) -> Result<Con
             false => runtime.connect(ask.task, ask.port).await,
         }
     };
-    let connected = timeout(PATIENCE, connect).await.map_err(|_late| "the task does not accept")?;
+    let connected = timeout(PATIENCE, connect).await.map_err(|_late| "the task did not accept in time")?;
     connected.map(Connection::new).map_err(|failure| failure.to_line())
 }

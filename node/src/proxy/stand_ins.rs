@@ -27,7 +27,7 @@ pub(super) struct Wanted {
     pub(super) ports: BTreeSet<u16>,
 }
 
-/// The stand-ins of node `own`. Pure.
+/// The stand-ins that node `own` needs. Pure.
 pub(super) fn wanted(view: &View, own: NodeId) -> BTreeMap<TaskId, Wanted> {
     let nodes = view.nodes.values().filter(|node| node.id != own && scope::is_rootless(node));
     let tasks = nodes.flat_map(|node| view.tasks_on(node.id));

@@ -108,7 +108,7 @@ fn tasks(targets: &[Target]) -> Vec<u128> {
     targets.iter().map(|target| target.task.raw()).collect()
 }
 
-/// The address of a name and a port for task 21.
+/// The address at which task 21 reaches `name` and `port`.
 fn endpoint(plan: &Plan, name: &str, port: u16) -> SocketAddrV4 {
     plan.tasks[&TaskId::from_raw(21)].0[&(name.to_owned(), port)]
 }
@@ -183,7 +183,7 @@ fn stopping_tasks_and_unreachable_nodes_get_no_connections() {
     assert!(permission::is_welcome(&view, Ask { only_if_ready: false, ..ask(11) }, None));
     assert!(permission::is_welcome(&view, ask(12), None));
     let ended = sample::status(ObservedState::Failed);
-    assert!(!permission::is_welcome(&view, ask(12), Some(&ended)), "the agent knows better");
+    assert!(!permission::is_welcome(&view, ask(12), Some(&ended)), "the agent's status is newer");
 }
 
 #[test]
@@ -211,17 +211,17 @@ fn a_node_reaches_only_declared_ports_of_its_networks_and_ingress_ports() {
     };
     assert_eq!(check(&view, HERE, 12, 9000), Ok(12));
     assert_eq!(check(&view, HERE, 12, 2377), Err(Denial::Undeclared));
-    assert_eq!(check(&view, HERE, 11, 9000), Err(Denial::NoSuchTask), "it runs on another node");
+    assert_eq!(check(&view, HERE, 11, 9000), Err(Denial::NoSuchTask), "task 11 is on another node");
     assert_eq!(check(&view, HERE, 99, 9000), Err(Denial::NoSuchTask));
     assert_eq!(check(&view, HERE, 31, 8200), Err(Denial::Outsider));
     assert_eq!(check(&view, HERE, 31, 443), Ok(31));
-    assert_eq!(check(&view, HERE, 31, 444), Err(Denial::Outsider), "it is a port in host mode");
+    assert_eq!(check(&view, HERE, 31, 444), Err(Denial::Outsider), "port 444 is in host mode");
     assert_eq!(check(&view, THERE, 31, 444), Ok(31));
     assert_eq!(check(&view, NodeId::from_raw(9), 31, 443), Err(Denial::Outsider));
     change(&mut view, 13, |task| task.status.state = ObservedState::Shutdown);
-    assert_eq!(check(&view, ROOT, 12, 9000), Err(Denial::Outsider), "its task has ended");
+    assert_eq!(check(&view, ROOT, 12, 9000), Err(Denial::Outsider), "the caller's task has ended");
     view.set_address(BANK, Holder::Task(TaskId::from_raw(31)), None);
-    assert_eq!(check(&view, THERE, 31, 443), Err(Denial::NoSuchTask), "it is in no network");
+    assert_eq!(check(&view, THERE, 31, 443), Err(Denial::NoSuchTask), "task 31 is in no network");
 }
 
 #[test]

@@ -76,7 +76,7 @@ pub(crate) const MESSAGE: Target = Target::new(
     "node.proxy-message",
     |bytes| {
         let message = Message::decode(&Bytes::copy_from_slice(bytes));
-        message.inspect(|it| assert_eq!(it.encode(), bytes, "it has one encoding")).is_some()
+        message.inspect(|it| assert_eq!(it.encode(), bytes, "the encoding is unique")).is_some()
     },
     || {
         let (refused, data) = (Message::Refused("no".to_owned()), Message::Data("GET /".into()));

@@ -242,7 +242,8 @@ async fn occasion(core: &Core, mut status: watch::Receiver<Status>, pause: Durat
     }
 }
 
-/// Compares once; reports an undecided result. Does not return if this replica must be discarded.
+/// Compares once. Returns a message for users if the result is undecided. Does not return if this replica must be
+/// discarded.
 async fn check(core: &Core) -> Option<String> {
     let voters = core.consensus.status_now().voters;
     let mut others = Comparison::begin(core);
@@ -293,7 +294,8 @@ async fn narrow(core: &Core, peer: NodeId, mut divergence: Divergence) -> Diverg
 mod tests {
     use super::*;
 
-    /// Logs in short form: `abc` has three records that differ only by their letters.
+    /// The answer of a replica whose log is given in short form, with one letter for each record. A trailing `!`
+    /// marks the leader.
     fn told(log: &str) -> OutlineAnswer {
         let (letters, leads) = match log.strip_suffix('!') {
             Some(letters) => (letters, true),

@@ -58,7 +58,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// The reason for users.
+    /// The reason for the fence, as shown to users.
     pub fn reason(&self) -> String {
         format!(
             "this node was left out when the cluster was recovered as epoch {}: \
@@ -71,7 +71,7 @@ impl Fence {
 /// The reaction to another epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
-    /// Nothing.
+    /// Do nothing.
     Ignore,
     /// Report the rival cluster: only a user can decide which cluster should continue.
     Rival,
@@ -254,7 +254,7 @@ fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
 }
 
 /// The reaction to another epoch. Reports from workers are ignored: otherwise a single worker could shut down the
-/// cluster. `usurped` means that the epoch's founder is no longer a manager of this cluster.
+/// cluster. `usurped` means that the epoch's founder is not a manager of this cluster.
 fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -> Verdict {
     if met.role != Role::Manager {
         return Verdict::Ignore;
@@ -337,7 +337,7 @@ async fn adopt(core: &Core, met: Foreign) {
         "the cluster was recovered as epoch {}: this node replaces its replica from the previous epoch",
         met.epoch
     );
-    tracing::warn!(peer = %met.node, epoch = %met.epoch, "the cluster was recovered without this node");
+    tracing::warn!(peer = %met.node, epoch = %met.epoch, "adopting the epoch of the recovered cluster");
     core.consensus.gate().shut();
     let (dir, addr) = (core.data_dir.clone(), core.transport.address(met.node));
     let work = move || {
@@ -443,14 +443,15 @@ mod tests {
             assert_eq!(usurper, expect.map(NodeId::from_raw), "founded by {founder}");
             let verdict = super::judge(Some(Epoch::FIRST), false, &met, usurper.is_some());
             let follows = if expect.is_some() { Verdict::Rival } else { Verdict::Fence };
-            assert_eq!(verdict, follows, "founded by {founder}, told by {teller}");
+            assert_eq!(verdict, follows, "founded by {founder}, reported by {teller}");
         };
         check(1, 1, None);
         check(2, 2, Some(2));
         for teller in [1, 3, 4] {
             check(3, teller, Some(3));
         }
-        // The founder is the new node of a restored backup, or the epoch's mark does not identify it.
+        // The founder is unknown here: it is the new node of a restored backup, or the epoch does not identify its
+        // founder.
         check(4, 4, None);
         check(4, 3, Some(3));
     }
@@ -541,11 +542,11 @@ mod tests {
     #[test]
     fn epoch_and_fence_are_stored() {
         let dir = tempfile::tempdir().expect("temp dir");
-        assert_eq!(last(dir.path()).expect("absent"), None);
+        assert_eq!(last(dir.path()).expect("a missing file is no error"), None);
         let epoch = Epoch::FIRST.next(7);
         save(dir.path(), epoch).expect("written");
         assert_eq!(last(dir.path()).expect("just written"), Some(epoch));
-        assert_eq!(fence(dir.path()).expect("absent"), None);
+        assert_eq!(fence(dir.path()).expect("a missing file is no error"), None);
         let fence = Fence { epoch, by: NodeId::from_raw(1), at: Timestamp::default() };
         assert!(fence.reason().contains("epoch 2") && fence.reason().contains("leave --force"));
     }

@@ -48,8 +48,8 @@ const CONFLICT: Duration = Duration::from_secs(5);
 /// majority of the second set as well. The wait is limited because the other nodes may have finished or undone the
 /// change, so the second set may no longer exist.
 const JOINT: Duration = Duration::from_secs(5);
-/// Number of rounds before a difference between histories is logged. Early rounds are inconclusive, because nodes
-/// that start together find each other only one by one.
+/// Number of rounds before a difference between histories is reported. Early rounds are inconclusive, because
+/// nodes that start together find each other only one by one.
 const UNTOLD: u32 = 6;
 
 /// Interval at which this node asks the other voters whether they know a newer incarnation of this node. Only a
@@ -262,7 +262,7 @@ fn contradiction(me: Incarnation, status: &Status, answer: IncarnationAnswer) ->
     })
 }
 
-/// The newest incarnation of `node` that this node knows, except for `but`.
+/// The newest incarnation of `node` that this node knows, not counting the incarnation `but`.
 pub(crate) fn known(core: &Core, node: NodeId, but: Incarnation) -> Option<Incarnation> {
     let reported = core.peer_incarnations.newest(node);
     let recorded = core.consensus.view().nodes.get(&node).map(|node| node.status.incarnation);

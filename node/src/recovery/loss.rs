@@ -11,7 +11,7 @@ use swarm_model::units::Timestamp;
 
 use crate::config::{self, ConfigError};
 
-/// The file.
+/// The file that records the loss.
 const LOSS_FILE: &str = "lost.json";
 /// How long a loss is shown to users.
 const SHOWN: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -31,7 +31,7 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// The message for users, for a limited time.
+    /// The message for users; `None` once the loss is older than [`SHOWN`].
     pub(crate) fn shown(&self, now: Timestamp) -> Option<String> {
         (now.since(self.found_at) < SHOWN).then(|| self.reason())
     }
@@ -71,7 +71,7 @@ pub(crate) mod fuzz {
     use super::{Loss, Revision, Timestamp};
     use swarm_runtime::fuzz::{json, json_of};
 
-    /// The file.
+    /// The loss on the disk.
     pub(crate) const FILE: Target = Target::new("node.loss-file", json::<Loss>, || {
         let at = Timestamp::from_millis(1_769_860_800_123);
         let loss = |made| Loss { from: Revision(41), to: Revision(60), made, found_at: at };

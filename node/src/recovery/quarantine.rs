@@ -97,7 +97,7 @@ impl Home for RealHome<'_> {
     }
 }
 
-/// Why the tables are not opened.
+/// Why the tables cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The tables are in use or belong to another node, or they are unusable and no other copy exists.
@@ -302,7 +302,7 @@ mod tests {
         let (store, quarantine) = open(dir, true, home).expect("a new node");
         assert_eq!(quarantine, None);
         claim(&store);
-        store.vote.save(b"promise").expect("room");
+        store.vote.save(b"promise").expect("written");
         start_count::draw(dir).expect("written");
     }
 
@@ -325,20 +325,20 @@ mod tests {
         let dir = dir.path();
         ran_before(dir, &home);
         damage(&home);
-        assert!(matches!(open(dir, false, &home), Err(OpenError::Store(_))), "alone: refused");
-        assert_eq!(read(dir).expect("readable"), None, "and nothing changed");
+        assert!(matches!(open(dir, false, &home), Err(OpenError::Store(_))), "a node without peers refuses");
+        assert_eq!(read(dir).expect("readable"), None, "a refused start must not write a marker");
         for _ in 0..2 {
             let (store, quarantine) = open(dir, true, &home).expect("an empty replica");
-            assert!(quarantine.expect("noted").reason.contains("damaged"));
+            assert!(quarantine.expect("in quarantine").reason.contains("damaged"));
             assert_eq!(store.vote.read().expect("readable"), None);
             claim(&store);
         }
         let grounds = Readmission { term: Term(3), record: Revision(9) };
         grant(dir, "damaged", grounds).expect("written");
-        let (_, quarantine) = open(dir, true, &home).expect("as it is");
-        assert_eq!(quarantine.expect("noted").grounds(), Some(grounds));
+        let (_, quarantine) = open(dir, true, &home).expect("the replica is intact");
+        assert_eq!(quarantine.expect("in quarantine").grounds(), Some(grounds));
         lift(dir).expect("removed");
-        assert_eq!(open(dir, true, &home).expect("as it is").1, None);
+        assert_eq!(open(dir, true, &home).expect("the replica is intact").1, None);
     }
 
     #[test]
@@ -349,12 +349,12 @@ mod tests {
         let empty = Simulated(MemDisk::new(3));
         assert!(matches!(open(dir, false, &empty), Err(OpenError::Gone { .. })));
         let (_, quarantine) = open(dir, true, &empty).expect("an empty replica");
-        assert!(quarantine.expect("noted").reason.contains("missing"));
+        assert!(quarantine.expect("in quarantine").reason.contains("missing"));
         // The replica was lost again after the readmission.
         let grounds = Readmission { term: Term(3), record: Revision(9) };
         grant(dir, "gone", grounds).expect("written");
         let (_, quarantine) = open(dir, true, &empty).expect("an empty replica");
-        assert_eq!(quarantine.expect("noted").grounds(), None);
+        assert_eq!(quarantine.expect("in quarantine").grounds(), None);
     }
 
     #[test]
@@ -363,7 +363,7 @@ mod tests {
         let dir = dir.path();
         ran_before(dir, &home);
         save(dir, "another process runs as this node", Step::Superseded).expect("written");
-        let refused = open(dir, true, &home).expect_err("not to be started").to_string();
+        let refused = open(dir, true, &home).expect_err("the node is superseded").to_string();
         assert!(refused.contains("another process") && refused.contains(MARKER_FILE), "{refused}");
     }
 
@@ -372,13 +372,13 @@ mod tests {
         for (folder, opens) in [("agent", true), ("kv", false)] {
             let dir = tempfile::tempdir().expect("a temporary folder");
             let store = RealHome(dir.path()).open().expect("new");
-            store.agent_tasks.put(TaskId::from_raw(1), b"record").expect("room");
-            store.vote.save(b"vote").expect("room");
+            store.agent_tasks.put(TaskId::from_raw(1), b"record").expect("written");
+            store.vote.save(b"vote").expect("written");
             drop(store);
             let file = dir.path().join("store").join(folder).join("0000000000000001.seg");
             let mut bytes = fs::read(&file).expect("a journal");
             bytes[100] ^= 1;
-            fs::write(&file, bytes).expect("room");
+            fs::write(&file, bytes).expect("written");
             match RealHome(dir.path()).open() {
                 Ok(store) => {
                     assert!(opens, "{folder}");

@@ -36,9 +36,9 @@ const GONE: Duration = Duration::from_secs(3);
 /// How long a node waits for more voters after the first answer. When this time has passed, the node asks for
 /// readmission.
 const STRANDED: Duration = Duration::from_secs(10);
-/// Interval for checking for more nodes to ask.
+/// Interval at which a node that waits for readmission looks for more nodes to ask.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
-/// Maximum length of a reason that is published by gossip, in bytes.
+/// Maximum length of a reason that is published by gossip, in characters.
 const REASON_MAX: usize = 400;
 
 /// The request to the leader.

@@ -72,7 +72,7 @@ impl RecoverError {
     }
 }
 
-/// The known facts about a survivor.
+/// The facts about a surviving manager, from which the recovery report is made.
 #[derive(Debug)]
 pub struct Survivor<'a> {
     /// Its replica.

@@ -113,14 +113,14 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
     Ok(())
 }
 
-/// Everything that is needed to restore the cluster.
+/// Creates a backup with everything that is needed to restore the cluster.
 pub(crate) async fn backup(core: &Core, stale: bool) -> Result<Vec<u8>, ProposeError> {
     fit(core).await?;
     let unavailable = |error: &dyn std::fmt::Display| ProposeError::Unavailable {
         reason: format!("the state cannot be exported: {error}"),
     };
     let (machine, at) = core.consensus.export().await.map_err(|error| unavailable(&error))?;
-    // The CA may have been replaced while this manager was off.
+    // The CA may have been replaced while this manager was offline.
     if let Err(error) = authority::keep_key(core).await {
         tracing::warn!(error, "the backup has the key of a former CA");
     }

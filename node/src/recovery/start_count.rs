@@ -12,7 +12,8 @@ use crate::config::{self, ConfigError};
 /// The file with the number.
 const BOOT_FILE: &str = "boot.json";
 
-/// Numbers above this are not counts. They are random values from a version that did not count starts.
+/// Numbers from this value upwards are not counts. They are random values from a version that did not count
+/// starts.
 const COUNTED: u64 = 1 << 48;
 
 /// The number of the last start; zero before the first one. Blocks on the disk.
@@ -31,7 +32,7 @@ pub(crate) fn draw(dir: &Path) -> Result<u64, ConfigError> {
     let last = last(dir)?;
     let boot = last.checked_add(1).and_then(counted).ok_or_else(|| ConfigError::Malformed {
         path: dir.join(BOOT_FILE),
-        source: serde_json::Error::custom(format!("a node does not start {last} times")),
+        source: serde_json::Error::custom(format!("{last} is too high for a count of starts")),
     })?;
     config::save(&dir.join(BOOT_FILE), &boot)?;
     Ok(boot)
@@ -61,7 +62,7 @@ mod tests {
     #[test]
     fn start_numbers_rise_above_those_that_other_nodes_know() {
         let dir = tempfile::tempdir().expect("temp dir");
-        assert_eq!(last(dir.path()).expect("absent"), 0);
+        assert_eq!(last(dir.path()).expect("a missing file is no error"), 0);
         assert_eq!(draw(dir.path()).expect("written"), 1);
         assert_eq!(draw(dir.path()).expect("written"), 2);
         pass(dir.path(), 1).expect("the number is higher already");
@@ -69,7 +70,7 @@ mod tests {
         pass(dir.path(), 9).expect("written");
         assert_eq!(draw(dir.path()).expect("written"), 10);
         for wrong in [u64::MAX, COUNTED, COUNTED - 1] {
-            pass(dir.path(), wrong).expect("passed over");
+            pass(dir.path(), wrong).expect("a number that is too high is ignored");
             assert_eq!(last(dir.path()).expect("read"), 10, "{wrong}");
         }
         for damaged in [u64::MAX, COUNTED - 1] {

@@ -65,7 +65,7 @@ pub(super) fn shorten(all: &mut [TaskTop]) {
         let count = top.processes.iter().take(PROCESSES_MAX).take_while(fits).count();
         let more = top.processes.len() - count;
         if more > 0 {
-            top.error = Some(format!("{more} more processes that use less"));
+            top.error = Some(format!("{more} more processes are not shown"));
         }
         top.processes.truncate(count);
         top.processes.sort_by_key(|it| it.process.pid);
@@ -111,13 +111,13 @@ mod tests {
         let mut all = vec![top(1, 5_000), top(2, 3), top(3, 2_000), top(4, 100_000), top(5, 0)];
         shorten(&mut all);
         assert!(frame::encode(&all).len() < 3 << 20, "the answer is too large for a frame");
-        let [a, b, c, d, e] = &all[..] else { panic!("five tasks") };
+        let [a, b, c, d, e] = &all[..] else { panic!("expected five tasks") };
         assert_eq!((b.processes.len(), b.error.as_deref()), (3, None));
         assert_eq!((e.processes.len(), e.error.as_deref()), (0, None));
         for (top, count) in [(a, 5_000), (c, 2_000), (d, 100_000)] {
             let shown = top.processes.len();
             assert!((500..=PROCESSES_MAX).contains(&shown), "{shown}");
-            assert_eq!(top.error, Some(format!("{} more processes that use less", count - shown)));
+            assert_eq!(top.error, Some(format!("{} more processes are not shown", count - shown)));
             assert!(top.processes.iter().all(|it| it.process.pid as usize >= count - shown));
             assert!(top.processes.is_sorted_by_key(|it| it.process.pid));
         }

@@ -30,7 +30,7 @@ pub(crate) mod fuzz {
 
     use super::*;
 
-    /// Both kinds of session.
+    /// A request for each kind of session.
     pub(crate) const ASK: Target = Target::new("node.enter-ask", message::<EnterAsk>, || {
         let (name, request) = ("proxy".to_owned(), ExecRequest::run(["/bin/sh"]));
         let ask = |entrance| frame::encode(&EnterAsk { task: TaskId::from_raw(3), entrance });

@@ -118,7 +118,7 @@ pub(crate) mod fuzz {
     use super::*;
     use swarm_runtime::chunk::Size;
 
-    /// A program.
+    /// A request to run a program.
     pub(crate) const ASK: Target = Target::new("node.exec-ask", message::<ExecAsk>, || {
         let request = ExecRequest {
             env: vec![("A".to_owned(), "1".to_owned())],

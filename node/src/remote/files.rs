@@ -30,7 +30,7 @@ pub(crate) mod fuzz {
     use super::*;
     use swarm_runtime::archive::Naming;
 
-    /// Both directions.
+    /// A request for each direction.
     pub(crate) const ASK: Target = Target::new("node.files-ask", message::<FilesAsk>, || {
         let path = || "a/b".to_owned();
         let all = [

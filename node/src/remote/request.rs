@@ -74,7 +74,7 @@ pub struct EnterAsk {
     pub entrance: Entrance,
 }
 
-/// A copy of a task's files.
+/// A request to copy files from or to a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesAsk {
     /// The task.
@@ -111,9 +111,9 @@ pub enum VolumeOperation {
     Export,
     /// Receives the files as a tar archive. The volume has no data on the node yet.
     Import,
-    /// Deletes them.
+    /// Deletes the files.
     Delete {
-        /// Deletes only the directory of this slot, which is named after `.Task.Index`.
+        /// If set, only the directory of this slot is deleted. That directory is named after `.Task.Index`.
         slot: Option<u32>,
     },
 }
@@ -134,7 +134,7 @@ pub struct UpgradeAsk {
     pub timeout_ms: u64,
 }
 
-/// A program that is sent.
+/// The size and the digest of the program that follows an [`UpgradeAsk`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgramFile {

@@ -6,7 +6,7 @@ use swarm_runtime::{Failure, TaskRuntime};
 
 use crate::core::Core;
 
-/// Asks each runtime, because only the task's own runtime knows the task.
+/// Calls `ask` on each runtime in turn, and returns the result of the first runtime that knows the task.
 pub(super) async fn of_its_runtime<T>(
     core: &Core,
     task: TaskId,

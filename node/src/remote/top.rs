@@ -47,7 +47,7 @@ pub(crate) async fn serve(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal
     Ok(frame::encode(&measure(&core, tasks).await))
 }
 
-/// Measures the tasks twice.
+/// Lists the processes of `tasks`. Their CPU use is computed from two measurements.
 async fn measure(core: &Core, tasks: Vec<TaskId>) -> Vec<TaskTop> {
     let begun = Instant::now();
     let before = look(core, &tasks).await;

@@ -72,7 +72,7 @@ async fn take(
     silence: Duration,
 ) -> Result<UpgradeState, String> {
     if file.size > PROGRAM_MAX {
-        return Err(format!("{} bytes are more than a program may have", file.size));
+        return Err(format!("the program is too large: {} bytes", file.size));
     }
     let own = blocking(|| digest(Path::new("/proc/self/exe"))).await?;
     if own == file.sha256 {
@@ -92,7 +92,8 @@ async fn take(
     begun.map(|version| UpgradeState::Running { version })
 }
 
-/// Writes the program to the file `place` and checks the program. Only the file's owner may access the file.
+/// Writes the program to the file `place`, and checks its size and digest. Only the file's owner may access the
+/// file.
 async fn receive(
     place: &Path,
     file: &ProgramFile,

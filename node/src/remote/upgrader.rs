@@ -17,7 +17,8 @@ pub trait Upgrader: Debug + Send + Sync {
     /// Why this node cannot be upgraded now.
     fn place(&self) -> Result<PathBuf, String>;
 
-    /// Begins the upgrade to `program`, which restarts the daemon. Returns the version of the program.
+    /// Begins the upgrade to `program`, which restarts the daemon. `within` is the time limit for the node to
+    /// rejoin its cluster. Returns the version of the program.
     ///
     /// # Errors
     /// The reason why the upgrade cannot begin. Nothing has changed then.

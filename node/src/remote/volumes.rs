@@ -21,7 +21,7 @@ use crate::volumes::{self, Existence};
 
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
-/// Time for the cluster to record where the files are.
+/// How long an import waits for the cluster to record that this node holds the volume's data.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
@@ -152,7 +152,7 @@ impl Write for PackedWriter {
     }
 }
 
-/// A blocking reader for the thread that unpacks the archive. `None` marks the end.
+/// A blocking reader for the thread that unpacks the archive. A `None` in `parts` marks the end of the archive.
 struct PackedReader {
     parts: mpsc::Receiver<Option<Bytes>>,
     part: Bytes,

@@ -151,7 +151,7 @@ impl Drop for LockedDirectory {
 /// Removes everything in `dir` except [`LOST_AND_FOUND`]. `dir` itself stays.
 ///
 /// # Errors
-/// The first entry that could not be removed.
+/// The error of the first entry that could not be removed.
 pub fn clear(dir: &Path) -> io::Result<()> {
     clear_but(dir, &[])
 }
@@ -207,7 +207,7 @@ mod tests {
             (std::thread::Builder::new().stack_size(128 << 10), home.path().to_owned());
         let cleared = small.spawn(move || clear(&dir)).expect("started").join().expect("no panic");
         cleared.expect("cleared");
-        assert_eq!(fs::read_dir(home.path()).expect("there").count(), 0);
+        assert_eq!(fs::read_dir(home.path()).expect("the directory stays").count(), 0);
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
         let home = tempfile::tempdir().expect("temp dir");
         let claim = LockedDirectory::take(home.path()).expect("free");
         // This simulates a program that is being started, and has inherited the file.
-        let inherited = claim.lock.0.try_clone().expect("one more");
+        let inherited = claim.lock.0.try_clone().expect("a free file descriptor");
         drop(claim);
         drop(LockedDirectory::take(home.path()).expect("free again"));
         drop(inherited);
@@ -234,7 +234,7 @@ mod tests {
         fs::write(dir.join(CONFIG_FILE), "{}").expect("written");
         claim.keep();
         assert!(!dir.join(PREPARING).exists());
-        fs::write(dir.join(PREPARING), "").expect("killed before it was removed");
+        fs::write(dir.join(PREPARING), "").expect("a leftover mark is written");
         assert!(matches!(LockedDirectory::take(&dir), Err(SetupError::Occupied { .. })));
         assert!(dir.join(CONFIG_FILE).exists());
     }
@@ -276,7 +276,7 @@ mod tests {
         fs::create_dir(&dir).expect("made");
         fs::write(LockedDirectory::take(&dir).expect("empty").path().join("x"), "")
             .expect("written");
-        assert_eq!(fs::read_dir(&dir).expect("stays").count(), 0);
+        assert_eq!(fs::read_dir(&dir).expect("the directory stays").count(), 0);
     }
 
     #[test]

@@ -41,10 +41,10 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(20);
 const JOIN_DEADLINE: Duration = Duration::from_secs(10);
 /// Minimum remaining time for another round.
 const SHORTEST_ROUND: Duration = Duration::from_secs(2);
-/// Pause before managers that cannot answer now are asked again.
+/// Pause between two rounds.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// A new cluster.
+/// The options for creating a cluster.
 #[derive(Debug, Clone)]
 pub struct InitOptions {
     /// The data directory of the cluster's first node.
@@ -63,7 +63,7 @@ pub struct InitOptions {
     pub offers: Offers,
 }
 
-/// A new node of an existing cluster.
+/// The options for joining an existing cluster.
 #[derive(Debug, Clone)]
 pub struct JoinOptions {
     /// The data directory of the node.
@@ -302,7 +302,8 @@ fn next_step(error: &swarm_net::Error, redirected: bool) -> Next {
     }
 }
 
-/// Checks the port before the cluster is asked.
+/// Checks that the node can listen on `addr`. This is done before the cluster is asked, so that a node that cannot
+/// start does not become a member.
 pub(crate) fn check_port(addr: SocketAddr) -> Result<(), SetupError> {
     match UdpSocket::bind(addr) {
         Ok(_) => Ok(()),
@@ -330,7 +331,8 @@ mod tests {
         swarm_net::Error::Refused(refusal.with_detail(frame::encode(&leader)))
     }
 
-    /// Returns the given answers one after another, and then only "not now"; records which managers were asked.
+    /// Runs [`ask_all`] against managers that give `answers` one after another, and then only `Unavailable`.
+    /// Returns the managers that were asked in each round, and the result.
     async fn ask(
         answers: Vec<Result<Bytes, swarm_net::Error>>,
     ) -> (Vec<Vec<SocketAddr>>, Result<Bytes, SetupError>) {
@@ -348,7 +350,7 @@ mod tests {
         let dead = || swarm_net::Error::Unreachable { tried: String::new() };
         let answers = vec![Err(sent_to(addr(9))), Err(dead()), Err(sent_to(addr(2)))];
         let (asked, answer) = ask(answers.into_iter().chain([Ok(Bytes::new())]).collect()).await;
-        answer.expect("let in");
+        answer.expect("the node is admitted");
         let listed = vec![addr(1), addr(2)];
         let first = vec![addr(9), addr(1), addr(2)];
         assert_eq!(asked, [listed.clone(), first, listed, vec![addr(2), addr(1)]]);
@@ -358,7 +360,7 @@ mod tests {
     async fn a_join_waits_for_an_election_for_a_limited_time() {
         let busy = (0..20).map(|_| Err(refused(RefusalCode::Unavailable)));
         let (asked, answer) = ask(busy.chain([Ok(Bytes::new())]).collect()).await;
-        answer.expect("let in");
+        answer.expect("the node is admitted");
         assert_eq!(asked.len(), 21);
         let began = Instant::now();
         let (_, answer) = ask(Vec::new()).await;

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The meaning of a manager's answer.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
-    /// The manager is the leader: only a leader checks the token.
+    /// The manager is the leader: it has checked the token, which only a leader does.
     Leads,
     /// Another node leads.
     Follows(SocketAddr),

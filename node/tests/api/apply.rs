@@ -17,7 +17,7 @@ fn shop(replicas: u32, content: &str) -> Value {
 /// The result for each object, such as `config conf created`.
 fn done(answer: &Value) -> Vec<String> {
     let objects = answer["Objects"].as_array().expect("has objects");
-    let word = |object: &Value, key: &str| object[key].as_str().expect("a text").to_owned();
+    let word = |object: &Value, key: &str| object[key].as_str().expect("a string").to_owned();
     let line = |object| ["Kind", "Name", "Change"].map(|key| word(object, key)).join(" ");
     objects.iter().map(line).collect()
 }
@@ -36,7 +36,7 @@ async fn missing_objects_are_created_and_different_ones_are_changed_once() {
     let view = it.backend.view();
     let unchanged = ["config conf unchanged", "service web unchanged"];
     assert_eq!(apply(&it, "", &shop(2, "YQ==")).await, unchanged);
-    assert_eq!(*it.backend.view(), *view, "not even a revision");
+    assert_eq!(*it.backend.view(), *view, "a repeated apply must not create a revision");
     let made = apply(&it, "", &shop(3, "YQ==")).await;
     assert_eq!(made, ["config conf unchanged", "service web updated"]);
     // A service is updated when the content of its config changes.
@@ -74,7 +74,7 @@ async fn all_objects_are_changed_or_none() {
     services.extend([cycle, other]);
     let refused = it.client.post("/v1/apply", &declared).await;
     assert_eq!(refused.code(), "invalid", "{refused:?}");
-    let message = refused.body["Message"].as_str().expect("a text");
+    let message = refused.body["Message"].as_str().expect("a string");
     assert!(
         message.contains("DependsOn: services that wait for each other never start"),
         "{message}"
@@ -91,12 +91,12 @@ async fn a_set_removes_only_objects_that_it_created() {
     let mine = spec("mine", json!({"Replicated": {"Replicas": 1}}));
     apply(&it, "?set=shop", &declared).await;
     let refused = it.client.post("/v1/apply?prune=true", &declared).await;
-    assert_eq!(refused.code(), "invalid", "a set has to be named: {refused:?}");
+    assert_eq!(refused.code(), "invalid", "prune requires a set: {refused:?}");
     // An object that existed before the set does not become part of the set, even though applying the set changes
     // the object.
     declared["Services"] = json!([mine]);
     let refused = it.client.post("/v1/apply?set=shop", &declared).await;
-    assert_eq!(refused.code(), "invalid", "a service keeps its mode: {refused:?}");
+    assert_eq!(refused.code(), "invalid", "the mode of a service cannot change: {refused:?}");
     declared["Services"] = json!([spec("other", json!({"Global": {}}))]);
     let done = apply(&it, "?set=shop&prune=true", &declared).await;
     assert_eq!(done, ["config conf unchanged", "service other created", "service web removed"]);
@@ -124,7 +124,7 @@ async fn an_object_belongs_to_one_set() {
     apply(&it, "?set=shop", &shop(2, "YQ==")).await;
     let refused = it.client.post("/v1/apply?set=bank", &shop(2, "YQ==")).await;
     assert_eq!(refused.code(), "invalid");
-    let message = refused.body["Message"].as_str().expect("a text");
+    let message = refused.body["Message"].as_str().expect("a string");
     assert!(message.contains("conf: Labels: it belongs to the set shop"), "{message}");
     // A request without a set may change the object, which stays in its set.
     apply(&it, "", &shop(3, "YQ==")).await;
@@ -146,7 +146,7 @@ async fn a_stack_is_a_set_with_the_label_of_docker() {
         ("stack=shop", &mine, "it already exists outside of the stack shop"),
     ] {
         let refused = it.client.post(&format!("/v1/apply?{query}"), declared).await;
-        let message = refused.body["Message"].as_str().expect("a text");
+        let message = refused.body["Message"].as_str().expect("a string");
         assert!(message.contains(said), "{message}");
     }
     let done = apply(&it, "?set=shop&prune=true", &json!({})).await;
@@ -168,7 +168,7 @@ async fn a_dry_run_shows_the_changes_and_makes_none() {
     let steps = answer.body["Plan"]["Steps"].as_array().expect("has steps");
     assert_eq!(steps.len(), 2, "{steps:?}");
     assert_eq!(*it.backend.view(), *before);
-    // The change is only valid for the state that the plan has seen.
+    // A change with `if-revision` is only valid for the state that the dry run has seen.
     let guard = format!("/v1/apply?if-revision={}", answer.body["Revision"]);
     assert_eq!(it.client.post(&guard, &shop(2, "YQ==")).await.status, 200);
     assert_eq!(it.client.post(&guard, &shop(3, "YQ==")).await.code(), "revision_conflict");
@@ -196,7 +196,7 @@ async fn errors_name_the_object_and_the_field() {
     ] {
         let refused = it.client.post("/v1/apply", &declared).await;
         assert_eq!(refused.code(), "invalid", "{refused:?}");
-        let message = refused.body["Message"].as_str().expect("a text");
+        let message = refused.body["Message"].as_str().expect("a string");
         assert!(message.contains(said), "{message}");
     }
 }
@@ -222,7 +222,7 @@ async fn a_secret_is_compared_and_never_shown() {
     assert_eq!((&reference["Target"], &reference["Mode"]), (&json!("key"), &json!(0o444)));
     let unchanged = ["secret key unchanged", "service web unchanged"];
     assert_eq!(apply(&it, "?set=shop", &vault("c3dvcmQ=")).await, unchanged);
-    assert_eq!(*it.backend.view(), *view, "not even a revision");
+    assert_eq!(*it.backend.view(), *view, "a repeated apply must not create a revision");
     for query in ["?set=shop&dry-run=true", "?set=shop"] {
         let answer = it.client.post(&format!("/v1/apply{query}"), &vault("Z29sZA==")).await;
         assert_eq!(done(&answer.body), ["secret key updated", "service web updated"]);

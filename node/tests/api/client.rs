@@ -43,7 +43,7 @@ impl Reply {
 
     /// One field of each item of a list.
     pub(crate) fn column(&self, pointer: &str) -> Vec<String> {
-        let items = self.body.as_array().unwrap_or_else(|| panic!("no list: {self:?}"));
+        let items = self.body.as_array().unwrap_or_else(|| panic!("not a list: {self:?}"));
         let text = |item: &Value| match item.pointer(pointer) {
             Some(Value::String(text)) => text.clone(),
             Some(other) => other.to_string(),
@@ -164,7 +164,7 @@ impl Lines {
     pub(crate) async fn column(&mut self, count: usize, key: &str) -> Vec<String> {
         let mut texts = Vec::new();
         for _ in 0..count {
-            let line = self.next().await.expect("a line more");
+            let line = self.next().await.expect("the stream ended early");
             texts.push(line[key].as_str().unwrap_or_else(|| panic!("no {key}: {line}")).to_owned());
         }
         texts

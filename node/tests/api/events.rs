@@ -27,7 +27,7 @@ async fn a_stream_continues_after_a_position_and_then_live() {
     assert_eq!(event["Action"], "create");
     let mut fresh = it.client.stream("/v1/events").await;
     add(&it, "d").await;
-    assert_eq!(fresh.column(1, "Name").await, ["d"], "without since, from now on");
+    assert_eq!(fresh.column(1, "Name").await, ["d"], "without `since`, only new events are sent");
 }
 
 #[tokio::test]
@@ -162,7 +162,7 @@ async fn a_stream_with_few_events_still_gets_new_positions() {
     let services = "filters=%7B%22type%22:[%22service%22]%7D";
     let mut live = it.client.stream(&format!("/v1/events?positions=true&{services}")).await;
     let first = live.next().await.unwrap()["Position"].clone();
-    assert_eq!(first, it.backend.view().revision.0, "at once");
+    assert_eq!(first, it.backend.view().revision.0, "the current position is sent at once");
     let mut position = first.clone();
     for _ in 0..3 {
         flood(&it, EVENTS_KEPT / 2);
@@ -176,7 +176,7 @@ async fn a_stream_with_few_events_still_gets_new_positions() {
     let mut again = it.client.stream(&format!("/v1/events?since={position}&{services}")).await;
     assert_eq!(again.column(1, "Name").await, ["web"]);
     let refused = it.client.get(&format!("/v1/events?since={first}&{services}")).await;
-    assert_eq!(refused.code(), "gone", "the position of the last event would be too old");
+    assert_eq!(refused.code(), "gone", "the stream's first position is too old by now");
 }
 
 #[tokio::test]
@@ -188,7 +188,7 @@ async fn a_stream_ends_with_the_daemon() {
     assert_eq!(events.all().await, Vec::<serde_json::Value>::new());
 }
 
-/// A revision with several events: a service and its tasks are removed together.
+/// Three tasks are created together, so that one revision has several events.
 #[tokio::test]
 async fn a_position_can_be_in_the_middle_of_a_revision() {
     let it = Fixture::new(2);
@@ -200,11 +200,11 @@ async fn a_position_can_be_in_the_middle_of_a_revision() {
     let all = it.client.stream(&format!("/v1/events?since=0&until={last}")).await.all().await;
     let cursor = |event: &serde_json::Value| event["Cursor"].as_str().unwrap().to_owned();
     let cursors: Vec<String> = all.iter().map(cursor).collect();
-    assert!(cursors.iter().any(|it| it.ends_with(".3")), "one event a revision: {cursors:?}");
+    assert!(cursors.iter().any(|it| it.ends_with(".3")), "no revision has 3 events: {cursors:?}");
     for (index, since) in cursors.iter().enumerate() {
         let rest = it.client.stream(&format!("/v1/events?since={since}&until={last}")).await;
         let rest: Vec<String> = rest.all().await.iter().map(cursor).collect();
-        assert_eq!(rest, cursors[index + 1..], "behind {since}");
+        assert_eq!(rest, cursors[index + 1..], "after {since}");
         let head = it.client.stream(&format!("/v1/events?since=0&until={since}")).await;
         let head: Vec<String> = head.all().await.iter().map(cursor).collect();
         assert_eq!(head, cursors[..=index], "up to {since}");

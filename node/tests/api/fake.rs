@@ -78,7 +78,7 @@ pub(crate) struct Fake {
     drawn: AtomicU64,
     /// Number of calls of `facts`.
     pub(crate) facts_read: AtomicU64,
-    /// Milliseconds since the epoch.
+    /// The wall clock, in milliseconds since the Unix epoch.
     clock: AtomicU64,
     /// The node's images; unset until a test sets them.
     pub(crate) images: OnceLock<NodeImages>,
@@ -172,7 +172,7 @@ impl Fake {
         self.leader_silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
 
-    /// Without a quorum, the node still considers `leader` to be the leader.
+    /// Makes the node keep reporting `leader` as the leader while there is no quorum.
     pub(crate) fn keep_leader(&self, leader: NodeId) {
         *self.lost_leader.lock().unwrap() = Some(leader);
     }
@@ -260,7 +260,7 @@ impl Fake {
         self.must(Op::ApplyPlan { term: TERM, base: view.revision, changes });
     }
 
-    /// An agent's report.
+    /// Applies an agent's report that `task` is in `state`.
     pub(crate) fn report(&self, task: TaskId, state: ObservedState) {
         self.say(task, state, "", "");
     }

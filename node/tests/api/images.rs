@@ -9,7 +9,7 @@ use swarm_node::images::NodeImages;
 use crate::Fixture;
 use crate::client::{Reply, collect};
 
-/// A node with a disk for images.
+/// A node with an image store.
 fn fixture() -> Fixture {
     let it = Fixture::new(1);
     let images = NodeImages::open(it.socket.parent().unwrap()).unwrap();

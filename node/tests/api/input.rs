@@ -39,7 +39,7 @@ async fn a_body_without_end_is_cut_off_at_the_limit() {
     while sent < 100 << 20 && stream.write_all(chunk.as_bytes()).await.is_ok() {
         sent += chunk.len();
     }
-    assert!(sent < 4 << 20, "{sent} bytes were taken");
+    assert!(sent < 4 << 20, "the daemon accepted {sent} bytes");
     let mut answer = vec![0; 16];
     timeout(DEADLINE, stream.read_exact(&mut answer)).await.unwrap().unwrap();
     assert_eq!(&answer[..13], b"HTTP/1.1 413 ");

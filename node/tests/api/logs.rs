@@ -61,7 +61,7 @@ async fn a_node_that_does_not_answer_is_named_and_the_other_lines_are_shown() {
     assert_eq!(lines[0]["Line"], "here");
     let gap = &lines[1];
     assert_eq!((&gap["NodeHostname"], &gap["MissingTasks"]), (&json!("n2"), &json!(1)));
-    assert_eq!(gap["Error"], "cannot be reached", "the node is not named again");
+    assert_eq!(gap["Error"], "cannot be reached", "the error must not repeat the node's name");
 }
 
 #[tokio::test]

@@ -110,7 +110,7 @@ async fn after_a_new_ca_the_nodes_without_a_new_certificate_are_listed() {
     assert_eq!(waiting["Message"], "new certificates: waiting for n1, n2");
     it.backend.must(Op::ReportCertificate { id: node_id(1), ca: 1 });
     it.backend.must(Op::RetireCa { ca: 1 });
-    let end = progress.all().await.pop().expect("an end");
+    let end = progress.all().await.pop().expect("a last line");
     assert_eq!((&end["State"], &end["Code"]), (&json!("done"), &json!("ca_replaced")));
     let after = it.client.get("/v1/ca").await.body;
     assert_eq!(after["IsBeingReplaced"], false);

@@ -102,7 +102,7 @@ async fn an_invalid_plan_is_refused_with_the_error_of_the_change() {
     wrong["TaskTemplate"]["Runtime"]["Process"]["Command"] = json!([]);
     check(update(&wrong), 400, "invalid").await;
     let reply = it.client.post("/v1/plan?if-revision=3", &update(&replicated(2))).await;
-    assert_eq!((reply.status, reply.code()), (400, "invalid"), "a plan changes nothing");
+    assert_eq!((reply.status, reply.code()), (400, "invalid"), "a plan takes no if-revision");
 }
 
 #[tokio::test]

@@ -43,7 +43,7 @@ async fn each_change_is_a_line_until_all_tasks_run() {
     assert_eq!(line["Message"], "1 of 2 tasks of web run");
     it.backend.start_task(2, "web", Slot::Replica(2), node_id(2));
     assert_eq!(state(&lines.next().await.unwrap()), ("done", "converged", 2, 2));
-    assert_eq!(lines.next().await, None, "nothing follows");
+    assert_eq!(lines.next().await, None, "the stream ends after the final state");
     let again = watch(&it, &version).await.all().await;
     assert_eq!(again.len(), 1, "a repeated request returns the final state at once: {again:?}");
 }
@@ -146,5 +146,5 @@ async fn a_drain_ends_with_the_last_task_of_the_node() {
     let line = lines.next().await.unwrap();
     assert_eq!(state(&line), ("done", "drained", 0, 0));
     assert_eq!(line["Message"], "no task runs on n2");
-    assert_eq!(lines.next().await, None, "nothing follows");
+    assert_eq!(lines.next().await, None, "the stream ends after the final state");
 }

@@ -21,7 +21,7 @@ async fn reads_are_marked_stale_within_two_seconds_and_fresh_again_later() {
     it.backend.set_quorum(false);
     let began = Instant::now();
     let stale = it.client.get("/v1/nodes").await;
-    assert!(began.elapsed() >= Duration::from_secs(1), "an election would have had no chance");
+    assert!(began.elapsed() >= Duration::from_secs(1), "the read did not wait for an election");
     assert!(began.elapsed() < Duration::from_millis(2500), "{:?}", began.elapsed());
     assert_eq!(stale.header("swarm-stale"), Some("true"));
     assert_eq!(stale.header("swarm-leader-silent-ms"), Some("4321"));

@@ -72,7 +72,7 @@ async fn tasks_are_found_if_their_service_has_the_same_name_as_a_run() {
     let found = async || it.client.get("/v1/tasks/web.run3.1").await;
     assert_eq!(found().await.body["Name"], "web.run3.1");
     it.client.post("/v1/services/create", &spec("web", json!({"GlobalJob": {}}))).await;
-    assert_eq!(found().await.body["Name"], "web.run3.1", "also beside a job of that name");
+    assert_eq!(found().await.body["Name"], "web.run3.1", "the job `web` hides the task");
 }
 
 #[tokio::test]
@@ -148,7 +148,7 @@ async fn a_schedule_shows_its_next_time_and_an_invalid_one_is_refused() {
     let schedule = &service["Spec"]["Schedule"];
     assert_eq!((&schedule["Overlap"], &schedule["CatchUp"]), (&json!("skip"), &json!("last")));
     let started = it.client.post("/v1/services/batch/run", &Value::Null).await;
-    assert_eq!(started.status, 200, "also without waiting for its time: {started:?}");
+    assert_eq!(started.status, 200, "a scheduled job can be run at once: {started:?}");
     let mut web = spec("web", json!({"Global": {}}));
     web["Schedule"] = json!({"Cron": "@daily"});
     let refused = it.client.post("/v1/services/create", &web).await;

@@ -67,7 +67,7 @@ async fn a_global_service_wants_a_task_on_each_suitable_node() {
         let update = json!({"Availability": availability});
         it.client.post(&format!("/v1/nodes/{node}/update"), &update).await;
     }
-    assert_eq!(counts(&it, "agent").await, (1, 1, 1), "a paused node keeps what it has");
+    assert_eq!(counts(&it, "agent").await, (1, 1, 1), "a paused node keeps its task");
 }
 
 #[tokio::test]
@@ -189,7 +189,7 @@ async fn a_container_is_pinned_to_a_digest_and_gets_its_port() {
         let why = "because the kernel is old: on this node, the program has to listen at port 8080, not 80";
         assert_eq!(warnings.contains(why), warned, "{warnings}");
     }
-    // This node has no images, so it cannot resolve a tag.
+    // This node has no image store, so it cannot resolve a tag.
     let refused = it.client.post("/v1/services/create", &spec("web:1", 81)).await;
     assert_eq!(
         (refused.status, &refused.body["Code"]),
@@ -372,7 +372,7 @@ async fn a_path_to_a_config_that_the_service_lacks_causes_a_warning() {
     let made = it.client.post("/v1/services/create", &wanted).await;
     let warnings = made.body["Warnings"].to_string();
     assert!(warnings.contains("{{.Configs}}/web.conf will not exist"), "{warnings}");
-    assert!(warnings.contains("n1 runs version"), "the simulated nodes have none: {warnings}");
+    assert!(warnings.contains("n1 runs version"), "the fake nodes have no version: {warnings}");
     wanted["TaskTemplate"]["Runtime"]["Process"]["Command"] =
         json!(["web", "{{.Config}}/web.conf"]);
     let refused = it.client.post("/v1/services/create", &wanted).await;
@@ -385,7 +385,7 @@ async fn a_removal_needs_more_than_two_characters_of_an_id() {
     let made = it.client.post("/v1/services/create", &replicated("web", 1)).await;
     let id = made.body["ID"].as_str().expect("an id").to_owned();
     let path = |length: usize| format!("/v1/services/{}", &id[..length]);
-    assert_eq!(it.client.get(&path(1)).await.status, 200, "a read may use it");
+    assert_eq!(it.client.get(&path(1)).await.status, 200, "one character is enough for a read");
     let refused = it.client.delete(&path(2)).await;
     assert_eq!(refused.code(), "ambiguous");
     assert!(refused.message().contains("If you mean web, give its name"), "{refused:?}");

@@ -27,7 +27,7 @@ async fn a_waiting_request_is_answered_with_retry() {
     assert_eq!((told.status, told.code()), (503, "unavailable"));
     assert_eq!(told.header("retry-after"), Some("1"));
     assert!(told.message().contains("stopping"), "{}", told.message());
-    assert!(!it.socket.exists(), "new clients would wait in vain");
+    assert!(!it.socket.exists(), "the socket was not removed");
 }
 
 #[tokio::test]
@@ -39,6 +39,6 @@ async fn idle_clients_do_not_delay_the_stop() {
     let _unread = it.client.stream("/v1/events").await;
     let began = Instant::now();
     it.closing.close().await;
-    assert!(it.tasks.shutdown(AT_ONCE).await.is_empty(), "something goes on");
+    assert!(it.tasks.shutdown(AT_ONCE).await.is_empty(), "a task of the server is still running");
     assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
 }

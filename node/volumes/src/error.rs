@@ -1,4 +1,4 @@
-//! Errors about a volume's directory, in words for users.
+//! Errors about a volume's directory, with messages for users.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ pub enum Error {
     /// The archive is damaged or refused, or the disk is full.
     #[error(transparent)]
     Archive(Box<swarm_images::Error>),
-    /// The receiver of the archive is gone.
+    /// The archive cannot be written, usually because its receiver is gone.
     #[error("the archive cannot be written: {0}")]
     Unread(#[source] io::Error),
     /// A file of the volume cannot be packed.
@@ -73,7 +73,8 @@ pub enum Error {
 /// Maximum number of characters of a path that an error shows.
 const SHOWN_MAX: usize = 300;
 
-/// A path without control characters, which could change the user's terminal.
+/// A path for messages: at most [`SHOWN_MAX`] characters, and without control characters, which could change the
+/// user's terminal.
 pub(crate) fn plain(path: &Path) -> String {
     let text = path.to_string_lossy();
     text.chars().take(SHOWN_MAX).map(|c| if c.is_control() { '?' } else { c }).collect()

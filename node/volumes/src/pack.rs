@@ -32,9 +32,9 @@ const NAME_MAX: usize = 100;
 /// error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SkippedFiles {
-    /// How many.
+    /// The number of skipped sockets.
     pub count: u64,
-    /// The first one.
+    /// The path of the first skipped socket.
     pub first: String,
 }
 
@@ -101,10 +101,10 @@ impl<W: Write> Packer<W> {
         Ok(())
     }
 
-    /// Packs a directory without its entries.
+    /// Packs a directory without its entries, and lists the entries for packing later.
     fn directory(&mut self, dir: OwnedFd, name: PathBuf) -> Result<Level, Error> {
         let failed = |what| Error::errno(what, &name);
-        let about = fstat(&dir).map_err(failed("look at"))?;
+        let about = fstat(&dir).map_err(failed("inspect"))?;
         let kind = EntryType::Directory;
         let entry = Entry { name: &name, kind, about: &about, link: b"", size: 0 };
         self.head(&entry, attributes(&dir, &about, &name)?)?;
@@ -133,7 +133,7 @@ impl<W: Write> Packer<W> {
             error => Error::errno("open", name)(error),
         };
         let found = openat(dir, inner, FIND, Mode::empty()).map_err(failed)?;
-        let about = fstat(&found).map_err(Error::errno("look at", name))?;
+        let about = fstat(&found).map_err(Error::errno("inspect", name))?;
         let special = match FileType::from_raw_mode(about.st_mode) {
             kind @ (FileType::RegularFile | FileType::Directory) => {
                 // Reopen the file through its descriptor, not by its name. By now a program may have replaced the

@@ -48,7 +48,7 @@ pub struct Volumes {
     given: Mutex<BTreeMap<ObjectId, u64>>,
 }
 
-/// The state of a volume before an import or a deletion: see [`Volumes::unused`].
+/// How often a volume had been given to tasks before an import or a deletion began: see [`Volumes::unused`].
 #[derive(Debug, Clone, Copy)]
 pub struct Unused {
     id: ObjectId,
@@ -169,7 +169,7 @@ impl Volumes {
         make(&self.dir, 0o700)
             .and_then(|()| make(&new, 0o700))
             .and_then(|()| make(&new.join(DATA), 0o755))
-            .map_err(Error::io("make", &new))?;
+            .map_err(Error::io("create", &new))?;
         let about = new.join(ABOUT);
         let text = serde_json::to_vec(&About { name: name.to_owned() }).map_err(io::Error::from);
         text.and_then(|text| swarm_file::write(&about, &text))
@@ -180,7 +180,7 @@ impl Volumes {
     /// Gives a directory its final name, durably.
     fn name(&self, new: &Path, id: ObjectId) -> Result<(), Error> {
         let sync = || File::open(&self.dir)?.sync_all();
-        fs::rename(new, self.own(id)).and_then(|()| sync()).map_err(Error::io("name", new))
+        fs::rename(new, self.own(id)).and_then(|()| sync()).map_err(Error::io("rename", new))
     }
 
     /// Records that the volume has been filled from its first image.

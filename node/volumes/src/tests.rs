@@ -96,7 +96,7 @@ fn an_imported_copy_equals_the_exported_volume() {
 
     let mut packed = Vec::new();
     assert_eq!(volumes.export(A, "a", &mut packed).unwrap(), SkippedFiles::default());
-    assert!(packed.len() < 1 << 20, "holes are left out: {}", packed.len());
+    assert!(packed.len() < 1 << 20, "the archive includes the holes: {} bytes", packed.len());
     volumes.import(volumes.unused(B), "b", &packed[..]).unwrap();
     let to = volumes.find(B).unwrap();
     assert!(to.is_filled);
@@ -149,7 +149,7 @@ fn a_refused_archive_leaves_no_files() {
         (b"", "it is empty"),
     ] {
         let refused = volumes.import(volumes.unused(A), "a", bytes).unwrap_err().to_string();
-        assert!(refused.contains(why), "{refused}, not {why}");
+        assert!(refused.contains(why), "expected {why}, got {refused}");
         assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 0, "{why}");
     }
     assert!(!home.path().join("out").exists());

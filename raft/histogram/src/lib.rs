@@ -14,7 +14,7 @@ pub use chart::AsciiChart;
 const PER_OCTAVE: u64 = 4;
 /// Bits of the position within an octave.
 const WITHIN_BITS: u32 = PER_OCTAVE.trailing_zeros();
-/// Buckets that cover all of `u64`.
+/// The number of buckets that are needed to cover all of `u64`.
 const BUCKETS: usize = 252;
 
 /// Counts values in buckets that widen with the value. `T` is unused.
@@ -29,23 +29,23 @@ pub struct Histogram<T = ()> {
 /// Percentiles of a histogram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// Values counted.
+    /// The number of recorded values.
     pub samples: u64,
     /// The value that 0.1 % of the samples do not exceed.
     pub p0_1: u64,
-    /// 1 %.
+    /// The 1st percentile.
     pub p1: u64,
-    /// 5 %.
+    /// The 5th percentile.
     pub p5: u64,
-    /// 10 %.
+    /// The 10th percentile.
     pub p10: u64,
     /// The median.
     pub p50: u64,
-    /// 90 %.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 %.
+    /// The 99th percentile.
     pub p99: u64,
-    /// 99.9 %.
+    /// The 99.9th percentile.
     pub p99_9: u64,
 }
 
@@ -88,7 +88,7 @@ impl<T> Histogram<T> {
         self.record_n(value, 1);
     }
 
-    /// Counts `value` `times` times.
+    /// Counts `times` occurrences of `value`.
     pub fn record_n(&mut self, value: u64, times: u64) {
         if self.counts.is_empty() {
             self.counts = vec![0; BUCKETS];
@@ -98,7 +98,7 @@ impl<T> Histogram<T> {
         self.total = self.total.saturating_add(times);
     }
 
-    /// Values counted.
+    /// The number of recorded values.
     pub const fn total(&self) -> u64 {
         self.total
     }
