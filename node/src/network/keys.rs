@@ -62,8 +62,8 @@ pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     }
 }
 
-/// Agrees on new keys with the nodes whose keys are missing or old. Returns the time until the next key is due for
-/// replacement; `None` if a node did not answer.
+/// Agrees on new keys with the nodes in `heard` whose keys are missing or old. Returns the time until the next key
+/// is due for replacement; `None` if the exchange with a node failed.
 ///
 /// `agreed` lists the nodes with which this daemon has agreed on keys. Keys from an earlier daemon count as old,
 /// because the peer may have replaced them meanwhile, together with a copy of this node.
