@@ -26,7 +26,7 @@ pub enum Error {
     /// A majority of the voters does not answer. Nothing changed: retry later, or recover the cluster.
     #[error("no majority of the voters answered within {} ms", waited.as_millis())]
     NoQuorum {
-        /// How long the call was tried.
+        /// How long the call waited for a majority.
         waited: Duration,
     },
     /// A step took too long. Nothing changed.
@@ -79,7 +79,7 @@ pub enum Error {
     /// outcome.
     #[error("consensus has stopped on this node: {reason}")]
     Stopped {
-        /// Why.
+        /// Why consensus stopped.
         reason: String,
     },
 }

@@ -131,8 +131,8 @@ fn into<T: Serialize + DeserializeOwned + Into<U>, U>(bytes: &[u8]) -> bool {
 fn append(bytes: &[u8]) -> bool {
     let Ok(append) = frame::decode::<Append>(bytes) else { return false };
     let Ok(request) = AppendRequest::try_from(append) else { return false };
-    let again = AppendRequest::try_from(Append::from(&request)).expect("was just made");
-    assert_eq!(again.entries, request.entries, "a batch is not stable");
+    let again = AppendRequest::try_from(Append::from(&request)).expect("an encoded batch decodes");
+    assert_eq!(again.entries, request.entries, "the round trip changed the batch");
     let next = request.prev_log_id.map_or(0, |prev: LogId| prev.index.saturating_add(1));
     assert!(request.entries.iter().zip(next..).all(|(entry, index)| entry.log_id.index == index));
     true

@@ -168,7 +168,8 @@ impl Consensus {
         }
     }
 
-    /// Hands over the leadership and returns the next leader.
+    /// Hands over the leadership. Returns [`Error::NotLeader`] with the next leader, or the error of the failed
+    /// handover.
     async fn step_aside(&self, fit: impl Fn(NodeId) -> bool) -> Error {
         match self.transfer_leadership(fit).await {
             Ok(()) => Error::NotLeader { leader: self.status_now().leader },

@@ -182,7 +182,7 @@ mod tests {
 
     fn check(candidates: &[Candidate], max: usize, expect: &[u128]) {
         let expect: BTreeSet<_> = expect.iter().map(|id| NodeId::from_raw(*id)).collect();
-        assert_eq!(choose_voters(candidates, max), expect, "of {candidates:#?}");
+        assert_eq!(choose_voters(candidates, max), expect, "candidates: {candidates:#?}");
     }
 
     #[test]
@@ -298,7 +298,7 @@ mod tests {
             prop_assert!(chosen.is_empty() || chosen.len() % 2 == 1);
             prop_assert!(chosen.len() <= max.clamp(1, MAX_VOTERS));
             for node in &chosen {
-                let one = all.iter().find(|one| one.node == *node).expect("chosen from these");
+                let one = all.iter().find(|one| one.node == *node).expect("a voter is a candidate");
                 prop_assert_eq!(one.role, Role::Manager);
                 prop_assert!(one.reachable || one.is_voter, "an unreachable node got a vote");
             }
@@ -334,7 +334,7 @@ mod tests {
                 prop_assert!(unevenness(&after) < unevenness(&now));
                 prop_assert_eq!((next.len(), next.difference(&chosen).count()), (chosen.len(), 1));
                 let leader = chosen.iter().find(|id| id.raw() == 7);
-                prop_assert!(leader.is_none_or(|leader| next.contains(leader)), "the leader went");
+                prop_assert!(leader.is_none_or(|leader| next.contains(leader)), "the leader lost its vote");
                 (now, chosen) = (after, next);
             }
         }

@@ -77,7 +77,7 @@ impl Options {
             heartbeat_interval: millis(self.timing.heartbeat),
             election_timeout_min: millis(self.timing.election_min),
             election_timeout_max: election_max,
-            // The pacemaker sends the heartbeats instead.
+            // The pacemaker replaces openraft's ticker.
             enable_tick: false,
             enable_pre_vote: Some(true),
             // A restarted leader must be elected again, because records that it committed before the restart may

@@ -161,7 +161,8 @@ impl Consensus {
         }
     }
 
-    /// A leader that is not sure of its majority refuses to write: wait briefly and try again.
+    /// Handles a refused write. A leader whose lease has expired is not sure of its majority: waits briefly, so
+    /// that the caller can try again. Any other refusal means that this node does not lead.
     async fn wait_for_majority(
         &self,
         forward: &ForwardToLeader<Types>,

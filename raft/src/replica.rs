@@ -171,7 +171,7 @@ impl Replica {
     }
 }
 
-/// The position after the record at `index`.
+/// The index that follows `index`.
 fn after(index: u64) -> io::Result<u64> {
     let refused = || io::Error::other(format!("the record index {index} is too large"));
     index.checked_add(1).ok_or_else(refused)

@@ -12,9 +12,9 @@ use crate::types::{self, LogId, Types};
 /// A node's Raft role in the consensus group, as opposed to the role that a user gives the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// Proposes for the group.
+    /// Leads the group.
     Leader,
-    /// Votes.
+    /// Follows the leader and has a vote.
     Follower,
     /// Holds the state without a vote.
     Learner,

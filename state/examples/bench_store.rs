@@ -186,8 +186,8 @@ fn flip(file: &Path, turn: u64) -> (u64, Vec<u8>) {
     (at, bytes)
 }
 
-/// Flips single bits in a small closed store, and counts how often the engine refused the store, lost data
-/// silently, or read everything.
+/// Flips single bits in a small closed store, and counts how often the engine refused the store, silently returned
+/// wrong or incomplete data, or read everything.
 fn flips(engine: &str, dir: &Path) {
     fresh(dir);
     let payloads: Vec<_> = (0..400).map(payload).collect();

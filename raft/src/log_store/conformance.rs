@@ -26,7 +26,7 @@ use crate::snapshot_policy::SnapshotSchedule;
 use crate::table_access::users;
 use crate::types::{Entry, LogId, Payload, Types, Vote, log_id};
 
-/// The log without the added records.
+/// The log store as the suite sees it: the added records, which lie below the index `first`, are hidden.
 struct Filled {
     store: LogStore,
     first: Arc<AtomicU64>,
@@ -150,10 +150,10 @@ impl StoreBuilder<Types, Filled, StateMachine, tempfile::TempDir> for OnDisk {
 
 #[tokio::test]
 async fn simulated_disk_passes_the_storage_suite_of_openraft() {
-    Suite::test_all(OnMemory).await.expect("conforms");
+    Suite::test_all(OnMemory).await.expect("the suite passes");
 }
 
 #[tokio::test]
 async fn real_disk_passes_the_storage_suite_of_openraft() {
-    Suite::test_all(OnDisk).await.expect("conforms");
+    Suite::test_all(OnDisk).await.expect("the suite passes");
 }

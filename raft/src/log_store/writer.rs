@@ -311,14 +311,14 @@ mod tests {
         for index in 0..200 {
             let id = log_id(1, index);
             let entry = Entry::new(id, Payload::Blank);
-            log.append([entry], IOFlushed::noop()).await.expect("room");
+            log.append([entry], IOFlushed::noop()).await.expect("appended");
             sleep(pause).await;
             log.save_committed(Some(id)).await.expect("noted");
         }
         disk.crash();
         drop(log);
-        let known = open(&disk).read_committed().await.expect("readable").expect("some").index;
+        let known = open(&disk).read_committed().await.expect("readable").expect("a position").index;
         let lost = pause * u32::try_from(200 - known).expect("few");
-        assert!(lost <= BUSY + pause * 2, "nothing is known of the last {lost:?}");
+        assert!(lost <= BUSY + pause * 2, "the commits of the last {lost:?} are forgotten");
     }
 }

@@ -31,7 +31,7 @@ const DEADLINE: Duration = Duration::from_secs(1);
 /// A leader counts a follower as connected if the follower answered within this time.
 const PROVEN: Duration = Duration::from_secs(2);
 
-/// A request for an outline: the log positions to report.
+/// A request for an outline: the log positions to report. If there are none, the answering node chooses them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Ask {
     pub(crate) ends: Vec<u64>,

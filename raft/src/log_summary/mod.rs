@@ -204,7 +204,7 @@ impl Divergence {
     }
 }
 
-/// Some indexes from `first` to `last`, both included.
+/// Evenly spaced indexes from `first` to `last`, both included.
 fn spread(first: u64, last: u64) -> Vec<u64> {
     let step = (last.saturating_sub(first) / PLACES).max(1);
     let mut all: Vec<u64> = (first..last).step_by(usize::try_from(step).unwrap_or(1)).collect();
@@ -220,7 +220,7 @@ mod tests {
     /// Everything before `from` was purged.
     fn outline(log: &str, from: u64, agreed: u64) -> Outline {
         let records = log.split_whitespace().map(|record| {
-            let [term, content] = record.as_bytes() else { panic!("{record} is no record") };
+            let [term, content] = record.as_bytes() else { panic!("{record} is not a record") };
             (u64::from(term - b'0'), *content)
         });
         let mut outline = Outline { agreed, ..Outline::of_records(records) };
@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(with("1a 1b", 0, &[(0, 7)]).relate(&ahead), Relation::Unknown);
         assert_eq!(with("1a 1x", 0, &[(0, 7), (1, 8)]).relate(&ahead), diverged(1, 2));
         assert_eq!(ahead.relate(&with("1a 1x", 0, &[(0, 7), (1, 8)])), diverged(1, 2));
-        // A replica of an older version has no marks.
+        // A replica written by an older release has no marks.
         assert_eq!(with("1a 1x", 0, &[]).relate(&ahead), Relation::Unknown);
     }
 

@@ -19,7 +19,7 @@ pub(crate) async fn within<T>(
     tokio::time::timeout(deadline, work).await.unwrap_or(Err(CallError::DeadlineExceeded))
 }
 
-/// Any failure to get an answer makes openraft wait for the back-off and try again.
+/// Converts a failed call to `Unreachable`, which makes openraft wait for the back-off and try again.
 pub(super) fn unreachable(error: &CallError) -> RpcError {
     Unreachable::new(error).into()
 }

@@ -72,7 +72,8 @@ impl RaftNetworkFactory<Types> for Peers {
 pub(crate) struct Client {
     transport: Arc<dyn Transport>,
     to: NodeId,
-    /// Heartbeats are separate calls: they never wait behind records, syncs or snapshots.
+    /// Whether this client is for heartbeats. They are separate calls, so they never wait behind records, syncs or
+    /// snapshots.
     heartbeats: bool,
 }
 

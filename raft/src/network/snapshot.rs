@@ -49,7 +49,7 @@ pub(super) async fn send(
     }
 }
 
-/// Sends a snapshot that was announced, and finishes the stream.
+/// Sends the bytes of an announced snapshot in chunks, and finishes the stream.
 pub(crate) async fn pour(stream: &mut MessageStream, mut bytes: Bytes) -> Result<(), CallError> {
     while !bytes.is_empty() {
         let chunk = bytes.split_to(CHUNK.min(bytes.len()));

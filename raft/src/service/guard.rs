@@ -118,7 +118,7 @@ mod tests {
         let check = |sent: &[(u64, u64)], agreed, expect: Option<u64>| {
             let sent = sent.iter().map(|(term, index)| log_id(*term, *index));
             let found = contradiction(sent, agreed, term_at).map(|id| id.index);
-            assert_eq!(found, expect, "{agreed}");
+            assert_eq!(found, expect, "agreed: {agreed}");
         };
         check(&[(1, 4), (2, 5), (2, 6)], 10, None);
         check(&[(1, 4), (3, 5), (3, 6)], 10, Some(5));
@@ -126,7 +126,7 @@ mod tests {
         // The local record is not committed, so the leader's record replaces it.
         check(&[(1, 4), (3, 5), (3, 6)], 5, None);
         check(&[(3, 9)], 9, None);
-        // Purged here.
+        // Purged records cannot be compared.
         check(&[(3, 1), (3, 2)], 10, None);
         check(&[], 10, None);
     }

@@ -152,7 +152,7 @@ impl Service {
         speaks_for_itself(from, append.vote)?;
         let request = AppendRequest::try_from(append).map_err(malformed)?;
         if !request.entries.is_empty() {
-            return Err(malformed("a heartbeat carries no records".to_owned()));
+            return Err(malformed("a heartbeat must not carry records".to_owned()));
         }
         if !self.guard.allows(from.node_id, &request) {
             let message = "this leader lacks records that are committed here";
@@ -202,7 +202,7 @@ impl Service {
         Ok(frame::encode(&TransferAnswer::from(&response)))
     }
 
-    /// Records and answers flow at the same time; openraft answers in order.
+    /// Serves a stream of appends. Records and answers flow at the same time; openraft answers in order.
     async fn appends(&self, from: Peer, stream: MessageStream) {
         let (mut sender, receiver) = stream.split();
         let (gate, guard) = (self.gate.clone(), self.guard.clone());
@@ -243,7 +243,7 @@ impl Service {
 
 /// Whether `from` can be the leader. A manager can. A promoted node may lead before this replica knows of the
 /// promotion, so a manager's certificate is also sufficient. A voter is accepted as well, because a demoted leader
-/// remains a voter until its successor leads. Pure.
+/// remains a voter until its successor leads.
 fn may_lead(from: Peer, votes: impl FnOnce() -> bool) -> bool {
     from.role == Role::Manager || from.certified == Role::Manager || votes()
 }

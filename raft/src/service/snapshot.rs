@@ -133,7 +133,8 @@ async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, Raf
     Ok(raft.install_full_snapshot(vote, snapshot).await?.vote)
 }
 
-/// Collects all chunks, which must total exactly `length` bytes. Memory is allocated only as the bytes arrive.
+/// Collects all chunks; `None` unless they total exactly `length` bytes. Memory is allocated only as the bytes
+/// arrive.
 async fn collect(stream: &mut MessageStream, length: usize) -> Result<Option<Bytes>, CallError> {
     let mut bytes = BytesMut::new();
     while let Some(chunk) = within(CHUNK_DEADLINE, stream.recv()).await? {

@@ -68,11 +68,11 @@ pub(crate) struct Tail {
 /// How tailing one replica ended.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
-    /// The leader sends the records itself.
+    /// The leader sends the records itself, or the gate was shut.
     Fed,
     /// A snapshot was installed. More records follow the snapshot.
     Installed,
-    /// The other replica has nothing newer.
+    /// The other replica has nothing newer, and has not heard from a leader for a long time.
     Stale,
 }
 
@@ -100,7 +100,8 @@ impl Tail {
     }
 
     async fn follow(&mut self) {
-        // Nodes that had no new records. Cleared after a successful request, and when all nodes have been asked.
+        // Nodes whose stream went stale or failed. Cleared when a source has brought news of an active leader, and
+        // when all nodes have been asked.
         let mut tried = BTreeSet::new();
         let mut failures = 0;
         loop {
@@ -181,7 +182,7 @@ impl Tail {
         let mut at = agreed.map_err(|_fatal| Error::Stopped)?;
         let ask = frame::encode(&TailAsk { after: log_at(at.as_ref()) });
         let mut stream = self.transport.open(source, Method::RaftTail, ask, OPEN_DEADLINE).await?;
-        tracing::debug!(peer = %source, "tailing a replica: the leader sends no records to this one");
+        tracing::debug!(peer = %source, "tailing a replica: the leader sends no records to this node");
         let mut is_new = true;
         loop {
             let message = within(SILENCE * self.timing.election_max, stream.recv()).await?;
@@ -210,7 +211,8 @@ impl Tail {
         }
     }
 
-    /// Appends records after `at`, and returns the last record in the log.
+    /// Appends the records that follow `at`. Returns the id of the last appended record, or `at` if there are
+    /// none.
     async fn take(
         &self,
         source: NodeId,

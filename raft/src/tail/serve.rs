@@ -261,7 +261,8 @@ mod tests {
         shown.send_replace(Arc::new(View { revision, ..View::default() }));
     }
 
-    /// The first message with records for a replica that has the records up to `after`.
+    /// The first message with records or a snapshot for a replica that has the records up to `after`, and the
+    /// message's size in bytes.
     async fn told(
         tasks: &TaskGroup,
         tail_server: &TailServer,
@@ -275,7 +276,7 @@ mod tests {
         tasks.spawn("tail_server", tail_server.clone().serve(from, ask, far));
         loop {
             let message = near.recv().await.expect("no error").expect("the stream is open");
-            match frame::decode(&message).expect("as it was sent") {
+            match frame::decode(&message).expect("a valid message") {
                 TailNews::Heard(_) => {}
                 news @ (TailNews::Records(_) | TailNews::Snapshot(_)) => {
                     return (news, message.len());
@@ -290,7 +291,7 @@ mod tests {
         let (raft, tail_server, shown) = replica(&disk).await;
         let command = || Encoded::from_payload(vec![COMMAND; 100 << 10].into());
         let records = (0..20).map(|index| Entry::new(log_id(1, index), Payload::Normal(command())));
-        raft.append_entries(led(1, records.collect(), None)).await.expect("it runs");
+        raft.append_entries(led(1, records.collect(), None)).await.expect("openraft runs");
         show(19, &shown);
         let (told, length) = told(&tasks, &tail_server, None).await;
         assert!(matches!(told, TailNews::Records(_)), "{told:?}");
@@ -302,8 +303,8 @@ mod tests {
         let (disk, tasks) = (MemDisk::new(1), TaskGroup::new());
         let (raft, tail_server, shown) = replica(&disk).await;
         let records = (0..=80).map(|index| Entry::new(log_id(1, index), Payload::Blank));
-        raft.append_entries(led(1, records.collect(), Some(49))).await.expect("it runs");
-        raft.append_entries(led(2, Vec::new(), None)).await.expect("it runs");
+        raft.append_entries(led(1, records.collect(), Some(49))).await.expect("openraft runs");
+        raft.append_entries(led(2, Vec::new(), None)).await.expect("openraft runs");
 
         // On a full disk, the snapshot is accepted, but the log is not truncated yet. Without a full disk, the
         // same state exists only briefly, right after the view is published.
@@ -317,7 +318,7 @@ mod tests {
             installing.install_full_snapshot(vote, snapshot).await.expect("there is room again");
         });
         let agreed = || raft.with_raft_state(|state| state.local_committed().copied());
-        while agreed().await.expect("it runs") != Some(last) {
+        while agreed().await.expect("openraft runs") != Some(last) {
             sleep(Duration::from_millis(1)).await;
         }
         show(100, &shown);

@@ -147,7 +147,7 @@ impl From<VoteAnswer> for VoteResponse<Types> {
     }
 }
 
-/// The leader hands over to `to`.
+/// The leader's request to hand the leadership over to node `to`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TransferAsk {
     pub(crate) from: Ballot,

@@ -13,12 +13,12 @@ pub(crate) struct TailAsk {
     pub(crate) after: Option<LogAt>,
 }
 
-/// The answers, until one of the two sides ends the stream.
+/// A message from the tailed replica. It sends these until one of the two sides ends the stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum TailNews {
     /// Milliseconds since the sender heard from the leader; `None` if the sender lags far behind.
     Heard(Option<u64>),
-    /// The leader, and committed records as that leader would send them.
+    /// The leader's vote, and committed records as that leader would send them.
     Records(Append),
     /// The records were purged: the state follows in chunks, then the stream ends.
     Snapshot(SnapshotHello),

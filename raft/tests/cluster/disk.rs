@@ -20,7 +20,7 @@ async fn write_whose_sync_fails_is_never_acknowledged() {
         Some(status.status_now()).filter(|status| status.part == Part::Stopped)
     })
     .await;
-    assert!(stopped.fault.is_some_and(|fault| fault.contains("sync")), "the fault is not named");
+    assert!(stopped.fault.is_some_and(|fault| fault.contains("sync")), "the fault must name the sync");
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,7 +89,7 @@ async fn power_cuts_of_single_nodes_lose_nothing_acknowledged() {
     cluster.all_have(written + 1).await;
     for consensus in cluster.running() {
         for number in 1..=written {
-            assert!(has(&consensus, number), "config {number} was acknowledged and is lost");
+            assert!(has(&consensus, number), "config {number} was acknowledged but is lost");
         }
     }
 }

@@ -60,7 +60,7 @@ async fn leader_in_the_minority_is_replaced_and_its_writes_fail() {
         cluster.write(&[3, 4, 5], 2).await;
     });
     assert!(matches!(lost, Err(Error::Unknown { .. })), "{lost:?}");
-    // A leader without a majority does not even try.
+    // A leader without a majority refuses further writes without appending them.
     let refused = cluster.node(1).propose(&command(3)).await;
     assert!(
         matches!(refused, Err(Error::NoQuorum { .. } | Error::NotLeader { .. })),
@@ -86,7 +86,7 @@ async fn replaced_leader_hears_of_it_from_any_follower() {
         cluster.write(&[2, 3], 2).await;
         leader
     });
-    assert!(old.status_now().is_leader(), "no node can have told it yet");
+    assert!(old.status_now().is_leader(), "an isolated leader cannot know of its successor");
 
     // The node comes back, but does not hear the new leader.
     cluster.network.heal_all();
@@ -95,7 +95,7 @@ async fn replaced_leader_hears_of_it_from_any_follower() {
     wait_until("the old leader to step down", || (!old.status_now().is_leader()).then_some(()))
         .await;
     let follower = cluster.node(5 - leader);
-    assert_eq!(follower.contradicted().now_or_never(), None, "the histories do not differ");
+    assert_eq!(follower.contradicted().now_or_never(), None, "no contradiction is expected");
 }
 
 #[tokio::test(start_paused = true)]
@@ -104,7 +104,7 @@ async fn leader_that_nobody_answers_goes_silent_and_is_replaced() {
     // One-way links: the leader's messages arrive, but the leader receives no messages.
     cluster.network.cut(id(2), id(1));
     cluster.network.cut(id(3), id(1));
-    wait_until("a leader that is heard and hears", || {
+    wait_until("node 2 or 3 to lead", || {
         let leads = |n| cluster.node(n).status_now().is_leader();
         (leads(2) || leads(3)).then_some(())
     })
@@ -129,7 +129,7 @@ async fn all_nodes_restart_and_continue() {
         cluster.all_have(21).await;
         for consensus in cluster.running() {
             for number in 1..=21 {
-                assert!(has(&consensus, number), "config {number} was acknowledged and is lost");
+                assert!(has(&consensus, number), "config {number} was acknowledged but is lost");
             }
         }
     }

@@ -61,7 +61,7 @@ async fn leader_that_loses_its_vote_hands_over_first() {
     assert!(matches!(answer, Err(Error::NotLeader { .. })), "{answer:?}");
     let leader = cluster.leader_among(&[1, 2, 3]).await;
     assert_ne!(leader, 1);
-    cluster.node(leader).set_voters(ids(&[leader])).await.expect("it leads and stays");
+    cluster.node(leader).set_voters(ids(&[leader])).await.expect("it leads and keeps its vote");
     assert_eq!(cluster.node(leader).status_now().voters, ids(&[leader]));
 }
 
@@ -72,7 +72,7 @@ async fn group_continues_without_a_removed_voter() {
     let status = cluster.node(1).status_now();
     assert_eq!((status.voters, status.learners), (ids(&[1, 2]), ids(&[])));
     cluster.write(&[1, 2], 1).await;
-    cluster.node(1).remove(id(3)).await.expect("repeating it is no error");
+    cluster.node(1).remove(id(3)).await.expect("a repeated removal is not an error");
     // The removed node's campaigns have no effect.
     sleep(Duration::from_secs(30)).await;
     assert!(cluster.node(1).status_now().is_leader());
@@ -110,7 +110,7 @@ async fn half_done_change_of_voters_is_finished_by_the_next_leader() {
         joint = follower.wait_status("a joint membership", PATIENCE, |status| status.joint) => {
             joint.expect("the change begins");
         }
-        changed = leader.set_voters(ids(&[1, 2, 3, 4, 5])) => panic!("too late: {changed:?}"),
+        changed = leader.set_voters(ids(&[1, 2, 3, 4, 5])) => panic!("the change ended too early: {changed:?}"),
     }
     drop(leader);
     cluster.kill(1, false).await;
@@ -177,7 +177,7 @@ async fn issue_14_change_that_only_the_leaving_voters_stored_is_finished() {
     lost_its_vote(&cluster, 2).await;
     lost_its_vote(&cluster, 3).await;
     cluster.kill(1, true).await;
-    assert!(cluster.start(1).await.status_now().joint, "the record was not lost");
+    assert!(cluster.start(1).await.status_now().joint, "node 1 must have lost the second record");
     first_node_leads_alone(&cluster).await;
 }
 
@@ -190,7 +190,7 @@ async fn issue_14_change_that_a_leaving_leader_could_not_send_is_finished() {
     lost_its_vote(&cluster, 2).await;
     lost_its_vote(&cluster, 3).await;
     cluster.kill(2, false).await;
-    assert!(cluster.node(1).status_now().joint, "the record arrived");
+    assert!(cluster.node(1).status_now().joint, "node 1 must not have the second record");
     cluster.network.heal_all();
     cluster.start(2).await;
     first_node_leads_alone(&cluster).await;

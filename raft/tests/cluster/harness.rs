@@ -234,7 +234,7 @@ impl Cluster {
         let consensus = Consensus::start(options).await.expect("a sound store");
         inbox.set(Some(consensus.clone()));
         node.running = Some(Running { consensus: consensus.clone(), tasks, inbox, transport });
-        // A node that was started before knows the addresses of the others, as it would from gossip.
+        // Tell every running node the addresses of all nodes, as gossip would.
         let addresses: Vec<_> = self
             .nodes
             .keys()
@@ -301,7 +301,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until every running node has applied `number`.
+    /// Waits until every running node has applied [`command`] `number`.
     pub(crate) async fn all_have(&self, number: u128) {
         wait_until("every replica to catch up", || {
             self.running().iter().all(|consensus| has(consensus, number)).then_some(())

@@ -16,7 +16,7 @@ async fn leader_that_lacks_committed_records_truncates_no_log() {
     cluster.all_have(1).await;
     let back = cluster.leader_among(&[1, 2, 3]).await;
     let [late, old] = [1, 2, 3].into_iter().filter(|it| *it != back).collect::<Vec<_>>()[..] else {
-        panic!("there are three");
+        panic!("expected exactly two followers");
     };
     cluster.kill(late, false).await;
     let copy = cluster.disk(old).copy(7);
@@ -38,8 +38,8 @@ async fn leader_that_lacks_committed_records_truncates_no_log() {
     sleep(PATIENCE).await;
     assert!(has(&node, 2) && has(&node, 5) && !has(&node, 10), "the replica is unchanged");
     assert_eq!(node.status_now().fault, None);
-    let mine = node.outline(&[]).await.expect("it runs");
+    let mine = node.outline(&[]).await.expect("consensus runs");
     let theirs = node.outline_of(id(old), &mine.ends()).await.expect("it answers");
-    let relation = mine.relate(&theirs.expect("it can tell").outline);
+    let relation = mine.relate(&theirs.expect("the peer supports outlines").outline);
     assert!(matches!(relation, Relation::Diverged(_)), "{relation:?}");
 }

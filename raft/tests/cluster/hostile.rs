@@ -22,7 +22,7 @@ fn vote(term: u64, node: u128, committed: bool) -> (u64, u128, bool) {
     (term, node, committed)
 }
 
-/// A heartbeat, from the fields of its format.
+/// A heartbeat in its wire format, built field by field.
 fn heartbeat(vote: (u64, u128, bool)) -> Bytes {
     let nothing = (None::<(u64, u64)>, None::<(u64, u64)>, Vec::<(u64, u32)>::new(), Bytes::new());
     frame::encode(&(vote, nothing))
@@ -91,7 +91,7 @@ async fn snapshot_that_differs_from_its_announcement_is_refused() {
     let members = (vec![vec![1u128, 2, 3]], vec![1u128, 2, 3]);
     let head = (Some((term.0, 5000u64)), Some((term.0, 0u64)), members);
     let cases = [
-        // A wrong checksum; too few bytes; too many bytes; intact bytes that are not a valid state.
+        // A wrong checksum; too few bytes; a length over the limit; intact bytes that are not a valid state.
         (4u64, 0u32, DAMAGED),
         (9, 0, DAMAGED),
         (u64::MAX, 0, FAILED),
@@ -174,7 +174,7 @@ async fn tailed_replica_cannot_make_the_tailing_node_a_leader() {
         tokio::time::sleep(60 * SECOND).await;
         let status = cluster.node(4).status_now();
         assert_eq!((status.part, status.term), (Part::Learner, before.term), "{status:?}");
-        // The node continues, regardless of the answer.
+        // The false answer has done no harm: the node catches up once its links are back.
         cluster.network.heal_all();
         cluster.write(&[1, 2, 3], 2).await;
         cluster.all_have(2).await;

@@ -17,7 +17,7 @@ async fn emptied_voter_comes_back_as_a_learner_and_nothing_is_lost() {
     let gate = Gate::shut_at_first();
     let lost = cluster.start_behind(old, gate.clone()).await;
     cluster.write(&rest, 2).await;
-    assert_eq!(lost.status_now().last_log.0, 0, "behind a shut gate it gets nothing");
+    assert_eq!(lost.status_now().last_log.0, 0, "a node behind a shut gate gets no records");
     assert_eq!(lost.status_now().part, Part::Learner);
 
     let leader = cluster.leader_among(&rest).await;
@@ -26,10 +26,10 @@ async fn emptied_voter_comes_back_as_a_learner_and_nothing_is_lost() {
     assert!(!status.voters.contains(&id(old)) && !status.learners.contains(&id(old)));
     assert_eq!(status.term, grounds.term);
     // Repeating the expulsion is not an error, and commits another record.
-    let again = cluster.node(leader).expel(id(old)).await.expect("nothing to do");
+    let again = cluster.node(leader).expel(id(old)).await.expect("a repeated expulsion succeeds");
     assert!(again.record > grounds.record, "{again:?} after {grounds:?}");
 
-    lost.adopt_vote(id(leader), again.term).await.expect("nothing was promised before");
+    lost.adopt_vote(id(leader), again.term).await.expect("the node has not voted yet");
     assert_eq!(lost.status_now().term, again.term);
     cluster.node(leader).add_learner(id(old), None).await.expect("room for a learner");
     lost.catch_up(again).await.expect("the leader sends it records");
@@ -51,11 +51,11 @@ async fn adopted_vote_survives_a_restart() {
     cluster.wipe(lost);
     let node = cluster.start_behind(lost, Gate::shut_at_first()).await;
     let term = cluster.node(leader).expel(id(lost)).await.expect("the others are a majority").term;
-    node.adopt_vote(id(leader), term).await.expect("nothing was promised before");
+    node.adopt_vote(id(leader), term).await.expect("the node has not voted yet");
     cluster.kill(lost, true).await;
     let node = cluster.start_behind(lost, Gate::shut_at_first()).await;
     assert_eq!(node.status_now().term, term);
-    // A request with an older term gets no records.
+    // The node refuses to adopt a vote in an older term.
     let older = swarm_model::meta::Term(term.0 - 1);
     assert!(matches!(node.adopt_vote(id(leader), older).await, Err(Error::Unknown { .. })));
 }
@@ -90,7 +90,7 @@ async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
     cluster.start(4).await;
     cluster.node(leader).add_learner(id(4), None).await.expect("room for a learner");
     let voters = [1, 3, 4].into_iter().map(id).collect();
-    cluster.node(leader).set_voters(voters).await.expect("two of three, twice");
+    cluster.node(leader).set_voters(voters).await.expect("both voter sets have a majority");
     cluster.write(&[1, 3], 2).await;
 
     let (lost, keeper) = if leader == 1 { (3, 1) } else { (1, 3) };
@@ -98,8 +98,8 @@ async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
     cluster.wipe(lost);
     let gate = Gate::shut_at_first();
     let node = cluster.start_behind(lost, gate.clone()).await;
-    let grounds = cluster.node(keeper).expel(id(lost)).await.expect("1 or 3, and 4");
-    node.adopt_vote(id(keeper), grounds.term).await.expect("nothing was promised before");
+    let grounds = cluster.node(keeper).expel(id(lost)).await.expect("the keeper and node 4 are a majority");
+    node.adopt_vote(id(keeper), grounds.term).await.expect("the node has not voted yet");
     // The node can no longer reach the new group. It reaches only nodes that are also cut off from that group.
     cut(&cluster, lost, &[keeper, 4], true);
     cut(&cluster, 2, &[lost], false);
@@ -108,7 +108,7 @@ async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
         async move { node.catch_up(grounds).await }
     };
     let waited = tokio::time::timeout(Duration::from_secs(60), feeding).await;
-    assert!(waited.is_err(), "no node sent it records");
+    assert!(waited.is_err(), "the node must not catch up without the new group");
     assert_ne!(cluster.node(2).status_now().part, Part::Leader);
     assert_ne!(node.status_now().part, Part::Leader);
 }

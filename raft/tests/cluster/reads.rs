@@ -85,7 +85,7 @@ async fn new_leader_is_settled_once_it_has_applied_the_inherited_records() {
         cluster.kill(1, false).await;
         let successor = cluster.leader_among(&[2, 3]).await;
         let successor = cluster.node(successor);
-        successor.settled().await.expect("it runs");
+        successor.settled().await.expect("consensus runs");
         assert!((1..=20).all(|number| has(&successor, number)), "seed {seed}");
     }
 }
@@ -94,7 +94,7 @@ async fn new_leader_is_settled_once_it_has_applied_the_inherited_records() {
 async fn leader_is_settled_only_when_it_knows_the_outcome_of_its_proposals() {
     let cluster = Cluster::of(3, 46).await;
     let leader = cluster.node(1);
-    leader.settled().await.expect("it runs");
+    leader.settled().await.expect("consensus runs");
     let moment = Duration::from_millis(20);
     cluster.network.partition(&[&[id(1)], &[id(2)], &[id(3)]]);
     let answer = leader.propose_within(&command(1), moment).await;
@@ -105,6 +105,6 @@ async fn leader_is_settled_only_when_it_knows_the_outcome_of_its_proposals() {
     tokio::time::timeout(PATIENCE, leader.settled())
         .await
         .expect("it still leads")
-        .expect("it runs");
+        .expect("consensus runs");
     assert!(has(&leader, 1));
 }

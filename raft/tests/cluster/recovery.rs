@@ -46,7 +46,7 @@ async fn survivor_continues_alone_with_its_whole_state() {
     let mut cluster = survivor().await;
     {
         let mut tables = open(cluster.disk(1));
-        let replica = Replica::read(&tables).expect("sound");
+        let replica = Replica::read(&tables).expect("a readable replica");
         assert_eq!(*replica.voters(), ids(&[1, 2, 3]));
         let (machine, at) = beginning(&replica);
         assert!(at.index >= replica.last().index + LEAP && at.term > replica.last().term);
@@ -59,7 +59,7 @@ async fn survivor_continues_alone_with_its_whole_state() {
     assert_eq!(node.status_now().voters, ids(&[1]));
     // An empty replica follows the new group.
     cluster.start(4).await;
-    cluster.node(1).add_learner(id(4), None).await.expect("room");
+    cluster.node(1).add_learner(id(4), None).await.expect("room for a learner");
     cluster.all_have(20).await;
     cluster.kill(1, true).await;
     let node = cluster.start(1).await;
@@ -78,14 +78,14 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_group_and_the_call_can_be_r
     {
         let disk = cluster.disk(1).copy(seed);
         let mut tables = open(&disk);
-        let replica = Replica::read(&tables).expect("sound");
+        let replica = Replica::read(&tables).expect("a readable replica");
         let (machine, at) = beginning(&replica);
         disk.inject(Fault { kind, after });
         finished += u32::from(found(&mut tables, &machine, at, id(1)).is_ok());
         drop(tables);
         disk.crash();
         let mut tables = open(&disk);
-        let after_crash = Replica::read(&tables).expect("sound");
+        let after_crash = Replica::read(&tables).expect("a readable replica");
         if *after_crash.voters() == ids(&[1]) {
             assert_eq!(after_crash.view(), machine.view());
             continue;
@@ -96,22 +96,22 @@ async fn crash_at_any_step_leaves_the_old_or_the_new_group_and_the_call_can_be_r
         found(&mut tables, &machine, at, id(1)).expect("a working disk");
         drop(tables);
         disk.crash();
-        let replica = Replica::read(&open(&disk)).expect("sound");
+        let replica = Replica::read(&open(&disk)).expect("a readable replica");
         assert_eq!(*replica.voters(), ids(&[1]));
         assert_eq!(replica.view(), machine.view());
     }
-    assert!(finished > 0, "some faults come after the end: all steps were tried");
+    assert!(finished > 0, "STEPS is too low: no fault came after the last step");
 }
 
 #[tokio::test(start_paused = true)]
 async fn empty_store_accepts_a_state_from_another_node() {
     let cluster = survivor().await;
-    let replica = Replica::read(&open(cluster.disk(1))).expect("sound");
+    let replica = Replica::read(&open(cluster.disk(1))).expect("a readable replica");
     let (machine, at) = beginning(&replica);
     let disk = MemDisk::new(9);
-    assert!(Replica::read(&open(&disk)).is_err(), "it holds nothing");
+    assert!(Replica::read(&open(&disk)).is_err(), "an empty store has no replica to read");
     found(&mut open(&disk), &machine, at, id(9)).expect("a working disk");
-    let restored = Replica::read(&open(&disk)).expect("sound");
+    let restored = Replica::read(&open(&disk)).expect("a readable replica");
     assert_eq!(restored.view(), machine.view());
     assert_eq!(*restored.voters(), ids(&[9]));
 }

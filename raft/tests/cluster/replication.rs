@@ -83,12 +83,12 @@ async fn far_behind_learner_gets_a_snapshot_in_chunks() {
     node.add_learner(id(4), None).await.expect("room for a learner");
     cluster.all_have(120).await;
     assert_eq!(late.view().objects, node.view().objects);
-    assert!(late.status_now().snapshot.is_some(), "it was fed records one by one");
+    assert!(late.status_now().snapshot.is_some(), "the learner got single records instead of a snapshot");
 
-    // The records that the late node received are on its disk, too.
+    // The snapshot that the late node received is on its disk, too.
     cluster.kill(4, true).await;
     let again = cluster.start(4).await;
-    assert!(has(&again, 1), "the snapshot was acknowledged and is lost");
+    assert!(has(&again, 1), "the snapshot was acknowledged but is lost");
     cluster.write(&[1, 2, 3], 121).await;
     cluster.all_have(121).await;
 }
@@ -120,16 +120,16 @@ async fn events_since_the_snapshot_are_there_again_after_a_restart() {
         sleep(Duration::from_secs(5)).await;
         let whole = cluster.node(1).status_now().snapshot.is_none();
         assert_eq!(whole, interval == 10_000);
-        let before = cluster.node(1).events(None).expect("all that are kept");
+        let before = cluster.node(1).events(None).expect("the retained events");
         cluster.kill(1, false).await;
         let node = cluster.start(1).await;
-        let again = node.events(None).expect("all that are kept");
-        assert!(!again.is_empty() && before.ends_with(&again), "{} are left", again.len());
-        assert_eq!(again.len() == before.len(), whole, "{} are left", again.len());
+        let again = node.events(None).expect("the retained events");
+        assert!(!again.is_empty() && before.ends_with(&again), "{} events are left", again.len());
+        assert_eq!(again.len() == before.len(), whole, "{} events are left", again.len());
         assert_eq!(
             node.events(Some(Revision(0))).is_ok(),
             whole,
-            "missing events are not skipped silently"
+            "missing events must not be skipped silently"
         );
     }
 }
@@ -160,10 +160,10 @@ async fn command_that_a_member_cannot_read_is_refused_until_its_upgrade() {
         if let Op::AddNode(new) = &mut op {
             new.token = None;
         }
-        propose(op).await.expect("all members can read it").expect("is valid");
+        propose(op).await.expect("all members can read it").expect("a valid command");
     }
     let last = node.status_now().last_log;
-    let refused = propose(change()).await.expect_err("an old node is there");
+    let refused = propose(change()).await.expect_err("a member runs an old version");
     let message = "runs version 0.1.0, which cannot read ClusterSpec.WorkerChanges";
     assert!(refused.to_string().contains(message), "{refused}");
     assert_eq!(node.status_now().last_log, last);
@@ -172,9 +172,9 @@ async fn command_that_a_member_cannot_read_is_refused_until_its_upgrade() {
         let (incarnation, addr) = (Incarnation::from_raw(7), "10.0.0.1:2377".to_owned());
         let description = NodeDescription { version: "0.2.0".to_owned(), ..sample::description() };
         let described = Op::DescribeNode { id: *id, incarnation, description, addr };
-        propose(described).await.expect("all members can read it").expect("is valid");
+        propose(described).await.expect("all members can read it").expect("a valid command");
     }
-    propose(change()).await.expect("all were upgraded").expect("is valid");
+    propose(change()).await.expect("all were upgraded").expect("a valid command");
     assert_eq!(node.view().cluster.as_ref().map(|cluster| cluster.spec.clone()), Some(spec));
 }
 
@@ -185,7 +185,7 @@ async fn changed_snapshot_interval_applies_to_running_nodes() {
     let spec = ClusterSpec { snapshot_interval: 100, ..ClusterSpec::default() };
     for op in [found.expect("a sample"), Op::UpdateCluster { version: None, spec }] {
         let command = Command { request: None, ..sample::command(op) };
-        cluster.node(1).propose(&command).await.expect("a quorum").outcome.expect("is valid");
+        cluster.node(1).propose(&command).await.expect("a quorum").outcome.expect("a valid command");
     }
     for number in 1..=100 {
         cluster.write(&[1], number).await;

@@ -1,4 +1,5 @@
-//! Snapshots that arrive at an unusual moment. The test plays the leader, in the wire format.
+//! Snapshots that arrive at an unusual moment. The test acts as the leader, and sends its messages in the wire
+//! format.
 
 use std::time::Duration;
 

@@ -48,7 +48,7 @@ async fn node_that_gets_no_records_from_the_leader_tails_another() {
         let caught_up = cluster.node(5).wait_applied(applied, Duration::from_millis(100)).await;
         caught_up.expect("a tailing node is a few round trips behind");
     }
-    let silent = cluster.node(5).leader_silent().expect("it knows");
+    let silent = cluster.node(5).leader_silent().expect("it has heard of the leader");
     assert!(silent < Duration::from_secs(2), "{silent:?}");
 }
 

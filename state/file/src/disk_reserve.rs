@@ -45,7 +45,7 @@ impl DiskReserve {
     /// Counts `bytes` that were written to the disk of `file`.
     ///
     /// # Errors
-    /// [`Errno::NOSPC`] if less than the reserve is free.
+    /// [`Errno::NOSPC`] if less than the reserve is free, or if the disk is close to its maximum number of files.
     pub fn take(&mut self, file: impl AsFd, bytes: u64) -> Result<(), Errno> {
         self.written += bytes;
         if self.written >= self.look_at {

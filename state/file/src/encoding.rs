@@ -35,7 +35,8 @@ pub fn text_with(bytes: &[u8], syntax: Syntax) -> Result<String, String> {
         }
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        // The NUL byte is the better explanation than any invalid byte, and is reported below.
+        // A NUL byte explains the problem better than an invalid byte does, so decode leniently and report the NUL
+        // below.
         _ if bytes.contains(&0) => String::from_utf8_lossy(bytes).into_owned(),
         _ => utf8(bytes, syntax.is_comment)?,
     };

@@ -55,7 +55,7 @@ pub fn read(path: &Path) -> io::Result<Bytes> {
 /// old or the new content. Blocks on the disk.
 ///
 /// # Errors
-/// Errors of the disk; the old file is then unchanged.
+/// Errors of the disk. The file then has either the old or the new content.
 pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     replace(path, &with_checksum(text))
 }
@@ -139,7 +139,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
     remove_if_exists(&beside(path))
 }
 
-/// Removes any file, and nothing beside it. A missing file is not an error.
+/// Removes one file of any kind, but not its checksum file. A missing file is not an error.
 ///
 /// # Errors
 /// Errors of the disk.
@@ -283,11 +283,11 @@ mod tests {
     fn a_file_is_replaced_whole_and_only_its_owner_may_read_it() {
         let (dir, text, bytes) = written();
         write(&text, b"1").expect("written");
-        assert_eq!(**read(&text).expect("whole"), *b"1");
-        assert_eq!(**read_bytes(&bytes).expect("whole"), *SECRET);
+        assert_eq!(**read(&text).expect("intact"), *b"1");
+        assert_eq!(**read_bytes(&bytes).expect("intact"), *SECRET);
         let all: Vec<_> =
             dir.path().read_dir().expect("listed").map(|it| it.expect("listed")).collect();
-        assert_eq!(all.len(), 3, "nothing else is left");
+        assert_eq!(all.len(), 3, "no temporary file is left");
         for file in all {
             let mode = file.metadata().expect("it is there").permissions().mode();
             assert_eq!(mode & 0o777, 0o600);
@@ -302,11 +302,11 @@ mod tests {
         assert_eq!(fs::read(&bytes).expect("readable"), SECRET);
         // Files that other programs wrote have no checksum. They are accepted.
         fs::write(&text, "5").expect("written");
-        assert_eq!(**read(&text).expect("as it is"), *b"5");
+        assert_eq!(**read(&text).expect("accepted without a checksum"), *b"5");
         renew(&text).expect("written");
         assert_eq!(fs::metadata(&text).expect("it is there").len(), 1 + LINE as u64);
         renew(&text).expect("nothing to do");
-        assert_eq!(**read(&text).expect("whole"), *b"5");
+        assert_eq!(**read(&text).expect("intact"), *b"5");
     }
 
     #[test]
@@ -355,8 +355,8 @@ mod tests {
         assert_eq!(**read_bytes(&bytes).expect("the new ones"), [9; 32]);
         fs::write(&bytes, &old).expect("written");
         assert_eq!(**read_bytes(&bytes).expect("the old ones"), *old);
-        remove(&bytes).expect("both");
-        fs::write(&bytes, &old).expect("as an older program does");
+        remove(&bytes).expect("both files are removed");
+        fs::write(&bytes, &old).expect("written without a checksum");
         renew_bytes(&bytes).expect("written");
         assert!(beside(&bytes).exists());
     }

@@ -92,7 +92,7 @@ impl Autoscale {
     }
 
     /// The time at which surplus tasks will be stopped, unless they are needed again before then. `low_since` is
-    /// the field of [`ScaleState`].
+    /// the value of [`ScaleState::low_since`].
     pub fn shrinks_at(&self, low_since: Timestamp) -> Timestamp {
         low_since.after(self.window() - self.unrecorded())
     }

@@ -218,7 +218,7 @@ pub enum Op {
     PauseUpdate {
         /// The service.
         id: ServiceId,
-        /// Whether it pauses.
+        /// True to pause, false to resume.
         paused: bool,
     },
     /// Replaces running tasks by tasks on other nodes; each new task starts before the old one stops. Tasks that

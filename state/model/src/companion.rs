@@ -108,7 +108,7 @@ pub(crate) fn validate(
 ) -> Result<(), SpecError> {
     const FIELD: &str = "TaskTemplate.Runtime.Container.Companions";
     if companions.len() > COMPANIONS_MAX {
-        return Err(SpecError::new(FIELD, format!("a task has at most {COMPANIONS_MAX}")));
+        return Err(SpecError::new(FIELD, format!("at most {COMPANIONS_MAX} are allowed")));
     }
     let mut names: BTreeSet<&Name> = sidecars.iter().map(|sidecar| &sidecar.name).collect();
     for companion in companions {

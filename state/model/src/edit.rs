@@ -79,7 +79,7 @@ pub enum Edit {
 }
 
 impl Edit {
-    /// The bits of the object's id.
+    /// The raw id of the edited object or service.
     pub fn subject(&self) -> u128 {
         match self {
             Self::CreateObject { id, .. }

@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(
             (second.number, second.mark),
             (2, 7 << 32 | 0x9394_428b),
-            "nodes of other versions compare the mark"
+            "the mark must not change: nodes of other versions compare it"
         );
         for draw in 0..1000 {
             let epoch = second.founded(one, draw);

@@ -28,7 +28,7 @@ pub enum Subject {
         /// Its node.
         node: Option<NodeId>,
     },
-    /// A config, secret, volume or network.
+    /// A named object, such as a config, secret, volume, network or balancer.
     Object(Kind, ObjectId),
     /// A join token.
     Token(TokenId),

@@ -30,8 +30,8 @@ pub struct Forecast {
 }
 
 impl Forecast {
-    /// Whether the outcome is good: all desired tasks are running at the end, no update ended early, and the new
-    /// runs are complete. False if the forecast reached a limit.
+    /// Whether the outcome is good: no task is left waiting, no update of a named service ends early, no update is
+    /// rolled back automatically, and the new runs are complete. False if the forecast reached a limit.
     pub fn is_well(&self) -> bool {
         let is_well = |service: &ServiceForecast| {
             let ends = ["", "completed", "canary", "rollback_completed"]

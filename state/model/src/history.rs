@@ -43,7 +43,7 @@ pub struct SpecRecord {
     pub at: Timestamp,
     /// The user who asked for this spec; `None` if unknown.
     pub by: Option<Actor>,
-    /// The reason.
+    /// Why the service got this spec.
     pub cause: Cause,
     /// Whether the spec's template once ran in all slots, which makes the spec a possible rollback target.
     pub proven: bool,

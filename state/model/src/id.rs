@@ -26,7 +26,7 @@ pub trait IdSource {
 fn encode(mut raw: u128) -> [u8; ID_LEN] {
     let mut text = [b'0'; ID_LEN];
     for digit in text.iter_mut().rev() {
-        let index = usize::try_from(raw % 36).expect("a remainder of 36 fits");
+        let index = usize::try_from(raw % 36).expect("a remainder is below 36");
         *digit = DIGITS[index];
         raw /= 36;
     }
@@ -124,7 +124,7 @@ ids! {
     ServiceId;
     /// A task: one run of a program on one node.
     TaskId;
-    /// A config, secret, volume or network.
+    /// A named object: a config, secret, volume, network or balancer.
     ObjectId;
     /// A client's request to change something; a retry has the same id.
     RequestId;

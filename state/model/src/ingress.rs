@@ -1,7 +1,7 @@
 //! Ingress: ports that every node listens on. Traffic to these ports is forwarded to containers in networks.
 //!
-//! A container without a network joins the network [`INGRESS`]. The cluster creates this network when a service
-//! needs it, unless a user has already created it.
+//! A container that has an ingress port but no network joins the network [`INGRESS`]. The cluster creates this
+//! network when a service needs it, unless a user has already created it.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub const INGRESS_ID: ObjectId = ObjectId::from_raw(u128::from_be_bytes(*b"netwo
 /// The network as the cluster creates it.
 pub fn network() -> NetworkSpec {
     NetworkSpec {
-        name: INGRESS.parse().expect("it consists of letters"),
+        name: INGRESS.parse().expect("a valid name"),
         labels: BTreeMap::new(),
         driver: String::new(),
         subnet: None,
@@ -42,7 +42,7 @@ impl TaskTemplate {
         }
     }
 
-    /// Why the tasks cannot have this ingress port.
+    /// Why the tasks cannot have this ingress port; `None` if they can.
     pub(crate) fn ingress_obstacle(&self, port: &Port) -> Option<String> {
         let Port { published, target, protocol, .. } = port;
         if port.is_free() {

@@ -87,10 +87,10 @@ pub enum RunPhase {
 }
 
 impl RunPhase {
-    /// All results of [`RunPhase::unknown_variant`].
+    /// All results of [`RunPhase::word`].
     pub const WORDS: [&str; 6] = ["active", "complete", "failed", "replaced", "stopped", "skipped"];
 
-    /// The word for lists.
+    /// The name of the phase, as shown in lists.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Active => "active",

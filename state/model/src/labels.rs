@@ -21,7 +21,7 @@ pub(crate) fn weight(texts: &BTreeMap<String, String>) -> usize {
 /// Checks keys and values of a label map.
 ///
 /// # Errors
-/// For an empty or overlong key or value, and for too many labels.
+/// For too many labels or bytes, an overlong key or value, or a key that is empty or contains white space or `=`.
 pub fn validate_labels(field: &str, labels: &BTreeMap<String, String>) -> Result<(), SpecError> {
     if labels.len() > LABELS_MAX {
         let reason = format!("{} labels are more than the {LABELS_MAX} allowed", labels.len());

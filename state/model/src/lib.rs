@@ -2,7 +2,7 @@
 //!
 //! Pure: no I/O, no async, no clock, no randomness. ARCHITECTURE.md's glossary explains the types. The API uses
 //! their JSON form (serde, `PascalCase`). Their binary form is defined by [`encoding`], so no field may be
-//! skipped, flattened or internally tagged.
+//! flattened or internally tagged, and only the fields of declarations may be skipped.
 
 pub mod actor;
 pub mod address;

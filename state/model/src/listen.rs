@@ -65,7 +65,7 @@ impl TaskTemplate {
             } else if !self.ports.contains(&listen.port()) {
                 "needs a port in host mode with these numbers"
             } else if listen.address.is_unspecified() {
-                "names no address: leave it out, and the port answers at all addresses"
+                "names no address: omit the address to listen on all addresses"
             } else if self.listen_addresses[..at].contains(listen) {
                 "is given twice"
             } else {

@@ -47,7 +47,8 @@ impl ServiceSpec {
     }
 }
 
-/// Whether `path` is one of `files`, or a directory that contains any of `files`.
+/// Whether `path` is one of `files`, or a directory that contains any of `files`. Also true for a path that is
+/// only known when the task runs.
 fn has(files: &[&str], path: &str) -> bool {
     if path.contains(UNKNOWN) {
         return true;
@@ -78,13 +79,13 @@ mod tests {
             ("cat '{{ .Configs }}/etc/apps' {{.Configs}}/app", &["/app", "/etc/apps"][..]),
         ] {
             spec.task_template.runtime.program_mut().command = vec![command.to_owned()];
-            let found = spec.clone().declared().expect("is valid").missing_files();
+            let found = spec.clone().declared().expect("a valid spec").missing_files();
             let path = |path: &&str| (Kind::Config, format!("{{{{.Configs}}}}{path}"));
             let want: BTreeSet<_> = missing.iter().map(path).collect();
             assert_eq!(found, want, "{command}");
         }
         spec.task_template.runtime.program_mut().command = vec!["{{.Secrets}}/key".to_owned()];
-        let found = spec.declared().expect("is valid").missing_files();
+        let found = spec.declared().expect("a valid spec").missing_files();
         assert_eq!(found, [(Kind::Secret, "{{.Secrets}}/key".to_owned())].into());
     }
 }

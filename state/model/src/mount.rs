@@ -1,4 +1,4 @@
-//! Mounts of a program: directories of its node, volumes, and memory.
+//! Mounts of a program: files and directories of its node, volumes, and directories in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 

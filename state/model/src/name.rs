@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The longest name, in characters (a DNS label).
 pub const NAME_MAX: usize = 63;
-/// A name of a service or config: letters, digits, `-`, `_` and `.`, starting and ending with a
+/// The name of a service, config or other object: letters, digits, `-`, `_` and `.`, starting and ending with a
 /// letter or digit. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(value_type = String))]

@@ -159,7 +159,7 @@ impl NodeDescription {
     /// state.
     ///
     /// # Errors
-    /// The first field that is too long.
+    /// The first field that is too long or otherwise invalid.
     pub fn validate(&self) -> Result<(), SpecError> {
         let texts = [
             ("Description.Hostname", &self.hostname, HOSTNAME_MAX),

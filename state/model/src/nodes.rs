@@ -111,7 +111,7 @@ mod tests {
         let zone = NodeAttribute::Label("zone".to_owned());
         let mut nodes: Nodes = [node(1, Some("a")), node(3, None)].into_iter().collect();
         let before = nodes.clone();
-        assert!(std::ptr::eq(nodes.roster(), before.roster()), "made once");
+        assert!(std::ptr::eq(nodes.roster(), before.roster()), "copies share one roster");
         assert!(Arc::ptr_eq(&nodes.roster().answers(&zone), &before.roster().answers(&zone)));
 
         let (id, closed) = node(2, Some("b"));

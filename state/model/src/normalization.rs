@@ -51,7 +51,8 @@ impl ServiceSpec {
     }
 }
 
-/// Sets the default file name and permission bits of a reference that has a name but no id.
+/// Fills in the missing file name and permission bits of a reference. A reference that already has an id is left
+/// as it is.
 fn complete(reference: Reference<'_>) {
     if *reference.id != ObjectId::default() {
         return;

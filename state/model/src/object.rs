@@ -1,5 +1,4 @@
-//! Named objects, which services use: configs, secrets, volumes and networks. [`kind`](crate::kind) has their
-//! specs.
+//! Named objects: configs, secrets, volumes, networks and balancers. [`kind`](crate::kind) has their specs.
 
 use serde::{Deserialize, Serialize};
 

@@ -20,7 +20,7 @@ pub enum Done {
     Nothing,
     /// A service now has this version.
     Service(ServiceId, Version),
-    /// A config, secret, volume or network now has this version.
+    /// A named object, such as a config or a secret, now has this version.
     #[serde(rename = "Config")]
     Object(ObjectId, Version),
     /// A node now has this version.
@@ -172,7 +172,7 @@ pub enum Rejection {
         /// The versions that are kept.
         kept: Vec<Version>,
     },
-    /// No update can be paused, resumed or promoted.
+    /// The service has no update that can be paused, resumed or promoted.
     #[error("service {service} has no update to {}: {state}; see `swarm service ps`", action(verb))]
     NoUpdate {
         /// The service's name.
@@ -217,7 +217,7 @@ pub enum Rejection {
         /// The requested number; `None` for any run.
         given: Option<u64>,
     },
-    /// Data would be lost.
+    /// Removing the node would lose the data of its volumes.
     #[error(
         "node {node} has data of {}: save the data with `swarm volume export`, or discard it with --force",
         volumes.join(", ")

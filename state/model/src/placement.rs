@@ -101,7 +101,7 @@ pub enum ParsePlacementError {
     /// The text has parentheses other than the pair around a list.
     #[error("constraint \"{0}\" has parentheses in its list: write 'KEY in A,B' or 'KEY in (A,B)'")]
     Parentheses(String),
-    /// The end of the text could be either a weight or part of an address.
+    /// The end of the text could be either a weight or part of an IPv6 address.
     #[error(
         "\"{0}\" is ambiguous, because its end could be a weight or part of an address: write \
          ADDRESS/128:WEIGHT"
@@ -369,7 +369,7 @@ impl Affinity {
     }
 }
 
-/// Splits a rule at its last colon, separating the weight from the rest of the rule.
+/// Splits an affinity into its target and the weight after the last colon. Without a weight, the default applies.
 fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     let address = last_address(text).unwrap_or_default();
     if address.parse::<IpAddr>().is_ok_and(|address| address.is_ipv6()) {

@@ -198,7 +198,7 @@ fn inf_and_nan_are_not_numbers() {
         node.spec.labels.insert("cores".to_owned(), word.to_owned());
         for text in ["node.labels.cores>1", "node.labels.cores<1"] {
             let constraint: Constraint = text.parse().expect(text);
-            assert!(!constraint.allows(&node), "{text} of {word}");
+            assert!(!constraint.allows(&node), "{text} with cores={word}");
         }
     }
 }

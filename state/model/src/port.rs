@@ -239,7 +239,7 @@ mod tests {
         let status = TaskStatus { ports: free.ports.clone(), ..TaskStatus::default() };
         let bytes = encode(0, Format::First, &status).expect("plain data");
         assert_eq!(decode(Format::NEWEST, &bytes[1..]), Ok((status, 0)));
-        assert!(free.needs().generic.is_empty(), "the node chooses");
+        assert!(free.needs().generic.is_empty(), "a free port is not a counted resource");
     }
 
     #[test]

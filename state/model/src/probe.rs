@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn json_takes_defaults_and_reads_as_documented() {
         let text = r#"{"Check":{"Http":{"Path":"/","Port":80}}}"#;
-        let probe: Probe = serde_json::from_str(text).expect("is a probe");
+        let probe: Probe = serde_json::from_str(text).expect("a valid probe");
         assert_eq!(probe, Probe::new(http("/", 80)));
         let text = r#"{"Check":{"Command":["true"]},"Retries":1}"#;
         assert!(serde_json::from_str::<Probe>(text).is_ok_and(|probe| probe.retries == 1));

@@ -85,7 +85,7 @@ pub struct NetworkReference {
 /// Maximum number of networks of one task.
 pub const NETWORKS_MAX: usize = 16;
 
-/// The fields of a reference, mutable.
+/// The fields of a reference to a config or secret, mutable.
 #[derive(Debug)]
 pub struct Reference<'a> {
     /// Whether the object is a config or a secret.

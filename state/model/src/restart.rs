@@ -26,11 +26,11 @@ pub const HEALTHY_AFTER: Duration = Duration::from_secs(60);
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum RestartCondition {
-    /// None.
+    /// No task is restarted.
     None,
-    /// Those that failed.
+    /// Only failed tasks are restarted.
     OnFailure,
-    /// All.
+    /// Every ended task is restarted.
     #[default]
     Any,
 }

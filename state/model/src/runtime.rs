@@ -123,11 +123,11 @@ impl RuntimeSpec {
                 }
                 if !program.networks.is_empty() && program.namespaces.contains(&Namespace::Net) {
                     let reason = "a task in a network of the cluster has a network namespace of its own: \
-                                  leave out the private one";
+                                  remove the namespace net";
                     return Err(SpecError::new(&format!("{FIELD}.Namespaces"), reason));
                 }
                 if self.images().next().is_some() {
-                    let reason = "only containers have images: remove those of hooks and sidecars";
+                    let reason = "only containers have images: remove them from hooks and sidecars";
                     return Err(SpecError::new(FIELD, reason));
                 }
                 if let Some(config) = program.configs.iter().find(|it| it.target.starts_with('/')) {
@@ -247,7 +247,7 @@ impl FromStr for Namespace {
     }
 }
 
-/// A signal by name.
+/// A Linux signal. It is displayed and serialized by its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(value_type = String))]
 pub struct Signal(u8);
@@ -385,7 +385,7 @@ impl Program {
         self.mounts.iter().filter_map(Mount::volume)
     }
 
-    /// The volumes that the program may write to.
+    /// The named volumes that the program may write to.
     pub fn written_volumes(&self) -> impl Iterator<Item = ObjectId> {
         self.volumes().filter(|volume| !volume.read_only).filter_map(|volume| volume.volume)
     }
@@ -460,7 +460,7 @@ impl Program {
         configs.chain(secrets)
     }
 
-    /// The object versions that the program refers to, by object.
+    /// The versions of the program's configs and secrets, each with the object's id.
     pub fn versions_mut(&mut self) -> impl Iterator<Item = (ObjectId, &mut Option<Version>)> {
         self.references_mut().map(|it| (*it.id, it.version))
     }

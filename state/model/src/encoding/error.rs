@@ -34,7 +34,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The longest unknown name in an error message, in bytes.
+    /// Unknown names are cut to this many bytes in error messages.
     const NAME_MAX: usize = 64;
 
     pub(super) fn unknown(name: &'static str, part: &str) -> Self {

@@ -13,7 +13,7 @@ use super::Format;
 /// The owner of a name: type and variant. The variant is empty for a struct.
 pub(super) type Owner = (&'static str, &'static str);
 
-/// The placeholder for the variant in an [`Owner`] whose entry lists the variants of an enum.
+/// Stands in for the variant in an [`Owner`] when the entry lists the variants of an enum.
 const VARIANTS: &str = "::";
 
 /// The names of one owner, grouped by the format that added them. Names that the newest format added are not

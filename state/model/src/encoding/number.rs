@@ -39,7 +39,7 @@ pub(super) fn split<'a>(from: &mut &'a [u8], length: usize) -> Result<&'a [u8], 
     Ok(taken)
 }
 
-/// Takes as many bytes as the array has.
+/// Takes `N` bytes from the front.
 pub(super) fn array<const N: usize>(from: &mut &[u8]) -> Result<[u8; N], Error> {
     let (taken, rest) = from.split_first_chunk().ok_or(Error::TooShort)?;
     *from = rest;

@@ -80,7 +80,7 @@ impl<'de> Reader<'de> {
         };
         let text = str::from_utf8(split(&mut self.bytes, width)?);
         let first = text.ok().and_then(|text| text.chars().next());
-        first.ok_or_else(|| Error::invalid("no character"))
+        first.ok_or_else(|| Error::invalid("a character is not valid UTF-8"))
     }
 
     fn fields<V: Visitor<'de>>(
@@ -117,7 +117,7 @@ impl<'de> Reader<'de> {
     }
 }
 
-/// The value of a field of `owner` that was not written.
+/// Reads the default for a field of `owner` that was not written.
 fn left_out<'de, S: DeserializeSeed<'de>>(
     owner: Owner,
     field: &'static str,
@@ -126,7 +126,7 @@ fn left_out<'de, S: DeserializeSeed<'de>>(
     let bytes = defaults::encoded(owner, field);
     let mut reader = Reader { bytes, format: Format::NEWEST, named: true, empty: 1 };
     seed.deserialize(&mut reader)
-        .map_err(|error| Error::invalid(format!("{} lacks its {field}: {error}", owner.0)))
+        .map_err(|error| Error::invalid(format!("{} lacks the field {field}: {error}", owner.0)))
 }
 
 macro_rules! values {
@@ -358,7 +358,7 @@ impl Pairs<'_, '_> {
         let at = self.fields.iter().position(|field| *field == text);
         let at = at.ok_or_else(|| Error::unknown(self.owner.0, text))?;
         if self.seen[at] {
-            return Err(Error::invalid(format!("{} has its {text} twice", self.owner.0)));
+            return Err(Error::invalid(format!("{} has the field {text} twice", self.owner.0)));
         }
         Ok(Some(at))
     }

@@ -99,7 +99,7 @@ fn declaration_is_read_by_each_version_that_knows_its_fields() {
 #[test]
 fn unknown_fields_and_variants_are_refused_by_name() {
     let refused = |spec| {
-        let error = read::<one::ThingSpec>(&written(Format::Third, &spec)).expect_err("is newer");
+        let error = read::<one::ThingSpec>(&written(Format::Third, &spec)).expect_err("a newer name");
         error.to_string()
     };
     let rest = "in this version of swarm: upgrade this node";

@@ -50,8 +50,8 @@ impl Writer {
         self.bytes.extend(text.as_bytes());
     }
 
-    /// Writes a variant. The first variant of an enum is written without its name if it has no fields (`is_bare`),
-    /// so that it can serve as a default.
+    /// Writes a variant: its name inside a declaration, otherwise its number. The first variant of an enum gets an
+    /// empty name if it has no fields (`is_bare`), so that it can serve as a default.
     fn variant(
         &mut self,
         name: &'static str,

@@ -117,7 +117,7 @@ pub fn template() -> TaskTemplate {
             pre: Some(Hook::new(vec!["/bin/true".to_owned()], 5000)),
             post: Some(Hook::new(vec!["/bin/false".to_owned()], 600)),
             sidecars: vec![Sidecar::new(
-                "proxy".parse().expect("is a name"),
+                "proxy".parse().expect("a valid name"),
                 vec!["/bin/sleep".to_owned(), "9".to_owned()],
             )],
             ..Program::default()
@@ -164,7 +164,7 @@ pub fn template() -> TaskTemplate {
 
 /// A service.
 pub fn service(mode: ServiceMode) -> ServiceSpec {
-    let name = "web".parse().expect("is a name");
+    let name = "web".parse().expect("a valid name");
     let priority = Priority(70);
     let update = UpdatePolicy {
         parallelism: 2,
@@ -205,11 +205,11 @@ pub fn service(mode: ServiceMode) -> ServiceSpec {
 /// A job.
 pub fn job() -> ServiceSpec {
     let mode = ServiceMode::ReplicatedJob { completions: 3, max_concurrent: 2 };
-    let name = "batch".parse().expect("is a name");
+    let name = "batch".parse().expect("a valid name");
     let job = JobPolicy { deadline_ms: Some(60_000), keep_runs: 5, suspend: false };
     let update = UpdatePolicy::default();
     let schedule = ScheduleSpec {
-        cron: "*/5 9-17 1,15 * mon-fri".parse().expect("is a schedule"),
+        cron: "*/5 9-17 1,15 * mon-fri".parse().expect("a valid schedule"),
         time_zone: "Europe/Berlin".to_owned(),
         overlap: Overlap::Replace,
         catch_up: CatchUp::All,
@@ -227,7 +227,7 @@ pub fn job() -> ServiceSpec {
 
 /// A config.
 pub fn config() -> ConfigSpec {
-    let name = "app".parse().expect("is a name");
+    let name = "app".parse().expect("a valid name");
     ConfigSpec { name, labels: labels(), data: vec![1, 2, 3].into() }
 }
 
@@ -356,7 +356,7 @@ fn changes() -> Vec<Change> {
     ]
 }
 
-/// Every kind of change, ordered so that each change finds the objects that it needs.
+/// Many kinds of operations, ordered so that each one finds the objects that it needs.
 pub fn ops() -> Vec<Op> {
     let describe = |id, incarnation| Op::DescribeNode {
         id,

@@ -78,7 +78,7 @@ fn time(bytes: &[u8]) -> bool {
     true
 }
 
-/// Every number that a peer may send can be printed.
+/// Checks that any number from a peer can be printed as a time, a size and a CPU amount.
 fn number(bytes: &[u8]) -> bool {
     let Some(raw) = bytes.first_chunk().map(|chunk| u64::from_le_bytes(*chunk)) else {
         return false;

@@ -115,7 +115,7 @@ impl ConfigSpec {
     /// The content for a task: if the config is a template, its fields are filled in from `context`.
     ///
     /// # Errors
-    /// Why the template is invalid, for users.
+    /// A message for users that says why the template is invalid.
     pub fn content(&self, context: &Context) -> Result<Data, String> {
         let invalid = |why: &str| format!("config {} is not a valid template: {why}", self.name);
         match self.labels.get(TEMPLATE_LABEL).map(String::as_str) {

@@ -25,7 +25,8 @@ fn is_equal(attribute: &NodeAttribute, one: &str, other: &str) -> bool {
             && address(one).is_some_and(|one| address(other) == Some(one))
 }
 
-/// Parses `value` as a subnet such as `10.0.0.0/8`. Returns `None` if `attribute` is not an IP address.
+/// Parses `value` as a subnet such as `10.0.0.0/8`. Returns `None` if it is not one, or if `attribute` is not
+/// `node.ip`.
 pub(super) fn network(attribute: &NodeAttribute, value: &str) -> Option<(IpAddr, u32)> {
     let (base, bits) = value.split_once('/')?;
     let (base, bits): (IpAddr, u32) = (base.parse().ok()?, bits.parse().ok()?);

@@ -73,7 +73,7 @@ impl FromStr for Cron {
             count => {
                 return Err(refuse(format!(
                     "it has {count} fields instead of five (minute, hour, day of the month, month, \
-                     day of the week) or six (the second before them)"
+                     day of the week) or six (with the seconds first)"
                 )));
             }
         }
@@ -176,7 +176,7 @@ mod tests {
         assert!(it.has_time(9, 40, 0) && it.has_time(17, 0, 0) && it.has_time(13, 20, 0));
         assert!(!it.has_time(10, 0, 0) && !it.has_time(9, 10, 0) && !it.has_time(9, 20, 1));
         assert!(it.has_day(2, 15, 6), "the day of the month is enough");
-        assert!(it.has_day(2, 16, 0), "and so is that of the week");
+        assert!(it.has_day(2, 16, 0), "the day of the week is enough");
         assert!(!it.has_day(2, 16, 6) && !it.has_day(4, 1, 1));
         let stars = cron("0 0 */2 * 1");
         assert!(stars.has_day(1, 3, 1) && !stars.has_day(1, 4, 1) && !stars.has_day(1, 3, 2));
