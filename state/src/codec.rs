@@ -217,7 +217,7 @@ mod tests {
         op
     }
 
-    /// The samples of operations that format 1 knows. Newer operations come after them.
+    /// The sample operations that format 1 knows. Newer operations come after them in the list of samples.
     fn ops_of_format_1() -> Vec<Op> {
         let first = |op: &Op| matches!(op, Op::RollbackService { .. });
         sample::ops().into_iter().take_while(|op| !first(op)).collect()
@@ -250,7 +250,7 @@ mod tests {
             Op::CreateService { spec, .. } => Some(spec),
             _other => None,
         });
-        let mut spec = found.take().expect("there is one");
+        let mut spec = found.take().expect("a sample creates a service");
         change(&mut spec);
         let id = ServiceId::from_raw(9);
         let command = sample::command(Op::CreateService { id, spec });
@@ -322,7 +322,7 @@ mod tests {
         assert_eq!(around(&|process| process.post = hook()), 2);
         assert_eq!(
             around(&|process| {
-                let (name, command) = ("a".parse().expect("is a name"), vec!["x".to_owned()]);
+                let (name, command) = ("a".parse().expect("a valid name"), vec!["x".to_owned()]);
                 process.sidecars = vec![Sidecar::new(name, command)];
             }),
             2
@@ -335,7 +335,7 @@ mod tests {
             Op::CreateService { spec, .. } => Some(spec),
             _other => None,
         });
-        let mut spec = found.expect("there is one");
+        let mut spec = found.expect("a sample creates a service");
         let placement = &mut spec.task_template.placement;
         let rules = ["node.id in a,b", "node.labels.n>=3", "node.ip==10.0.0.0/8"];
         placement.constraints = rules.map(|rule| rule.parse().expect(rule)).into();
@@ -350,7 +350,7 @@ mod tests {
     #[test]
     fn container_options_keep_their_golden_bytes() {
         let spec = include_str!("../golden/container-3.json");
-        let spec: Box<ServiceSpec> = serde_json::from_str(spec).expect("is a service");
+        let spec: Box<ServiceSpec> = serde_json::from_str(spec).expect("a valid spec");
         let command = sample::command(Op::CreateService { id: ServiceId::from_raw(9), spec });
         let golden = include_str!("../golden/container-3.hex").trim();
         assert_eq!(hex(&encode_command(&command).expect("small")), golden);
@@ -360,11 +360,11 @@ mod tests {
     /// The operations that version 0.3.0 added, with each of its new fields.
     fn operations_of_format_4() -> Vec<Op> {
         let edits = include_str!("../golden/objects-4.json");
-        let edits: Vec<Edit> = serde_json::from_str(edits).expect("are edits");
+        let edits: Vec<Edit> = serde_json::from_str(edits).expect("valid edits");
         let (id, version) = (ObjectId::from_raw(4), Some(Version(7)));
         let spec = |edit| match edit {
             Some(Edit::CreateObject { spec, .. }) => spec,
-            other => unreachable!("{other:?} comes first"),
+            other => unreachable!("the first edit must create an object: {other:?}"),
         };
         let (created, updated) = (spec(edits.first().cloned()), spec(edits.first().cloned()));
         let node = NodeId::from_raw(3);
@@ -449,7 +449,7 @@ mod tests {
     /// `golden`.
     fn check_golden_edits(edits: &str, format: Format, golden: &str) {
         let mut text = String::new();
-        for edit in serde_json::from_str::<Vec<Edit>>(edits).expect("are edits") {
+        for edit in serde_json::from_str::<Vec<Edit>>(edits).expect("valid edits") {
             let command = sample::command(Op::EditAll { edits: vec![edit] });
             let written = encode_command(&command).expect("small");
             assert_eq!(format_of_command(&written), Some(format), "{command:?}");

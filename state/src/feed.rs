@@ -12,7 +12,7 @@ use swarm_model::meta::Revision;
 /// Number of events that are kept.
 pub const EVENTS_KEPT: usize = 4096;
 
-/// The history does not reach back that far.
+/// The error for a revision that is older than the feed's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "events after revision {asked} are no longer kept here, only those after revision {oldest}"

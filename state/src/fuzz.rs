@@ -41,15 +41,15 @@ fn full() -> Machine {
 
 fn command(bytes: &[u8]) -> bool {
     let Ok(command) = codec::decode_command(bytes) else { return false };
-    let again = codec::encode_command(&command).expect("it fitted before");
+    let again = codec::encode_command(&command).expect("a decoded value can be encoded again");
     assert_eq!(codec::decode_command(&again).ok(), Some(command));
     true
 }
 
 fn snapshot(bytes: &[u8]) -> bool {
     let Ok(machine) = Machine::restore(bytes) else { return false };
-    let again = machine.snapshot().expect("it fitted before");
-    let restored = Machine::restore(&again).expect("was just written");
+    let again = machine.snapshot().expect("a decoded value can be encoded again");
+    let restored = Machine::restore(&again).expect("a new snapshot can be restored");
     assert!(restored.snapshot().is_ok_and(|third| third == again), "a snapshot is not stable");
     true
 }

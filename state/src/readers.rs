@@ -36,7 +36,7 @@ pub fn unreadable<T: Serialize>(
     ))
 }
 
-/// Whether every member but this node, `own`, can read `value`, including members that are down.
+/// Whether all members except this node, `own`, can read `value`, including members that are down.
 pub fn all_read<T: Serialize>(view: &View, own: NodeId, value: &T) -> bool {
     let reads = |node: &Node| Format::of_program(&node.description.version);
     let others = view.nodes.values().filter(|node| node.id != own);
@@ -61,7 +61,7 @@ mod tests {
     fn cluster(versions: &[&str]) -> Machine {
         let mut machine = Machine::new();
         let Some(Op::InitCluster { node, .. }) = sample::ops().into_iter().next() else {
-            unreachable!("it is the first one")
+            unreachable!("the first sample creates the cluster")
         };
         for (at, version) in (1u32..).zip(versions) {
             let mut node = node.clone();
@@ -86,8 +86,8 @@ mod tests {
         let own = NodeId::from_raw(1);
         let refused = |versions| unreadable(cluster(versions).view(), own, Format::Third, &spec);
         assert_eq!(refused(&["0.2.0", "0.2.1"]), None);
-        assert_eq!(refused(&["0.1.0"]), None, "it is this node, whose record is old");
-        let reason = refused(&["0.2.0", "0.1.0"]).expect("one is old");
+        assert_eq!(refused(&["0.1.0"]), None, "this node's own version is ignored");
+        let reason = refused(&["0.2.0", "0.1.0"]).expect("node 2 is too old");
         let id = NodeId::from_raw(2);
         let start = format!(
             "upgrade {id} first: it runs version 0.1.0, which cannot read ClusterSpec.WorkerChanges"
@@ -99,7 +99,7 @@ mod tests {
     fn each_field_of_the_seventh_format_is_refused_with_an_older_member() {
         let own = NodeId::from_raw(1);
         let edits = include_str!("../golden/settings-7.json");
-        let edits: [Edit; 6] = serde_json::from_str(edits).expect("are edits");
+        let edits: [Edit; 6] = serde_json::from_str(edits).expect("valid edits");
         let parts = [
             "NetworkReference.Address",
             "TaskTemplate.ListenAddresses",

@@ -52,7 +52,7 @@ pub enum ServiceMode {
 }
 
 impl ServiceMode {
-    /// The word for lists.
+    /// The name of the mode, as lists show it.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Replicated { .. } => "replicated",
@@ -252,7 +252,7 @@ impl ServiceSpec {
         match self.mode {
             ServiceMode::Replicated { .. } | ServiceMode::Global {} => {
                 if self.job != JobPolicy::default() {
-                    let reason = "only jobs have this: use the mode ReplicatedJob or GlobalJob";
+                    let reason = "only jobs have this field: use the mode ReplicatedJob or GlobalJob";
                     return Err(SpecError::new("Job", reason));
                 }
                 if self.schedule.is_some() {
@@ -286,7 +286,7 @@ impl ServiceSpec {
         self.job.validate()
     }
 
-    /// Whether `other` is equal except for the number of tasks, which autoscaling sets.
+    /// Whether `other` is equal to this spec. If both specs use autoscaling, the number of tasks is ignored.
     pub fn differs_only_in_scale(&self, other: &Self) -> bool {
         let follows = self.autoscale.is_some() && other.autoscale.is_some();
         self == other || follows && Self { mode: other.mode, ..self.clone() } == *other
@@ -385,7 +385,7 @@ mod tests {
         let mut spec = sample::service(ServiceMode::Global {});
         spec.validate().expect("the sample is valid");
         change(&mut spec);
-        spec.validate().expect_err("over a bound").field
+        spec.validate().expect_err("the spec exceeds a limit").field
     }
 
     fn labels(count: usize, bytes: usize) -> BTreeMap<String, String> {

@@ -81,15 +81,15 @@ mod tests {
     #[test]
     fn shares_are_numbers_or_percents() {
         for text in ["0", "2", "100000", "0%", "50%", "100%"] {
-            let share: Share = text.parse().expect("is one");
+            let share: Share = text.parse().expect("a valid share");
             assert_eq!(share.to_string(), text);
             assert_eq!(share.validate("S"), Ok(()));
         }
         for text in ["", "%", "-1", "+1", "101%", "256%", "1.5", "a", "5 %", "1%%"] {
-            let refused = text.parse::<Share>().expect_err("is none").to_string();
+            let refused = text.parse::<Share>().expect_err("an invalid share").to_string();
             assert!(refused.contains("0% to 100%"), "{refused}");
         }
-        assert_eq!(Share::Percent(101).validate("S").expect_err("more than all").field, "S");
+        assert_eq!(Share::Percent(101).validate("S").expect_err("over 100%").field, "S");
     }
 
     #[test]

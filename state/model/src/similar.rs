@@ -1,4 +1,4 @@
-//! Finds the name that a user probably meant by a misspelt name.
+//! Finds the name that a user probably meant when a name is misspelt.
 
 /// The maximum number of letters that are compared. The cost of a comparison grows with the product of the two
 /// lengths.

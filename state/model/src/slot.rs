@@ -9,7 +9,7 @@ use crate::id::NodeId;
 /// Maximum number of replicas of one service.
 pub const REPLICAS_MAX: u32 = 100_000;
 
-/// The position of a task in its service: each slot has at most one running task.
+/// The position of a task in its service. A replacement is a new task in the same slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum Slot {

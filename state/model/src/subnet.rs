@@ -33,7 +33,7 @@ pub enum ParseSubnetError {
     Inside {
         /// The text.
         given: String,
-        /// Its subnet.
+        /// The subnet that contains the address.
         meant: Subnet,
     },
 }
@@ -142,13 +142,13 @@ mod tests {
         for text in ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/+8", "10.0.0/8", "fd00::/8", "a/8"] {
             assert_eq!(text.parse::<Subnet>(), Err(ParseSubnetError::Form(text.to_owned())));
         }
-        let error = "10.0.1.7/24".parse::<Subnet>().expect_err("has more bits").to_string();
+        let error = "10.0.1.7/24".parse::<Subnet>().expect_err("has host bits").to_string();
         assert!(error.ends_with("write 10.0.1.0/24"), "{error}");
     }
 
     #[test]
     fn subnets_contain_their_addresses_and_overlap_with_larger_ones() {
-        let subnet = |text: &str| text.parse::<Subnet>().expect("is one");
+        let subnet = |text: &str| text.parse::<Subnet>().expect("a valid subnet");
         let small = subnet("10.0.1.0/24");
         assert!(small.contains([10, 0, 1, 255].into()) && !small.contains([10, 0, 2, 0].into()));
         assert_eq!((small.size(), Subnet::ALL.size()), (256, 1 << 32));

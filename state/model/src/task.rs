@@ -103,7 +103,7 @@ impl TaskStatus {
         self
     }
 
-    /// Whether the task's program is running and not unhealthy.
+    /// Whether the task is in the state Running and its program has not exited.
     pub fn runs(&self) -> bool {
         self.state == ObservedState::Running && self.exit.is_none()
     }
@@ -273,7 +273,7 @@ mod tests {
         let short = TaskStatus { error: format!("x{text}"), ..status }.shortened();
         assert_eq!(short.validate(), Ok(()));
         assert_eq!(short.message.len(), STATUS_TEXT_MAX);
-        assert_eq!(short.error.len(), STATUS_TEXT_MAX - 1, "no half character");
+        assert_eq!(short.error.len(), STATUS_TEXT_MAX - 1, "a character is not split");
         let health = Health { status: HealthState::Starting, ready: false, message: text };
         let status = TaskStatus { health: Some(health), ..short };
         assert_eq!(status.validate().expect_err("too long").field, "Status.Health.Message");

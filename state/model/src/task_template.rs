@@ -247,7 +247,7 @@ impl TaskTemplate {
         let (mut taken, mut free) = (BTreeSet::new(), BTreeSet::new());
         for port in &self.ports {
             if port.target == 0 {
-                return refuse("the target of a port is a number from 1 to 65535".to_owned());
+                return refuse("the target of a port must be a number from 1 to 65535".to_owned());
             }
             if port.is_ingress()
                 && let Some(reason) = self.ingress_obstacle(port)

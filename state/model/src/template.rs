@@ -38,7 +38,7 @@ pub struct Context {
     pub service_labels: BTreeMap<String, String>,
     /// `.Task.ID`
     pub task_id: String,
-    /// `.Task.Name`: service, slot and id with dots.
+    /// `.Task.Name`: the service name, the slot and the task id, joined by dots.
     pub task_name: String,
     /// `.Task.Slot`; `.Task.Index` is one less.
     pub task_slot: String,
@@ -227,7 +227,7 @@ pub fn plain(text: &str) -> String {
     written(text).replace(BRACES, "{{")
 }
 
-/// Whether `text` can be expanded.
+/// Checks that `text` can be expanded.
 ///
 /// # Errors
 /// For an unclosed or unknown field.
@@ -264,10 +264,10 @@ mod tests {
             ("}} { }", "}} { }"),
         ] {
             assert_eq!(expanded(written).as_deref(), Ok(want), "{written}");
-            assert_eq!(stored(&stored(written)), stored(written), "an update stores it again");
+            assert_eq!(stored(&stored(written)), stored(written), "`stored` is idempotent");
         }
         assert_eq!(stored("{{.Task.Slot}} {{"), "{{.Task.Slot}} {{");
-        let refused = expanded(r#"{{"a"}}"#).expect_err("no field").to_string();
+        let refused = expanded(r#"{{"a"}}"#).expect_err("an unknown field").to_string();
         assert!(refused.ends_with(BRACES), "{refused}");
         // Version 0.1.0 reads the field as a label. No real label can have the same key.
         let key = BRACES_FIELD.strip_prefix(".Service.Labels.").expect("a label");
@@ -285,7 +285,7 @@ mod tests {
         let text = "-c {{.Configs}}/a.conf -d {{ .Configs }} -k {{.Secrets}}/key";
         assert!(check(text).is_err(), "replicas of version 0.1.0 refuse it");
         let stored_text = stored(text);
-        assert_eq!(stored(&stored_text), stored_text, "an update stores it again");
+        assert_eq!(stored(&stored_text), stored_text, "`stored` is idempotent");
         for (dir, want) in [
             ("/run/1.configs", "-c /run/1.configs/a.conf -d /run/1.configs -k /run/secrets/key"),
             ("/", "-c /a.conf -d / -k /run/secrets/key"),

@@ -1,4 +1,5 @@
-//! Quantities with their unit in the type: timestamps, CPU shares, bytes.
+//! Quantities with their unit in the type: timestamps, CPU shares, bytes. Also the parsers for durations and
+//! sizes.
 
 use std::fmt;
 use std::time::Duration;

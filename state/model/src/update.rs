@@ -203,7 +203,7 @@ impl UpdatePolicy {
         }
         if self.hold.is_some() || self.wait_for_nodes {
             let name = if self.hold.is_some() { "Hold" } else { "WaitForNodes" };
-            let reason = "only updates have this, not rollbacks";
+            let reason = "only updates have this field, not rollbacks";
             return Err(SpecError::new(&format!("{field}.{name}"), reason));
         }
         self.validate(field)
@@ -341,7 +341,7 @@ mod tests {
             let mut policy = UpdatePolicy::default();
             assert_eq!(policy.validate_rollback("R"), Ok(()));
             change(&mut policy);
-            policy.validate_rollback("R").expect_err("is wrong").field
+            policy.validate_rollback("R").expect_err("an invalid policy").field
         };
         assert_eq!(check(&|policy| policy.max_failure_permille = 1001), "R.MaxFailurePermille");
         assert_eq!(check(&|policy| policy.delay_ms = u64::MAX), "R.DelayMs");

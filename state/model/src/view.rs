@@ -31,7 +31,7 @@ use crate::volume_data::VolumeData;
 pub struct NodeUsage {
     /// The tasks' reservations and published ports.
     pub reserved: Resources,
-    /// Their number.
+    /// The number of tasks.
     pub tasks: u32,
 }
 
@@ -48,7 +48,7 @@ pub struct View {
     pub services: OrdMap<ServiceId, Arc<Service>>,
     /// By id.
     pub tasks: OrdMap<TaskId, Arc<Task>>,
-    /// Configs, secrets, volumes and networks, by id.
+    /// Configs, secrets, volumes, networks and balancers, by id.
     pub objects: OrdMap<ObjectId, Arc<Object>>,
     /// Earlier specs of objects, by version, if services still refer to them.
     pub former_objects: OrdMap<(ObjectId, Version), Arc<ObjectSpec>>,
@@ -56,13 +56,14 @@ pub struct View {
     pub volume_data: OrdMap<ObjectId, Arc<VolumeData>>,
     /// The earlier specs of services, from their first update on.
     pub histories: OrdMap<ServiceId, Arc<History>>,
-    /// The revision of the last change of a spec, node or config. Zero until the first command with `if_revision`.
+    /// The revision of the last change that conflicts with an older `if_revision`, such as a change of a spec,
+    /// node or config. Zero until the first command with `if_revision`.
     pub intent: Revision,
     /// The runs of jobs, by number.
     pub runs: OrdMap<(ServiceId, u64), Arc<Run>>,
     /// The lineage marks of the most recent leaders.
     pub lineage: Lineage,
-    /// The addresses in networks.
+    /// The assigned addresses, by network and holder.
     pub addresses: OrdMap<(ObjectId, Holder), Ipv4Addr>,
     /// Ids of removed nodes, which can never join again.
     pub removed_nodes: OrdSet<NodeId>,
@@ -249,7 +250,7 @@ impl View {
         self.count(before.as_deref(), Some(&task));
     }
 
-    /// Updates the counters for a task that changes.
+    /// Updates `usage`, `waiting`, `rejected` and `making_room` for a task that changes.
     fn count(&mut self, before: Option<&Task>, after: Option<&Task>) {
         fn held(task: Option<&Task>) -> Option<(NodeId, &[Port])> {
             let task = task.filter(|task| task.holds_node())?;
@@ -315,7 +316,7 @@ impl View {
         self.services.insert(service.id, Arc::new(service));
     }
 
-    /// Removes a service and updates the indexes.
+    /// Removes a service with its history and its runs, and updates the indexes.
     pub fn remove_service(&mut self, id: ServiceId) -> Option<Arc<Service>> {
         let service = self.services.remove(&id)?;
         self.histories.remove(&id);

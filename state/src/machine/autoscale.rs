@@ -12,8 +12,8 @@ use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use super::Change;
 
 impl Change<'_> {
-    /// Applies a step. Returns `None` if the service has changed since the decision, or if the number of tasks
-    /// would be outside the service's limits.
+    /// Applies a step. Returns `None` if the service has changed since the decision, or if the new number of tasks
+    /// is outside the service's limits or equals the current number.
     ///
     /// The new number of tasks is stored in the spec. The history does not record the change, because no user made
     /// it. A step that only records a measurement does not raise the service's version, so such a step never

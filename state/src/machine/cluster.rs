@@ -118,7 +118,8 @@ impl Change<'_> {
         }
     }
 
-    /// Refuses a secret whose content was encrypted with a key other than the current one.
+    /// Refuses a secret whose content was encrypted with an outdated key or with a key other than the current one.
+    /// Content that is already stored is accepted with any key.
     pub(super) fn check_key(
         &self,
         key: Option<SealingKeyId>,

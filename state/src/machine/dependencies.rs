@@ -14,7 +14,7 @@ impl Change<'_> {
     /// Checks that `spec` would not make a service depend on itself through other services.
     ///
     /// # Errors
-    /// The error names the shortest cycle.
+    /// The error names one such cycle.
     pub(super) fn check_cycle(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
         // For each visited service, its predecessor in the search.
         let mut by_way_of: BTreeMap<&Name, &Name> = BTreeMap::new();

@@ -47,14 +47,14 @@ fn snapshot_keeps_its_golden_bytes() {
 #[test]
 fn snapshot_without_newer_features_is_written_in_the_previous_format() {
     let golden = from_hex(include_str!("../../golden/snapshot-2.hex"));
-    let old = Machine::restore(&golden).expect("is read");
+    let old = Machine::restore(&golden).expect("a valid snapshot");
     assert_eq!(old.snapshot().expect("small"), golden);
 }
 
 #[test]
 fn snapshot_of_the_previous_format_is_read() {
     let old = Machine::restore(&from_hex(include_str!("../../golden/snapshot-2.hex")));
-    let (old, new) = (old.expect("is read"), sampled());
+    let (old, new) = (old.expect("a valid snapshot"), sampled());
     let (old, new) = (old.view(), new.view());
     assert_eq!(old.revision, new.revision);
     assert!(old.tasks.keys().eq(new.tasks.keys()) && old.tasks.len() == 1, "{:?}", old.tasks);

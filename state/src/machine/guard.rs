@@ -42,7 +42,7 @@ impl Change<'_> {
         Err(Rejection::RevisionConflict { have, given })
     }
 
-    /// Whether the applied `op` changed anything that plans are based on.
+    /// Whether the applied `op` makes earlier views outdated.
     fn shows_intent(&self, op: &Op) -> bool {
         match op {
             Op::InitCluster { .. }

@@ -103,8 +103,8 @@ impl Change<'_> {
         holders.into_iter().for_each(|holder| self.view.set_address(id, holder, None));
     }
 
-    /// Gives a service its virtual addresses. The service keeps an address even if it temporarily leaves the
-    /// network.
+    /// Gives a service its virtual addresses. The service keeps its address in a network even if it temporarily
+    /// leaves that network.
     pub(super) fn address_service(&mut self, id: ServiceId, template: &TaskTemplate) {
         for network in template.runtime.program().networks.iter().map(|it| it.network) {
             self.give(network, Holder::Service(id));

@@ -1,5 +1,5 @@
-//! Commands about configs, secrets, volumes and networks. Also keeps the earlier versions of these objects that
-//! services still use.
+//! Commands about configs, secrets, volumes, networks and balancers. Also keeps the earlier versions of these
+//! objects that services still use.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -176,8 +176,8 @@ impl Change<'_> {
         }
     }
 
-    /// Drops the earlier versions of objects that are no longer used by any service or by any spec in a service's
-    /// history.
+    /// Drops the earlier versions of objects that are no longer used by any service, any spec in a service's
+    /// history, or any task that has not ended.
     pub(super) fn forget_former_objects(&mut self) {
         if self.view.former_objects.is_empty() {
             return;

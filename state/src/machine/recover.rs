@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(view.revision, Revision(1000));
         assert_eq!(view.nodes.keys().map(|id| id.raw()).collect::<Vec<_>>(), [1, 4]);
         assert!(view.removed_nodes.contains(&NodeId::from_raw(3)));
-        let cluster = view.cluster.as_ref().expect("there");
+        let cluster = view.cluster.as_ref().expect("the cluster exists");
         assert_eq!(cluster.epoch, Epoch { number: 2, mark: 7 });
         assert_eq!(cluster.left_out[&NodeId::from_raw(2)], "127.0.0.2:2377");
     }
@@ -168,7 +168,7 @@ mod tests {
         let mut machine = cluster();
         let joins = Some(node(9, Role::Manager));
         let recovery = Recovery { joins, ..recovery(9, &[1, 2, 3]) };
-        machine.recover(Revision(1000), Timestamp::default(), &recovery).expect("it joins");
+        machine.recover(Revision(1000), Timestamp::default(), &recovery).expect("the founder joins");
         let ids: Vec<_> = machine.view().nodes.keys().map(|id| id.raw()).collect();
         assert_eq!(ids, [4, 9]);
     }

@@ -15,8 +15,7 @@ use swarm_model::units::Timestamp;
 
 /// Number of answers that are always kept: ten seconds' worth at 3,000 requests per second.
 const KEPT_LEAST: usize = 32_768;
-/// Maximum number of answers that are kept if they are still young: ten seconds' worth at 13,000 requests per
-/// second.
+/// Maximum number of answers, even if all are young: ten seconds' worth at 13,000 requests per second.
 const KEPT_MOST: usize = 131_072;
 /// How long an answer counts as young. This is longer than a node keeps retrying a client's request.
 const YOUNG: Duration = Duration::from_secs(30);
@@ -128,7 +127,7 @@ mod tests {
         answer(&mut requests, 1, 0);
         assert_eq!(oldest(&requests), Some(1));
         answer(&mut requests, 1, u64::MAX);
-        assert_eq!(oldest(&requests), Some(2), "the oldest one gives way");
+        assert_eq!(oldest(&requests), Some(2), "the oldest answer is evicted");
     }
 
     #[test]
@@ -138,9 +137,9 @@ mod tests {
         assert_eq!(requests.by_age.len(), KEPT_MOST);
         assert_eq!(oldest(&requests), Some(6));
         answer(&mut requests, 1, 32_000);
-        assert_eq!(oldest(&requests), Some(8), "not all in one go");
+        assert_eq!(oldest(&requests), Some(8), "a request evicts at most two answers");
         answer(&mut requests, KEPT_MOST, 32_000);
-        assert_eq!(requests.by_age.len(), KEPT_MOST, "a new crowd");
+        assert_eq!(requests.by_age.len(), KEPT_MOST, "young answers replace the old ones");
         answer(&mut requests, KEPT_MOST, 90_000);
         answer(&mut requests, KEPT_MOST - KEPT_LEAST, 150_000);
         assert!(requests.by_age.len() < KEPT_MOST, "{}", requests.by_age.len());

@@ -86,8 +86,7 @@ impl Change<'_> {
         } else {
             self.emit_run(&run);
             self.view.runs.insert((run.service, run.number), Arc::new(run));
-            // Old runs can be dropped now. The newest run is always kept, because it determines the next run's
-            // number, and the previous run is no longer the newest.
+            // The previous run is no longer the newest run, so it may be dropped now.
             self.forget_runs(service);
         }
     }
@@ -120,8 +119,8 @@ impl Change<'_> {
         }
     }
 
-    /// Drops the oldest ended runs of `service`. Skipped runs are counted separately. The newest run is always
-    /// kept, because it determines the next run's number.
+    /// Drops the oldest ended runs of `service` that exceed `keep_runs`. Skipped runs are counted separately. The
+    /// newest run is always kept, because it determines the next run's number.
     pub(super) fn forget_runs(&mut self, service: &Service) {
         let id = service.id;
         let most = usize::try_from(service.spec.job.keep_runs).unwrap_or(usize::MAX);
@@ -236,8 +235,8 @@ impl Change<'_> {
         (run.ended_at, run.ended) = (Some(self.now), Some(self.at));
         let (id, version) = (run.service, run.template_version);
         let service = self.view.services.get(&id).cloned();
-        // Tasks keep the template that they were created with. If the job's template has changed since then, the
-        // run does not prove that the new template works.
+        // Tasks keep the template that they were created with. If the job's template has changed since the run
+        // started, the run does not prove that the new template works.
         let proves = service.as_ref().is_some_and(|service| service.template_version == version);
         if run.phase == RunPhase::Complete && proves && self.view.histories.contains_key(&id) {
             self.history(id).note_proven(version);

@@ -31,7 +31,7 @@ impl Change<'_> {
         self.check_ports(id, &spec.task_template.ports)
     }
 
-    /// Refuses ports that another service needs on the same nodes.
+    /// Refuses ports that another service or a balancer needs on the same nodes.
     fn check_ports(&self, id: ServiceId, ports: &[Port]) -> Result<(), Rejection> {
         self.check_ports_of_services(Some(id), ports)?;
         self.check_ports_of_balancers(None, Kind::Service, ports)
@@ -115,7 +115,7 @@ impl Change<'_> {
         }
     }
 
-    /// Stores a changed service and emits the event.
+    /// Stores a changed service, gives it its addresses, and emits the event.
     pub(super) fn put_service(&mut self, service: Service, action: Action) -> Done {
         let name = service.spec.name.to_string();
         let mut attributes = vec![("mode", service.spec.mode.word().to_owned())];

@@ -1,4 +1,4 @@
-//! Statuses of tasks, as reported by agents. Observed states only move forward.
+//! Statuses of tasks, as reported by agents, and requests to move tasks. Observed states only move forward.
 
 use swarm_model::command::{RELOCATIONS_MAX, REPORTS_MAX, Relocation, StatusReport};
 use swarm_model::event::{Action, Subject};
@@ -104,7 +104,7 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Stores a changed task and emits the event.
+    /// Stores a changed task, assigns or releases its addresses, and emits the event.
     pub(super) fn put_task(&mut self, mut task: Task, action: Action) {
         match action {
             Action::Create => {}

@@ -164,7 +164,7 @@ fn issue_3_a_repeated_request_is_answered_with_the_revision_of_its_change() {
     log.machine.apply(Revision(9), TERM, &command).0.expect("the same answer");
     assert_eq!(log.machine.applied_at(&command), Some(Revision(5)));
     let bytes = log.machine.snapshot().expect("small");
-    let restored = Machine::restore(&bytes).expect("whole");
+    let restored = Machine::restore(&bytes).expect("a valid snapshot");
     assert_eq!(restored.applied_at(&command), Some(Revision(5)), "a snapshot keeps it");
 }
 
@@ -213,7 +213,7 @@ fn second_update_based_on_the_same_version_is_refused() {
     };
     assert_eq!(log.apply(update(3)), Ok(Done::Service(ServiceId::from_raw(7), Version(3))));
     assert!(matches!(log.apply(update(4)), Err(Rejection::VersionConflict { .. })));
-    let service = log.machine.view().service_named(&"web".parse().expect("valid")).expect("there");
+    let service = log.machine.view().service_named(&"web".parse().expect("valid")).expect("found");
     assert_eq!(service.template_version, Version(2), "scaling does not replace tasks");
 }
 
@@ -332,7 +332,7 @@ fn reports_about_an_earlier_incarnation_are_ignored() {
     };
     log.apply(down(1)).expect("ignored");
     assert_eq!(log.machine.view().nodes[&id].status.reachability, Reachability::Ready);
-    log.apply(down(2)).expect("taken");
+    log.apply(down(2)).expect("accepted");
     assert_eq!(log.machine.view().nodes[&id].status.reachability, Reachability::Down);
 }
 
@@ -363,7 +363,7 @@ fn a_config_in_use_stays() {
     log.apply(create).expect("config exists");
     assert!(matches!(log.apply(Op::RemoveConfig { id }), Err(Rejection::InUse { .. })));
     log.apply(Op::RemoveService { id: service }).expect("exists");
-    log.apply(Op::RemoveConfig { id }).expect("free");
+    log.apply(Op::RemoveConfig { id }).expect("no longer in use");
 }
 
 #[test]
@@ -423,7 +423,7 @@ fn a_task_makes_room_only_for_one_that_waits() {
         second(new_task(3, 1, version, node), 3),
         second(new_task(4, 1, version, None), 4),
     ];
-    log.apply(Op::ApplyPlan { term: TERM, base: Revision(log.next), changes }).expect("taken");
+    log.apply(Op::ApplyPlan { term: TERM, base: Revision(log.next), changes }).expect("accepted");
     let view = log.machine.view();
     assert!(view.waiting.iter().eq([&TaskId::from_raw(2), &TaskId::from_raw(4)]));
     assert_eq!(view.usage.values().map(|usage| usage.tasks).sum::<u32>(), 2);
@@ -445,7 +445,7 @@ fn a_task_makes_room_only_for_one_that_waits() {
     let pair = (TaskId::from_raw(2), TaskId::from_raw(1));
     assert!(log.machine.view().making_room.iter().eq([&pair]));
     assert_eq!(log.task(1).desired, DesiredState::Shutdown);
-    log.apply(report(node.expect("there is one"), 1, ObservedState::Shutdown)).expect("taken");
+    log.apply(report(node.expect("a node"), 1, ObservedState::Shutdown)).expect("accepted");
     let view = log.machine.view();
     assert!(view.making_room.is_empty());
     assert_eq!(view.usage.values().map(|usage| usage.tasks).sum::<u32>(), 1);

@@ -30,7 +30,8 @@ impl Change<'_> {
         self.renew(service, Arc::new(spec.clone()), Cause::Updated);
     }
 
-    /// Resumes a paused update as a new update, so that earlier failures no longer count.
+    /// Resumes a paused update as a new update, so that earlier failures no longer count. Does nothing if no
+    /// update is paused.
     pub(super) fn resume(&mut self, mut service: Service) -> Done {
         match &mut service.update {
             Some(update) if update.phase == UpdatePhase::Paused => {
@@ -249,7 +250,7 @@ impl Change<'_> {
     }
 
     /// The version of `template`, and a shared copy of the template. If the history already has the same template,
-    /// that version is reused. Otherwise the template gets a new version.
+    /// that template's version is reused. Otherwise the template gets a new version.
     fn known_template(
         &self,
         id: ServiceId,

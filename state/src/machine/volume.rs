@@ -167,7 +167,8 @@ impl Change<'_> {
         ids.into_iter().for_each(|id| self.drop_data(id, node));
     }
 
-    /// Tasks that may still use a volume or a network that their service no longer uses.
+    /// The names of the tasks that may still have a process and that use the object `id`, as they appear in
+    /// messages.
     pub(super) fn tasks_using(&self, id: ObjectId) -> Vec<String> {
         let uses = |task: &&Arc<Task>| {
             task.holds_node() && task.template.runtime.program().uses().any(|it| it.id == id)
@@ -184,7 +185,7 @@ fn bind_unused(data: &mut VolumeData) {
     let mut number = 0;
     while data.nodes.values().any(BTreeSet::is_empty) {
         number += 1;
-        let home = data.home(number).expect("unused data go to the first slot without data");
+        let home = data.home(number).expect("each slot has a home while a directory is unused");
         data.nodes.entry(home).or_default().insert(number);
     }
 }

@@ -35,7 +35,7 @@ pub(crate) const ENVELOPE: Target = Target::new("state.value", envelope, || {
 /// file's bytes.
 pub(crate) const FILES: Target = Target::new("state.directory", directory, || {
     let with_place = |(at, path): (usize, &PathBuf)| {
-        let mut bytes = vec![u8::try_from(at).expect("are few")];
+        let mut bytes = vec![u8::try_from(at).expect("there are few files")];
         bytes.extend(file(good(), path));
         bytes
     };
@@ -60,7 +60,7 @@ fn segment(count: u64) -> Vec<u8> {
 fn walk(bytes: &[u8]) -> usize {
     let (mut at, mut found) = (HEADER.min(bytes.len()), 0);
     while let Stored::Record(head) = record::decode(bytes, at, EPOCH) {
-        assert!(at + head.size() <= bytes.len(), "a record ends behind its file");
+        assert!(at + head.size() <= bytes.len(), "a record extends past the end of the file");
         at += head.size();
         found += 1;
     }
@@ -73,13 +73,14 @@ fn records(bytes: &[u8]) -> bool {
     walk(bytes) > 0
 }
 
-/// Index, term, durable end, previous checksum, length of the payload, payload.
+/// One record of the input for [`SEALED`]: index, term, durable end, previous checksum, length of the payload,
+/// payload.
 fn fields(index: u64, payload: &[u8]) -> Vec<u8> {
     let mut bytes = index.to_le_bytes().to_vec();
     bytes.extend([1, 0, 0, 0, 0, 0, 0, 0]);
     bytes.extend(index.to_le_bytes());
     bytes.extend([0; 4]);
-    bytes.push(u8::try_from(payload.len()).expect("is short"));
+    bytes.push(u8::try_from(payload.len()).expect("the payload is short"));
     bytes.extend(payload);
     bytes
 }
@@ -122,11 +123,11 @@ fn good() -> &'static MemDisk {
         let first = store.log.first_index();
         let records: Vec<_> = (first..first + 5).map(record).collect();
         store.log.append(&records).expect("has room");
-        store.log.sync().expect("works");
+        store.log.sync().expect("no fault is injected");
         let mut snapshot = store.snapshots.create(b"meta").expect("has room");
         snapshot.write(&[5; 300]).expect("has room");
         snapshot.finish().expect("has room");
-        store.close().expect("works");
+        store.close().expect("no fault is injected");
         disk
     })
 }
@@ -137,9 +138,9 @@ fn files() -> &'static [PathBuf] {
 }
 
 fn file(disk: &MemDisk, path: &Path) -> Vec<u8> {
-    let file = disk.open(path).expect("is there");
-    let mut bytes = super::disk::read_all(&*file).expect("is memory");
-    // The zeros are space for later records.
+    let file = disk.open(path).expect("the file exists");
+    let mut bytes = super::disk::read_all(&*file).expect("the disk is in memory");
+    // Drop the trailing zeros, which are only space for later records.
     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 2);
     bytes.truncate(end);
     bytes
@@ -151,7 +152,7 @@ fn put(disk: &MemDisk, path: &Path, bytes: &[u8]) {
         .create_dir(folder)
         .and_then(|()| disk.create(path))
         .and_then(|file| file.write_at(0, bytes));
-    written.expect("is memory");
+    written.expect("the disk is in memory");
 }
 
 fn open(disk: &MemDisk) -> Result<Store, super::Error> {

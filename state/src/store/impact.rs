@@ -47,7 +47,7 @@ impl Table {
         }
     }
 
-    /// The next step, for people.
+    /// What the user should do next, for the error message.
     pub(super) fn advice(self) -> &'static str {
         match self {
             Self::Log | Self::Votes | Self::Snapshots => {

@@ -180,7 +180,7 @@ impl MetaTable {
         self.committed.lock().expect("no holder of the note panics")
     }
 
-    /// Whether a committed record was noted but not written yet.
+    /// Whether a committed record was noted but not written durably yet.
     pub(super) fn has_note(&self) -> bool {
         self.noted().is_some()
     }

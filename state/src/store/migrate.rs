@@ -8,7 +8,7 @@ use super::kv::{Kv, Write};
 use super::meta::{FORMAT, MetaTable};
 use super::{Error, Table, agent_tasks};
 
-/// Sets the current format.
+/// The write that sets the current format.
 pub(super) fn format() -> Write {
     MetaTable::format_write(FORMAT)
 }
@@ -26,7 +26,7 @@ pub(super) fn migrate(kv: &Kv, agent: &Kv, meta: &MetaTable) -> Result<(), Error
     }
 }
 
-/// Format 1 kept the agent's records in the replica's map.
+/// Moves the agent's records from the replica's map, where format 1 kept them, to the agent's map.
 fn move_agent_records(kv: &Kv, agent: &Kv) -> Result<(), Error> {
     let records = kv.scan(&[agent_tasks::PREFIX]);
     let mut gone: Vec<_> = records.iter().map(|(key, _)| Write::Remove(key.clone())).collect();

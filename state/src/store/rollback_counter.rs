@@ -39,7 +39,7 @@ pub(super) fn read(map: &ReadMap) -> Result<u64, Error> {
     }
 }
 
-/// Compares the two maps.
+/// Compares the numbers in the two maps, and refuses a map that is too old.
 pub(super) fn check(votes: &ReadMap, agent: &ReadMap) -> Result<Now, Error> {
     let now = Now { votes: read(votes)?, agent: read(agent)? };
     if now.votes == now.agent || now.votes == now.agent + 1 {
@@ -67,7 +67,7 @@ fn kind(table: Table) -> Kind {
 }
 
 impl RollbackCounter {
-    /// Raises the number, durably.
+    /// Creates the counter when the store is opened, and durably raises the number in both maps.
     pub(super) fn begin(votes: Kv, agent: Kv, now: Now) -> Result<Self, Error> {
         let counter = Self { votes, agent, now: Arc::new(Mutex::new(now)) };
         counter.advance(&[])?;

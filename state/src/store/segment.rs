@@ -169,8 +169,8 @@ impl Found {
         walk
     }
 
-    /// The highest `durable_end` that is stored in this file. All records below that index are proven to have been
-    /// durable.
+    /// The highest `durable_end` in the file's header and in the records from offset `from` on. All records below
+    /// that index are proven to have been durable.
     pub(crate) fn evidence(&self, from: usize) -> u64 {
         let header = self.header.map_or(0, |header| header.durable_end);
         header.max(record::evidence(&self.bytes, from, self.epoch))

@@ -33,7 +33,7 @@ pub struct SnapshotTable {
 }
 
 impl SnapshotTable {
-    /// Opens the folder and removes unfinished files.
+    /// Opens the folder, and removes unfinished files and all snapshots except the newest.
     pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, fault: DiskFault) -> Result<Self, Error> {
         disk.create_dir(dir).map_err(Error::io("make", dir))?;
         let mut numbers = Vec::new();
@@ -79,7 +79,7 @@ impl SnapshotTable {
         }
     }
 
-    /// Whether there is a snapshot.
+    /// Whether there is no snapshot.
     pub fn is_empty(&self) -> bool {
         *self.newest.lock().expect("no holder of the number panics") == 0
     }

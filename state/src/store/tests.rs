@@ -26,18 +26,18 @@ fn open(disk: &MemDisk) -> Result<Store, Error> {
 
 fn fill(store: &mut Store) {
     store.meta.claim(identity(1, 2)).expect("free");
-    store.vote.save(b"term 3 for 2").expect("room");
-    store.agent_tasks.put(task(7), b"assignment").expect("room");
+    store.vote.save(b"term 3 for 2").expect("written");
+    store.agent_tasks.put(task(7), b"assignment").expect("written");
     let records: Vec<_> = (0..5)
         .map(|index| Record { index, term: 3, payload: Bytes::from_static(b"command") })
         .collect();
-    store.log.append(&records).expect("room");
+    store.log.append(&records).expect("written");
     store.meta.note_committed(4, b"4");
-    let mut snapshot = store.snapshots.create(b"at 2").expect("room");
-    snapshot.write(b"state").expect("room");
-    snapshot.finish().expect("room");
-    store.log.purge_upto(Position { index: 2, term: 3 }).expect("room");
-    store.close().expect("a sound disk");
+    let mut snapshot = store.snapshots.create(b"at 2").expect("written");
+    snapshot.write(b"state").expect("written");
+    snapshot.finish().expect("written");
+    store.log.purge_upto(Position { index: 2, term: 3 }).expect("written");
+    store.close().expect("synced");
 }
 
 fn check_filled(store: &Store) {
@@ -48,7 +48,7 @@ fn check_filled(store: &Store) {
     assert_eq!(store.log.last(), Some(Position { index: 4, term: 3 }));
     assert_eq!(store.log.first_index(), 3);
     assert_eq!(store.meta.committed().expect("readable").as_deref(), Some(&b"4"[..]));
-    let snapshot = store.snapshots.latest().expect("readable").expect("there");
+    let snapshot = store.snapshots.latest().expect("readable").expect("exists");
     assert_eq!(snapshot.read_all().expect("readable"), b"state");
 }
 
@@ -62,7 +62,7 @@ fn every_table_is_back_after_a_clean_stop_and_after_a_power_cut() {
         } else {
             disk.kill()
         }
-        check_filled(&open(&disk).expect("the same"));
+        check_filled(&open(&disk).expect("reopened"));
     }
 }
 
@@ -88,9 +88,9 @@ fn directory_of_a_killed_process_can_be_opened_at_once() {
         while !fs::read(&path).is_ok_and(|pid| pid.ends_with(b"\n")) {
             thread::yield_now();
         }
-        holder.kill().expect("it runs");
+        holder.kill().expect("the child is running");
         // The process may still be exiting and holding the lock.
-        Store::open(dir.path()).expect("free soon");
+        Store::open(dir.path()).expect("`open` waits for the lock");
         holder.wait().expect("the child");
         fs::remove_file(&path).expect("the lock file");
     }
@@ -102,7 +102,7 @@ fn directory_of_another_cluster_or_node_is_refused() {
     let store = open(&disk).expect("new");
     assert_eq!(store.meta.identity().expect("readable"), None);
     store.meta.claim(identity(1, 2)).expect("free");
-    store.meta.claim(identity(1, 2)).expect("ours");
+    store.meta.claim(identity(1, 2)).expect("the same identity");
     assert!(matches!(store.meta.claim(identity(9, 2)), Err(Error::OtherCluster { .. })));
     assert!(matches!(store.meta.claim(identity(1, 9)), Err(Error::OtherNode { .. })));
 }
@@ -111,7 +111,7 @@ fn directory_of_another_cluster_or_node_is_refused() {
 fn directory_of_a_newer_format_is_refused() {
     let disk = MemDisk::new(1);
     let store = open(&disk).expect("new");
-    store.meta.write_format(FORMAT + 1).expect("room");
+    store.meta.write_format(FORMAT + 1).expect("written");
     drop(store);
     disk.kill();
     let error = open(&disk).expect_err("newer");
@@ -122,7 +122,7 @@ fn directory_of_a_newer_format_is_refused() {
 fn wiped_directory_can_be_used_again_and_keeps_other_files() {
     let dir = tempfile::tempdir().expect("a temporary folder");
     fill(&mut Store::open(dir.path()).expect("new"));
-    fs::write(dir.path().join("mine"), b"x").expect("room");
+    fs::write(dir.path().join("mine"), b"x").expect("written");
     Store::wipe(dir.path()).expect("wiped");
     Store::wipe(dir.path()).expect("again");
     assert!(dir.path().join("mine").exists());
@@ -138,7 +138,7 @@ fn each_lost_table_is_detected() {
         let folder = PathBuf::from("/data/store").join(lost);
         for (path, _) in disk.files() {
             if path.parent() == Some(&folder) {
-                disk.remove(&path).expect("there");
+                disk.remove(&path).expect("exists");
             }
         }
         disk.kill();
@@ -178,16 +178,16 @@ fn agent_batch_is_all_or_nothing_and_removal_forgets() {
         let disk = MemDisk::new(seed);
         let store = open(&disk).expect("new");
         let put = |raw| AgentWrite::Put(task(raw), vec![1; 3000]);
-        store.agent_tasks.apply(&[put(1), put(2)]).expect("room");
-        store.agent_tasks.apply(&[AgentWrite::Remove(task(1)), put(3)]).expect("room");
+        store.agent_tasks.apply(&[put(1), put(2)]).expect("written");
+        store.agent_tasks.apply(&[AgentWrite::Remove(task(1)), put(3)]).expect("written");
         let large = AgentWrite::Put(task(4), vec![0; MAX_VALUE + 1]);
         assert!(matches!(store.agent_tasks.apply(&[large]), Err(Error::TooLarge { .. })));
         disk.crash();
-        let store = open(&disk).expect("the same");
+        let store = open(&disk).expect("reopened");
         let ids: Vec<_> =
             store.agent_tasks.scan().expect("readable").into_iter().map(|(id, _)| id).collect();
         assert_eq!(ids, [task(2), task(3)]);
-        store.agent_tasks.remove(task(2)).expect("room");
+        store.agent_tasks.remove(task(2)).expect("written");
         assert_eq!(store.agent_tasks.get(task(2)).expect("readable"), None);
     }
 }
@@ -199,8 +199,8 @@ fn idle_store_writes_nothing() {
     fill(&mut store);
     let before = disk.traffic();
     for _ in 0..100 {
-        store.close().expect("a sound disk");
-        store.log.sync().expect("a sound disk");
+        store.close().expect("synced");
+        store.log.sync().expect("synced");
     }
     assert_eq!(disk.traffic(), before);
 }
@@ -210,7 +210,7 @@ fn impact_of_a_wrapped_error_is_known() {
     let file = Path::new("/data/store/x");
     let harm = |error: Error| {
         let wrapped = io::Error::other(io::Error::from(error));
-        Error::find(&wrapped).expect("it is in there").impact()
+        Error::find(&wrapped).expect("the store error is wrapped inside").impact()
     };
     for table in [Table::Log, Table::Votes, Table::Snapshots] {
         assert_eq!(harm(Error::damaged(table, file, 7, "x")), Impact::Replica);
@@ -234,8 +234,8 @@ fn directory_of_the_previous_format_is_migrated_even_after_a_crash() {
         let record = codec::seal(codec::Kind::Agent, b"assignment");
         let vote = codec::seal(codec::Kind::Vote, b"term 3");
         let writes = [MetaTable::format_write(1), Write::Put(key, record)];
-        kv.apply_durably(&writes).expect("room");
-        kv.apply_durably(&[Write::Put(b"v".to_vec(), vote)]).expect("room");
+        kv.apply_durably(&writes).expect("written");
+        kv.apply_durably(&[Write::Put(b"v".to_vec(), vote)]).expect("written");
     }
     for cut in 0..40 {
         let disk = old.copy(cut);
@@ -258,7 +258,7 @@ fn missing_table_is_refused_at_every_start() {
         disk.kill();
         for (path, _) in disk.files() {
             if path.parent() == Some(&Path::new("/data/store").join(lost)) {
-                disk.remove(&path).expect("there");
+                disk.remove(&path).expect("exists");
             }
         }
         for start in 1..4 {
@@ -278,25 +278,25 @@ fn old_copy_of_one_table_is_detected() {
     disk.kill();
     let old = disk.copy(1);
     // One more start with a vote, some records and an assignment.
-    let mut store = open(&disk).expect("sound");
-    store.vote.save(b"term 4 for 2").expect("room");
-    store.vote.witness().expect("room");
-    store.agent_tasks.put(task(8), b"another").expect("room");
+    let mut store = open(&disk).expect("undamaged");
+    store.vote.save(b"term 4 for 2").expect("written");
+    store.vote.witness().expect("written");
+    store.agent_tasks.put(task(8), b"another").expect("written");
     let payload = Bytes::from_static(b"more");
-    store.log.append(&[Record { index: 5, term: 4, payload }]).expect("room");
-    store.close().expect("a sound disk");
+    store.log.append(&[Record { index: 5, term: 4, payload }]).expect("written");
+    store.close().expect("synced");
     drop(store);
     disk.kill();
     for (folder, table) in [("kv", Table::Votes), ("agent", Table::Agent), ("log", Table::Log)] {
         let mixed = disk.copy(1);
         let dir = Path::new("/data/store").join(folder);
         for name in mixed.list(&dir).expect("a folder") {
-            mixed.remove(&dir.join(name)).expect("there");
+            mixed.remove(&dir.join(name)).expect("exists");
         }
         for name in old.list(&dir).expect("a folder") {
-            let file = old.open(&dir.join(&name)).expect("there");
+            let file = old.open(&dir.join(&name)).expect("exists");
             let bytes = disk::read_all(&*file).expect("readable");
-            mixed.create(&dir.join(&name)).and_then(|f| f.write_at(0, &bytes)).expect("room");
+            mixed.create(&dir.join(&name)).and_then(|f| f.write_at(0, &bytes)).expect("written");
         }
         match open(&mixed) {
             Err(Error::RolledBack { table: found, .. }) => assert_eq!(found, table),

@@ -53,7 +53,7 @@ impl VoteTable {
         self.counter.advance(&[Write::Put(KEY.to_vec(), codec::seal(Kind::Vote, vote))])
     }
 
-    /// Records in another file that there is a newer vote, so that an old copy of this table is detected. Call
+    /// Records in the agent's map that there is a newer vote, so that an old copy of this table is detected. Call
     /// this function soon after [`VoteTable::save`], off the critical path. If the call is omitted, the next
     /// `save` does the recording. Blocks for one sync if there is anything to record.
     ///

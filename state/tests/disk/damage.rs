@@ -26,19 +26,19 @@ fn start(dir: &Path) -> Result<Store, Error> {
 /// Runs a store with data in all tables. The run ends with either a clean stop or a killed process.
 fn live(seed: u64, clean: bool) -> Original {
     let dir = tempfile::tempdir().expect("a temporary folder");
-    let mut store = start(dir.path()).expect("room");
+    let mut store = start(dir.path()).expect("a new store");
     let mut ledger = Ledger::new(seed);
-    ledger.go(&mut store, 100).expect("a sound disk");
-    while Content::read(&store).expect("sound").snapshot.is_none() {
-        ledger.go(&mut store, 10).expect("a sound disk");
+    ledger.go(&mut store, 100).expect("the disk works");
+    while Content::read(&store).expect("undamaged").snapshot.is_none() {
+        ledger.go(&mut store, 10).expect("the disk works");
     }
     let last = ledger.append();
-    ledger.run(&mut store, &last).expect("a sound disk");
-    store.log.sync().expect("a sound disk");
+    ledger.run(&mut store, &last).expect("the disk works");
+    store.log.sync().expect("the disk works");
     if clean {
-        store.close().expect("a sound disk");
+        store.close().expect("the disk works");
     }
-    let content = Content::read(&store).expect("sound");
+    let content = Content::read(&store).expect("undamaged");
     drop(store);
     let mut files = Vec::new();
     for folder in ["kv", "agent", "log", "snapshots"] {
@@ -57,8 +57,8 @@ impl Original {
     fn write(&self, dir: &Path) {
         for (path, bytes) in &self.files {
             let path = dir.join(path);
-            std::fs::create_dir_all(path.parent().expect("in a folder")).expect("room");
-            std::fs::write(path, bytes).expect("room");
+            std::fs::create_dir_all(path.parent().expect("in a folder")).expect("written");
+            std::fs::write(path, bytes).expect("written");
         }
     }
 }
@@ -106,7 +106,7 @@ fn is_refused(dir: &Path, original: &Content, table: Table, folder: &str, what: 
     for start_again in 0..2 {
         match start(dir).and_then(|store| Content::read(&store)) {
             Ok(found) => {
-                assert!(!refused, "{what}: refused only once");
+                assert!(!refused, "{what}: refused only at the first start");
                 assert!(&found == original, "{what}: changed silently");
             }
             Err(error) => {
@@ -128,7 +128,7 @@ fn check_rest(dir: &Path, original: &Content, table: Table, what: &str) {
     let disk: Arc<dyn swarm_state::store::disk::Disk> = Arc::new(RealDisk::new());
     Store::set_aside_on(&disk, dir, table).unwrap_or_else(|error| panic!("{what}: {error}"));
     let store = start(dir).unwrap_or_else(|error| panic!("{what}: {error}"));
-    let found = Content::read(&store).expect("sound");
+    let found = Content::read(&store).expect("undamaged");
     let expected = match table.impact() {
         Impact::Replica => Content { agent: original.agent.clone(), ..Content::default() },
         _agent => Content { agent: Content::default().agent, ..original.clone() },
@@ -163,7 +163,7 @@ fn damaged_file_is_named_or_has_no_effect() {
                     Some(bytes) => std::fs::write(dir.path().join(path), bytes),
                     None => std::fs::remove_file(dir.path().join(path)),
                 }
-                .expect("room");
+                .expect("written");
                 if is_refused(dir.path(), &original.content, table, folder, &what) {
                     check_rest(dir.path(), &original.content, table, &what);
                     found += 1;

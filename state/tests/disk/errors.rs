@@ -72,9 +72,9 @@ fn check(seed: u64, kind: FaultKind, after: u32) {
     }
 }
 
-/// Seeds 28 and 266 cover the case that a sync of the vote's table fails. The next start must not rely on the
-/// bytes that the kernel still returns from its cache. A later power cut would remove those bytes, and the table
-/// would then be refused.
+/// Seeds 28 and 266, which need `SWARM_DISK_SEEDS`, cover the case that a sync of the vote's table fails. The next
+/// start must not rely on the bytes that the kernel still returns from its cache. A later power cut would remove
+/// those bytes, and the table would then be refused.
 #[test]
 fn failed_sync_is_followed_by_neither_a_promise_nor_a_loss() {
     for seed in seeds(2) {
@@ -96,7 +96,7 @@ fn only_one_call_fails_after_a_failed_write_or_read() {
 fn full_disk_is_named_and_the_store_continues_when_there_is_space() {
     for seed in seeds(2) {
         let room = MemDisk::new(seed);
-        Ledger::new(seed).go(&mut start(&room).expect("room"), CALLS).expect("room");
+        Ledger::new(seed).go(&mut start(&room).expect("has space"), CALLS).expect("has space");
         let (bytes, _) = room.traffic();
         for step in 0..60 {
             fill(seed, bytes * step / 60, step % 2 == 0);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use swarm_model::id::TaskId;
 use swarm_state::store::{AgentWrite, Error, Position, Record, Store};
 
-/// splitmix64.
+/// A random number generator: splitmix64.
 #[derive(Debug, Clone)]
 pub(crate) struct Random(pub(crate) u64);
 
@@ -46,7 +46,7 @@ pub(crate) struct Content {
 impl Content {
     pub(crate) fn read(store: &Store) -> Result<Self, Error> {
         let vote = store.vote.read()?.map_or(0, |bytes| {
-            u64::from_le_bytes(*bytes.first_chunk().expect("the script writes more"))
+            u64::from_le_bytes(*bytes.first_chunk().expect("the script's votes have 16 bytes"))
         });
         let end = store.log.last().map_or(store.log.first_index(), |last| last.index + 1);
         let records = store.log.read(store.log.first_index()..end, usize::MAX)?;
@@ -240,7 +240,7 @@ impl Ledger {
         let found = Content::read(store).unwrap_or_else(|error| panic!("{when}: {error}"));
         let (kept, asked) = (&self.kept, &self.asked);
         let votes = kept.vote..=asked.vote;
-        assert!(votes.contains(&found.vote), "{when}: vote {} of {votes:?}", found.vote);
+        assert!(votes.contains(&found.vote), "{when}: vote {} is not in {votes:?}", found.vote);
         let one_of = |is: bool, what| assert!(is, "{when}: {what} is neither old nor new");
         one_of([kept.purged, asked.purged].contains(&found.purged), "the purge mark");
         one_of([&kept.snapshot, &asked.snapshot].contains(&&found.snapshot), "the snapshot");
@@ -248,12 +248,12 @@ impl Ledger {
         let start = found.purged.map_or(0, |purged| purged.index + 1);
         let mut next = start;
         for record in &found.records {
-            assert_eq!(record.index, next, "{when}: a gap");
+            assert_eq!(record.index, next, "{when}: the log has a gap");
             let same = self.records.get(&next) == Some(record);
-            assert!(same, "{when}: record {next} is another one");
+            assert!(same, "{when}: record {next} differs from the appended one");
             next += 1;
         }
-        assert!(next >= self.durable, "{when}: {next} records of {} are here", self.durable);
+        assert!(next >= self.durable, "{when}: the log ends at {next}, but was durable to {}", self.durable);
         self.records = found.records.iter().map(|record| (record.index, record.clone())).collect();
         (self.next, self.durable, self.may_purge) = (next, next, None);
         (self.kept, self.asked) = (found.clone(), found);

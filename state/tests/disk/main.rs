@@ -20,7 +20,7 @@ fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Store, Error> {
     Store::open_on(disk, dir, OPTIONS)
 }
 
-/// The seeds of one test.
+/// The seeds of one test: the first `usual` seeds, unless `SWARM_DISK_SEEDS` sets another number.
 fn seeds(usual: u64) -> std::ops::Range<u64> {
     let asked = std::env::var("SWARM_DISK_SEEDS").ok().and_then(|text| text.parse().ok());
     0..asked.unwrap_or(usual)

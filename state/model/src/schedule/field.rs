@@ -16,7 +16,7 @@ impl Field {
         number < 64 && self.0 & 1 << number != 0
     }
 
-    /// The first matching number from `from` to `most`.
+    /// The first matching number in `from..=most`.
     pub(super) fn next(self, from: u8, most: u8) -> Option<u8> {
         (from..=most).find(|number| self.has(*number))
     }

@@ -83,7 +83,7 @@ pub struct ScheduleSpec {
     /// The due times.
     #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub cron: Cron,
-    /// The time zone, by its name in the IANA database.
+    /// The name of the time zone in the IANA database.
     #[serde(default = "utc")]
     pub time_zone: String,
     /// The rule for overlapping runs.

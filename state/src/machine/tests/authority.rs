@@ -22,7 +22,7 @@ fn new(former: &[u8], number: u8, holders: &[u128]) -> Op {
 }
 
 fn cluster(log: &Log) -> &Cluster {
-    log.machine.view().cluster.as_deref().expect("it was created")
+    log.machine.view().cluster.as_deref().expect("the cluster exists")
 }
 
 #[test]
@@ -39,13 +39,13 @@ fn both_cas_are_trusted_until_the_former_one_is_retired() {
     assert_eq!(now.authority, Authority { number: 1, former });
     assert_eq!((now.tokens.worker, now.tokens.manager), (1, 1));
     let left = |id| now.limited_tokens[&TokenId::from_raw(id)].uses_left;
-    assert_eq!((left(9), left(1)), (Some(0), None), "the tokens before it are void");
+    assert_eq!((left(9), left(1)), (Some(0), None), "only the earlier token is revoked");
 
     log.apply(Op::RetireCa { ca: 0 }).expect("nothing to do");
-    assert!(cluster(&log).authority.is_being_replaced(), "it was meant for another one");
-    log.apply(Op::RetireCa { ca: 1 }).expect("it is the present one");
+    assert!(cluster(&log).authority.is_being_replaced(), "the command named another CA");
+    log.apply(Op::RetireCa { ca: 1 }).expect("the current CA");
     assert!(!cluster(&log).authority.is_being_replaced());
-    assert_eq!(cluster(&log).authority.former.len(), 1, "absent nodes need it");
+    assert_eq!(cluster(&log).authority.former.len(), 1, "absent nodes need the former CA");
     let restored = Machine::restore(&log.machine.snapshot().expect("small")).expect("valid");
     assert_eq!(restored.view(), log.machine.view());
 }
@@ -56,11 +56,11 @@ fn only_managers_may_hold_the_key_of_a_new_ca() {
     let before = cluster(&log).clone();
     log.apply(Op::AddNode(new_node(2, Role::Worker))).expect("new");
     for holders in [&[1, 2][..], &[1, 3]] {
-        let refused = log.apply(new(&before.ca_certificate, 1, holders)).expect_err("no manager");
+        let refused = log.apply(new(&before.ca_certificate, 1, holders)).expect_err("not a manager");
         assert!(refused.to_string().contains("no longer a manager"), "{refused}");
     }
     log.apply(new(&before.ca_certificate, 1, &[1])).expect("only managers");
-    let refused = log.apply(new(&before.ca_certificate, 2, &[1])).expect_err("it was replaced");
+    let refused = log.apply(new(&before.ca_certificate, 2, &[1])).expect_err("a stale CA");
     assert!(refused.to_string().contains("at the same time"), "{refused}");
     assert_eq!(cluster(&log).authority.number, 1);
 }
@@ -71,7 +71,7 @@ fn a_node_reports_the_ca_of_its_certificate_and_no_later_one() {
     let mut former = cluster(&log).ca_certificate.clone();
     for number in 1..=5 {
         log.apply(new(&former, number, &[1])).expect("a manager");
-        log.apply(Op::RetireCa { ca: number.into() }).expect("the present one");
+        log.apply(Op::RetireCa { ca: number.into() }).expect("the current CA");
         former = vec![number];
     }
     let former = cluster(&log).authority.former.iter().map(|it| it.certificate[0]);
@@ -92,10 +92,10 @@ fn trusted_ca_is_not_forgotten() {
         log.apply(new(&former, number, &[1])).expect("there is room");
         former = vec![number];
     }
-    let refused = log.apply(new(&former, 4, &[1])).expect_err("nodes may have the first one");
+    let refused = log.apply(new(&former, 4, &[1])).expect_err("the first CA is still trusted");
     assert!(refused.to_string().contains("are still in progress"), "{refused}");
-    log.apply(Op::RetireCa { ca: 3 }).expect("the present one");
-    log.apply(new(&former, 4, &[1])).expect("only the last one counts");
+    log.apply(Op::RetireCa { ca: 3 }).expect("the current CA");
+    log.apply(new(&former, 4, &[1])).expect("the former CAs are retired");
     let counts = cluster(&log).authority.former.iter().map(|it| (it.certificate[0], it.trusted));
     assert!(counts.eq([(3, true), (2, false), (1, false)]));
 }
@@ -111,9 +111,9 @@ fn no_key_is_recorded_for_a_node_that_had_none_when_the_ca_was_replaced() {
         log.apply(Op::SetReachability { id, incarnation, reachability, message }).expect("a node");
         log.apply(new(&ca, 1, &[1]))
     };
-    let refused = see(Reachability::Ready).expect_err("its key is not recorded").to_string();
+    let refused = see(Reachability::Ready).expect_err("the node has no recorded key").to_string();
     assert!(refused.contains("no public key is recorded for n1"), "{refused}");
-    see(Reachability::Down).expect("it has to join again");
-    let refused = log.apply(Op::PinKey { id, key }).expect_err("it may be anybody's").to_string();
+    see(Reachability::Down).expect("a node that is down does not block the replacement");
+    let refused = log.apply(Op::PinKey { id, key }).expect_err("the key may be forged").to_string();
     assert!(refused.contains("the CA was replaced"), "{refused}");
 }

@@ -41,7 +41,7 @@ fn a_node_takes_as_many_tasks_as_fit_on_it() {
         }
         assert_eq!(place(&mut log, 50, fit + 1), REFUSED);
         log.apply(report(1, 1, ObservedState::Failed)).expect("reported");
-        assert_eq!(place(&mut log, 51, fit + 1), APPLIED, "one has ended");
+        assert_eq!(place(&mut log, 51, fit + 1), APPLIED, "an ended task frees its resources");
     };
     check(&|it| it.resources.reservations.memory.0 = 50, 2);
     check(&|it| it.resources.reservations.cpu.0 = 400, 2);

@@ -5,7 +5,7 @@ use super::*;
 /// A service of that name that depends on others.
 fn waiting(name: &str, others: &[&str]) -> Box<ServiceSpec> {
     let mut spec = spec(name, 1);
-    spec.depends_on = others.iter().map(|name| name.parse().expect("is a name")).collect();
+    spec.depends_on = others.iter().map(|name| name.parse().expect("a valid name")).collect();
     spec
 }
 
@@ -26,7 +26,7 @@ fn refusal(outcome: Outcome) -> String {
 }
 
 fn dependents(log: &Log, name: &str) -> Vec<String> {
-    let name = name.parse().expect("is a name");
+    let name = name.parse().expect("a valid name");
     let found = log.machine.view().dependents_of(&name);
     found.map(|service| service.spec.name.to_string()).collect()
 }
@@ -36,7 +36,7 @@ fn a_service_may_wait_for_one_that_comes_later_or_never() {
     let mut log = Log::with_cluster();
     declare(&mut log, 7, "web", &["db", "cache"]).expect("db may come later");
     declare(&mut log, 8, "db", &["cache"]).expect("no cycle");
-    log.apply(Op::RemoveService { id: ServiceId::from_raw(8) }).expect("others wait then");
+    log.apply(Op::RemoveService { id: ServiceId::from_raw(8) }).expect("a dependency can be removed");
     declare(&mut log, 9, "db", &[]).expect("the name is free");
 }
 
@@ -58,7 +58,7 @@ fn command_that_would_close_a_cycle_is_refused_and_names_it() {
 fn rollback_that_would_close_a_cycle_is_refused() {
     let mut log = Log::with_cluster();
     declare(&mut log, 7, "web", &["db"]).expect("new");
-    change(&mut log, 7, "web", &[]).expect("it depends on no service any more");
+    change(&mut log, 7, "web", &[]).expect("the dependency is dropped");
     declare(&mut log, 8, "db", &["web"]).expect("no cycle");
     let (id, version) = (ServiceId::from_raw(7), Some(Version(2)));
     let said = refusal(log.apply(Op::RollbackService { id, version: None, to: version }));
@@ -74,7 +74,7 @@ fn dependents_are_found_by_the_name_of_a_service() {
     change(&mut log, 7, "web", &["cache"]).expect("is known");
     assert_eq!((dependents(&log, "db"), dependents(&log, "cache").len()), (vec!["api".into()], 1));
     let bytes = log.machine.snapshot().expect("small");
-    assert_eq!(Machine::restore(&bytes).expect("whole").view(), log.machine.view());
+    assert_eq!(Machine::restore(&bytes).expect("valid").view(), log.machine.view());
     log.apply(Op::RemoveService { id: ServiceId::from_raw(8) }).expect("is known");
     assert_eq!(dependents(&log, "db"), [""; 0]);
 }

@@ -59,7 +59,7 @@ fn service_that_follows_its_configs_is_updated_once() {
     let mut log = Log::with_cluster();
     let [first, second] = [1, 2].map(ObjectId::from_raw);
     all(&mut log, vec![new_config(1, "a"), new_config(2, "b")]).expect("new");
-    let Op::CreateService { id, mut spec } = create(7, "web") else { unreachable!("it is one") };
+    let Op::CreateService { id, mut spec } = create(7, "web") else { unreachable!("a service") };
     spec.task_template.on_change = OnChange::Restart;
     spec.task_template.runtime.program_mut().configs = [(first, "a"), (second, "b")]
         .map(|(config, name)| ConfigReference {
@@ -75,11 +75,11 @@ fn service_that_follows_its_configs_is_updated_once() {
     log.apply(Op::CreateService { id, spec }).expect("new");
     let version = Version(2);
     let renewed = |id, name: &str| {
-        let ObjectSpec::Config(mut spec) = *config(name) else { unreachable!("it is one") };
+        let ObjectSpec::Config(mut spec) = *config(name) else { unreachable!("a config") };
         spec.data = vec![2].into();
         Edit::UpdateObject { id, version, spec: Box::new(spec.into()), key: None }
     };
-    all(&mut log, vec![renewed(first, "a"), renewed(second, "b")]).expect("are there");
+    all(&mut log, vec![renewed(first, "a"), renewed(second, "b")]).expect("both configs exist");
     let view = log.machine.view();
     let program = view.services[&id].spec.task_template.runtime.program();
     assert!(program.uses().all(|it| it.version == Some(Version(4))), "{program:?}");
@@ -91,7 +91,7 @@ fn object_is_changed_only_once_and_errors_name_it() {
     let mut log = Log::with_cluster();
     let twice = all(&mut log, vec![new_config(1, "a"), new_config(1, "b")]);
     assert!(matches!(twice, Err(Rejection::Invalid { .. })), "{twice:?}");
-    let Op::CreateService { id, mut spec } = create(7, "web") else { unreachable!("it is one") };
+    let Op::CreateService { id, mut spec } = create(7, "web") else { unreachable!("a service") };
     spec.priority.0 = 101;
     let refused = all(&mut log, vec![Edit::CreateService { id, spec }]).expect_err("too high");
     assert!(refused.to_string().starts_with("invalid service: web: Priority: "), "{refused}");

@@ -28,21 +28,21 @@ fn running_task_records_the_node_to_which_it_should_move() {
     let at = Timestamp::from_millis(6000);
     assert_eq!(task.eviction, Some(Eviction::Rebalanced { at, to: NodeId::from_raw(2) }));
     assert!(task.is_active() && task.makes_room_for().is_none());
-    assert_eq!(evict(&mut log, 50, 6, 2), APPLIED, "it may be asked again");
+    assert_eq!(evict(&mut log, 50, 6, 2), APPLIED, "a move may be requested again");
     let bytes = log.machine.snapshot().expect("small");
-    assert_eq!(Machine::restore(&bytes).expect("whole").view(), log.machine.view());
+    assert_eq!(Machine::restore(&bytes).expect("valid").view(), log.machine.view());
 }
 
 #[test]
 fn tasks_that_have_changed_or_cannot_move_stay() {
     let mut log = world();
     assert_eq!(evict(&mut log, 50, 4, 2), REFUSED, "another version");
-    assert_eq!(evict(&mut log, 50, 5, 1), REFUSED, "it is there already");
+    assert_eq!(evict(&mut log, 50, 5, 1), REFUSED, "the task is on that node already");
     assert_eq!(evict(&mut log, 50, 5, 9), REFUSED, "no such node");
     assert_eq!(evict(&mut log, 51, 5, 2), REFUSED, "no such task");
     log.apply(report(1, 50, ObservedState::Failed)).expect("reported");
     let version = log.task(50).meta.version;
-    assert_eq!(evict(&mut log, 50, version.0, 2), REFUSED, "it does not run");
+    assert_eq!(evict(&mut log, 50, version.0, 2), REFUSED, "the task does not run");
     assert_eq!(log.task(50).eviction, None);
 }
 

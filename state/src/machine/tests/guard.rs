@@ -112,18 +112,18 @@ fn each_change_of_specs_nodes_and_configs_counts() {
     }
 }
 
-/// A cluster with a scheduled job, and the decision on its next due time.
+/// Creates a scheduled job, and returns the decision for its next due time.
 fn scheduled(log: &mut Log, id: ServiceId) -> Decision {
     let mut batch = spec("batch", 1);
     batch.mode = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 };
     batch.schedule = Some(ScheduleSpec {
-        cron: "@daily".parse().expect("is a schedule"),
+        cron: "@daily".parse().expect("a valid schedule"),
         time_zone: "UTC".to_owned(),
         overlap: Overlap::default(),
         catch_up: CatchUp::default(),
     });
     log.apply(Op::CreateService { id, spec: batch }).expect("is valid");
-    let cursor_was = log.machine.view().services[&id].schedule.expect("it has one").cursor;
+    let cursor_was = log.machine.view().services[&id].schedule.expect("a schedule").cursor;
     let cursor = cursor_was.after(Duration::from_secs(60));
     Decision::Fire { service: id, cursor_was, cursor, due: vec![cursor] }
 }
@@ -190,7 +190,7 @@ fn future_revision_is_refused() {
 #[test]
 fn replica_restored_from_an_older_snapshot_decides_the_same() {
     let mut log = world();
-    let early = Machine::restore(&log.machine.snapshot().expect("small")).expect("whole");
+    let early = Machine::restore(&log.machine.snapshot().expect("small")).expect("valid");
     assert_eq!(early.view().intent, Revision(0), "there was no guarded command yet");
     let mut other = Log { machine: early, next: log.next, ..Log::default() };
     for log in [&mut log, &mut other] {
@@ -198,7 +198,7 @@ fn replica_restored_from_an_older_snapshot_decides_the_same() {
         log.apply(Op::RemoveConfig { id: ObjectId::from_raw(1) }).expect("it is not used");
     }
     assert_eq!(log.machine.view(), other.machine.view());
-    let late = Machine::restore(&log.machine.snapshot().expect("small")).expect("whole");
+    let late = Machine::restore(&log.machine.snapshot().expect("small")).expect("valid");
     assert_eq!(late.view(), log.machine.view());
     assert_eq!(
         guarded(&mut Log { machine: late, next: log.next, ..Log::default() }, 6, scaled(2)),

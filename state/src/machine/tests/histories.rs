@@ -21,7 +21,7 @@ fn any_state() -> impl Strategy<Value = ObservedState> {
 /// A config, a secret or a volume. Its id is derived from its kind and its name.
 fn object(kind: usize, name: usize, content: u8) -> (ObjectId, ObjectSpec) {
     let id = ObjectId::from_raw((kind * 3 + name + 1) as u128);
-    let name = ["a", "b", "c"][name].parse().expect("is a name");
+    let name = ["a", "b", "c"][name].parse().expect("a valid name");
     let (labels, data) = (BTreeMap::new(), vec![content].into());
     let spec = match kind {
         0 => ConfigSpec { name, labels, data }.into(),

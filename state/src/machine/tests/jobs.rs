@@ -12,7 +12,7 @@ pub(super) fn job(completions: u32, max_concurrent: u32) -> Box<ServiceSpec> {
     spec
 }
 
-/// A cluster with a job (version 2).
+/// A cluster with a job, which has version 2.
 pub(super) fn created(completions: u32, max_concurrent: u32) -> Log {
     let mut log = Log::with_cluster();
     log.apply(Op::CreateService { id: JOB, spec: job(completions, max_concurrent) }).expect("new");
@@ -73,7 +73,7 @@ fn stale_plans_create_no_task_for_a_successful_slot_or_an_ended_run() {
         assert_eq!(log.plan(wrong), REFUSED, "the slot does not exist");
     }
     assert_eq!(log.plan(new_task(57, 7, Version(2), Some(1))), REFUSED, "a job has no replicas");
-    log.apply(Op::StopRun { id: JOB, run: None }).expect("it is active");
+    log.apply(Op::StopRun { id: JOB, run: None }).expect("the run is active");
     assert_eq!(log.plan(in_slot(58, 1, 2)), REFUSED);
 }
 
@@ -141,7 +141,7 @@ fn a_new_template_replaces_the_run_and_nothing_is_rolled_out() {
     spec.mode = ServiceMode::ReplicatedJob { completions: 5, max_concurrent: 1 };
     log.apply(update(spec)).expect("is valid");
     assert_eq!(phases(&log).len(), 2, "the new numbers apply from the next run on");
-    log.apply(Op::RollbackService { id: JOB, version: None, to: None }).expect("there is one");
+    log.apply(Op::RollbackService { id: JOB, version: None, to: None }).expect("has a history");
     assert_eq!(phases(&log), [RunPhase::Replaced, RunPhase::Replaced, RunPhase::Active]);
     assert_eq!(run(&log).template_version, Version(2));
 }
@@ -151,11 +151,11 @@ fn runs_are_started_and_stopped_by_users_one_at_a_time() {
     let mut log = created(2, 0);
     let again = log.apply(Op::StartRun { id: JOB }).expect_err("a run is active");
     assert!(again.to_string().contains("run 1 of batch is still active"), "{again}");
-    let unknown = log.apply(Op::StopRun { id: JOB, run: Some(7) }).expect_err("there is none");
+    let unknown = log.apply(Op::StopRun { id: JOB, run: Some(7) }).expect_err("no such run");
     assert!(unknown.to_string().contains("with the number 7"), "{unknown}");
-    log.apply(Op::StopRun { id: JOB, run: Some(1) }).expect("it is active");
+    log.apply(Op::StopRun { id: JOB, run: Some(1) }).expect("the run is active");
     assert_eq!(run(&log).phase, RunPhase::Stopped);
-    let none = log.apply(Op::StopRun { id: JOB, run: None }).expect_err("it has ended");
+    let none = log.apply(Op::StopRun { id: JOB, run: None }).expect_err("the run has ended");
     assert!(none.to_string().contains("batch has no active run"), "{none}");
     log.apply(Op::StartRun { id: JOB }).expect("no run is active");
     assert_eq!((run(&log).number, run(&log).began), (2, Revision(log.next)));
@@ -168,7 +168,7 @@ fn runs_are_started_and_stopped_by_users_one_at_a_time() {
 fn task_that_succeeds_after_its_run_was_stopped_does_not_count() {
     let mut log = created(1, 0);
     assert_eq!(log.plan(in_slot(50, 1, 1)), APPLIED);
-    log.apply(Op::StopRun { id: JOB, run: None }).expect("it is active");
+    log.apply(Op::StopRun { id: JOB, run: None }).expect("the run is active");
     end(&mut log, 50, ObservedState::Complete);
     assert_eq!((run(&log).phase.clone(), run(&log).succeeded.count()), (RunPhase::Stopped, 0));
 }
@@ -179,9 +179,9 @@ fn runs_survive_a_snapshot_and_are_removed_with_their_service() {
     assert_eq!(log.plan(in_slot(50, 1, 2)), APPLIED);
     end(&mut log, 50, ObservedState::Complete);
     let bytes = log.machine.snapshot().expect("small");
-    let restored = Machine::restore(&bytes).expect("is one");
+    let restored = Machine::restore(&bytes).expect("a valid snapshot");
     assert_eq!(restored.view(), log.machine.view());
-    log.apply(Op::RemoveService { id: JOB }).expect("there");
+    log.apply(Op::RemoveService { id: JOB }).expect("the job exists");
     let gone =
         Decision::RemoveTask { task: TaskId::from_raw(50), version: log.task(50).meta.version };
     assert_eq!(log.plan(gone), APPLIED);

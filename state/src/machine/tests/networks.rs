@@ -21,7 +21,7 @@ fn subnets_do_not_contain_the_addresses_of_nodes() {
     };
     let refused = format!("{:?}", log.apply(create(Some("10.128.0.0/24"))));
     assert!(refused.contains("contains 10.128.0.7, the address of node n1"), "{refused}");
-    log.apply(create(None)).expect("there are others");
+    log.apply(create(None)).expect("another subnet is free");
     assert_eq!(log.machine.view().subnet(id), "10.129.0.0/20".parse().ok());
 }
 
@@ -51,7 +51,7 @@ fn addresses_are_given_in_turn_and_a_full_network_has_none() {
     assert_eq!([1, 2].map(|id| add(&mut log, id)), [Some(1), Some(2)]);
     let service = ServiceId::from_raw(1);
     log.apply(Op::RemoveService { id: service }).expect("exists");
-    assert_eq!(last(&log, 1), Some(1), "its tasks may still run");
+    assert_eq!(last(&log, 1), Some(1), "the address is kept while tasks may still run");
     let version = log.machine.view().services[&service].meta.version;
     assert_eq!(log.plan(Decision::DeleteService { service, version }), APPLIED);
     let given = [3, 4, 5, 6, 7, 8].map(|id| add(&mut log, id));

@@ -52,7 +52,7 @@ fn change(log: &mut Log, content: &[u8]) {
 fn content(log: &Log) -> Vec<u8> {
     let view = log.machine.view();
     let uses: Vec<Use<'_>> = view.services[&WEB].template.runtime.program().uses().collect();
-    let Some((_, ObjectSpec::Config(config))) = view.used(&uses[0]) else { panic!("is a config") };
+    let Some((_, ObjectSpec::Config(config))) = view.used(&uses[0]) else { panic!("no config") };
     config.data.as_slice().to_vec()
 }
 
@@ -147,6 +147,6 @@ fn a_service_whose_tasks_get_new_versions_always_uses_the_newest_one() {
     log.apply(Op::UpdateService { id: WEB, version: None, spec, steered: true }).expect("valid");
     assert_eq!(content(&log), b"better");
     change(&mut log, b"best");
-    log.apply(Op::RollbackService { id: WEB, version: None, to: None }).expect("it ran");
+    log.apply(Op::RollbackService { id: WEB, version: None, to: None }).expect("a proven spec");
     assert_eq!((&service(&log).template, content(&log)), (&before.template, b"best".to_vec()));
 }

@@ -31,17 +31,17 @@ fn a_service_with_ingress_ports_creates_their_network_once() {
     let refused = log.apply(Op::CreateService { id: id(2), spec: second.clone() });
     let text = refused.expect_err("the port is taken").to_string();
     assert!(text.starts_with("port 80/tcp is in use by service a"), "{text}");
-    assert_eq!(log.machine.view().networks().count(), 0, "a refused service creates none");
+    assert_eq!(log.machine.view().networks().count(), 0, "a refusal creates no network");
 
     second.task_template.ports[0].published = 81;
     for (number, spec) in [(2, second.clone()), (3, second)] {
-        let name = format!("web{number}").parse().expect("is a name");
+        let name = format!("web{number}").parse().expect("a valid name");
         let mut spec = Box::new(ServiceSpec { name, ..*spec });
         spec.task_template.ports[0].published += number;
         log.apply(Op::CreateService { id: id(number.into()), spec }).expect("new");
     }
-    let name = INGRESS.parse().expect("is a name");
-    let network = log.machine.view().object_named(Kind::Network, &name).expect("is there");
+    let name = INGRESS.parse().expect("a valid name");
+    let network = log.machine.view().object_named(Kind::Network, &name).expect("exists");
     assert_eq!(network.id, INGRESS_ID);
     let removed = log.apply(Op::RemoveObject { kind: Kind::Network, id: INGRESS_ID });
     assert!(removed.expect_err("in use").to_string().contains("service web2"));
@@ -60,7 +60,7 @@ fn a_port_of_all_nodes_belongs_to_one_service_until_that_is_removed() {
     let mut again = web("a", PublishMode::Ingress);
     again.task_template.ports[0].target = 8081;
     log.apply(Op::UpdateService { id: first, version: None, spec: again, steered: true })
-        .expect("it is its own port");
+        .expect("a service does not conflict with itself");
     log.apply(Op::RemoveService { id: first }).expect("exists");
     log.apply(Op::CreateService { id: second, spec: web("b", PublishMode::Ingress) })
         .expect("the port is free");

@@ -13,7 +13,7 @@ fn scheduled(overlap: Overlap, keep_runs: u32, runs: u64) -> Log {
     let mut spec = job(1, 0);
     spec.job.keep_runs = keep_runs;
     spec.schedule = Some(ScheduleSpec {
-        cron: "* * * * *".parse().expect("is a schedule"),
+        cron: "* * * * *".parse().expect("a valid schedule"),
         time_zone: "UTC".to_owned(),
         overlap,
         catch_up: CatchUp::All,
@@ -24,7 +24,7 @@ fn scheduled(overlap: Overlap, keep_runs: u32, runs: u64) -> Log {
 }
 
 fn cursor(log: &Log) -> Timestamp {
-    log.machine.view().services[&JOB].schedule.expect("it has one").cursor
+    log.machine.view().services[&JOB].schedule.expect("the job has a schedule").cursor
 }
 
 fn at(minute: u64) -> Timestamp {
@@ -57,10 +57,10 @@ fn number_of_overlapping_runs_is_limited() {
     assert_eq!(fire(&mut log, &(101..=120).collect::<Vec<_>>()), APPLIED);
     let active = |log: &Log| log.machine.view().runs_of(JOB).filter(|it| it.is_active()).count();
     assert_eq!(active(&log), ACTIVE_RUNS_MAX);
-    let refused = log.apply(Op::StartRun { id: JOB }).expect_err("all places are taken");
+    let refused = log.apply(Op::StartRun { id: JOB }).expect_err("the limit is reached");
     assert!(refused.to_string().contains("run 1 of batch is still active"), "{refused}");
-    log.apply(Op::StopRun { id: JOB, run: Some(1) }).expect("it is active");
-    log.apply(Op::StartRun { id: JOB }).expect("there is a place");
+    log.apply(Op::StopRun { id: JOB, run: Some(1) }).expect("the run is active");
+    log.apply(Op::StartRun { id: JOB }).expect("below the limit again");
     assert_eq!(active(&log), ACTIVE_RUNS_MAX);
 }
 
@@ -75,7 +75,7 @@ fn too_many_due_times_in_one_plan_are_refused() {
 fn runs_that_ended_last_are_kept_whenever_they_started() {
     let mut log = scheduled(Overlap::Allow, 2, 4);
     [2, 3, 1].into_iter().for_each(|run| complete(&mut log, run));
-    assert_eq!(numbers(&log), [1, 3, 4], "the first one ended last");
+    assert_eq!(numbers(&log), [1, 3, 4], "run 1 ended last");
     complete(&mut log, 4);
     assert_eq!(numbers(&log), [1, 4]);
 }
@@ -84,7 +84,7 @@ fn runs_that_ended_last_are_kept_whenever_they_started() {
 fn run_numbers_are_unique_even_if_the_newest_run_ended_first() {
     let mut log = scheduled(Overlap::Allow, 1, 3);
     [3, 2, 1].into_iter().for_each(|run| complete(&mut log, run));
-    assert_eq!(numbers(&log), [1, 3], "the one that ended last, and the newest for its number");
+    assert_eq!(numbers(&log), [1, 3], "run 1 ended last, and run 3 is the newest");
     log.apply(Op::StartRun { id: JOB }).expect("runs may overlap");
     assert_eq!(run(&log).number, 4);
     complete(&mut log, 4);
@@ -128,10 +128,11 @@ fn changed_schedule_never_returns_to_times_that_were_handled() {
     let mut spec = job(1, 0);
     let schedule = log.machine.view().services[&JOB].spec.schedule.clone();
     spec.schedule = schedule.map(|schedule| ScheduleSpec {
-        cron: "*/1 * * * *".parse().expect("is a schedule"),
+        cron: "*/1 * * * *".parse().expect("a valid schedule"),
         ..schedule
     });
-    // The proposer's clock is some seconds into the minute, and the third minute was handled already.
+    // The command's time is only a few seconds after the epoch, but the due times up to minute 3 have been
+    // handled.
     log.apply(Op::UpdateService { id: JOB, version: None, spec, steered: true }).expect("valid");
     assert_eq!(cursor(&log), at(3));
 }
@@ -158,7 +159,7 @@ fn template_is_proven_only_if_all_tasks_of_a_run_have_it() {
         log.machine.view().histories[&JOB].records().iter().map(|record| record.proven).collect()
     };
     update(&mut log, 1);
-    let Decision::CreateTask(mut new) = in_slot(50, 1, 1) else { unreachable!("it makes one") };
+    let Decision::CreateTask(mut new) = in_slot(50, 1, 1) else { unreachable!("a new task") };
     new.template_version = log.machine.view().services[&JOB].template_version;
     assert_eq!(log.plan(Decision::CreateTask(new)), APPLIED);
     end(&mut log, 50, ObservedState::Complete);

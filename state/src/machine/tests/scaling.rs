@@ -93,7 +93,7 @@ fn tasks_are_stopped_only_if_no_other_task_has_changed_since_the_decision() {
     log.apply(report(1, 50, ObservedState::Failed)).expect("reported");
     let late =
         |replicas| Op::ApplyPlan { term: TERM, base, changes: vec![at(version, to(replicas))] };
-    assert_eq!(log.apply(late(1)), REFUSED, "one of them has just failed");
+    assert_eq!(log.apply(late(1)), REFUSED, "a task has just failed");
     assert_eq!(log.apply(late(3)), APPLIED, "adding tasks is harmless");
 }
 
@@ -120,7 +120,7 @@ fn rollback_keeps_the_number_although_the_older_spec_has_no_autoscaling() {
     update(&mut log, scaled(2, 9, 0));
     assert_eq!(step(&mut log, to(8)), APPLIED);
     let back = |to| Op::RollbackService { id: WEB, version: None, to: Some(to) };
-    let [first, second] = log.machine.view().histories[&WEB].records() else { panic!("two") };
+    let [first, second] = log.machine.view().histories[&WEB].records() else { panic!("expected two records") };
     let (first, second) = (first.version, second.version);
     let version = web(&log).meta.version;
     log.apply(back(second)).expect("is known");

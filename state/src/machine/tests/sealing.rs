@@ -32,14 +32,14 @@ fn outdated(log: &Log) -> Option<bool> {
 fn demote(log: &mut Log, id: u128) {
     let spec = new_node(id, Role::Worker).spec;
     let op = Op::UpdateNode { id: NodeId::from_raw(id), version: None, spec, drain_deadline: None };
-    log.apply(op).expect("others are left");
+    log.apply(op).expect("other managers remain");
 }
 
 #[test]
 fn key_is_outdated_when_a_node_that_knows_it_is_demoted() {
     let mut log = managers();
     demote(&mut log, 3);
-    assert_eq!(outdated(&log), None, "there is none to outdate");
+    assert_eq!(outdated(&log), None, "there is no key yet");
     set(&mut log, &[1, 2]);
     assert_eq!(outdated(&log), Some(false));
     demote(&mut log, 2);
@@ -60,7 +60,7 @@ fn key_is_outdated_by_a_removed_manager_and_not_by_a_removed_worker() {
     log.apply(Op::AddNode(new_node(4, Role::Worker))).expect("new");
     set(&mut log, &[1, 2, 3]);
     for (id, expect) in [(4, false), (3, true)] {
-        log.apply(Op::RemoveNode { id: NodeId::from_raw(id), force: true }).expect("there");
+        log.apply(Op::RemoveNode { id: NodeId::from_raw(id), force: true }).expect("a member");
         assert_eq!(outdated(&log), Some(expect), "{id}");
     }
 }
@@ -85,7 +85,7 @@ fn a_secret_is_refused_if_its_key_was_replaced_until_it_is_sealed_again() {
     let refused = log.command(request, create(b"old", key));
     assert_eq!(refused, Err(Rejection::KeyReplaced));
     let next = SealingKeyId::from_raw(78);
-    log.apply(Op::SetSealingKey { id: next, holders: vec![NodeId::from_raw(1)] }).expect("there");
+    log.apply(Op::SetSealingKey { id: next, holders: vec![NodeId::from_raw(1)] }).expect("valid");
     assert_eq!(log.apply(create(b"old", key)), Err(Rejection::KeyReplaced));
     log.command(request, create(b"new", Some(next))).expect("the current key");
     assert_eq!(log.apply(update(b"old", "a", key)), Err(Rejection::KeyReplaced));

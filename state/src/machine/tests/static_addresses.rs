@@ -117,7 +117,7 @@ fn containers_share_a_chosen_address_but_only_one_of_them_runs() {
     add(&mut log, container(19, None)).expect("is valid");
     add(&mut log, container(20, Some("172.30.0.1"))).expect("is free");
     assert_eq!(start(&mut log, 20, 50), Ok(Some(1)));
-    add(&mut log, container(21, Some("172.30.0.1"))).expect("does not run yet");
+    add(&mut log, container(21, Some("172.30.0.1"))).expect("shared while stopped");
     assert!(start(&mut log, 21, 60).is_err_and(|it| it.contains("in use by s20")));
     assert_eq!(start(&mut log, 20, 51), Ok(Some(1)), "a restart keeps the address");
     end(&mut log, 50, ObservedState::Shutdown);

@@ -87,7 +87,7 @@ fn history_begins_with_the_creation_even_if_the_service_was_scaled() {
         log.apply(Op::CreateService { id: WEB, spec: spec.clone() }).expect("new");
         log.actor = Actor::default();
         assert!(moves.into_iter().all(|op| log.apply(op).is_ok()));
-        assert!(web(&log).meta.version > Version(2), "it moved");
+        assert!(web(&log).meta.version > Version(2), "the version has advanced");
         spec.labels.insert("a".to_owned(), "b".to_owned());
         let changed = Op::UpdateService { id: WEB, version: None, spec, steered: true };
         log.apply(changed).expect("is valid");
@@ -102,7 +102,7 @@ fn a_version_that_runs_without_an_update_is_proven() {
     let mut log = Log::with_cluster();
     log.apply(create(7, "web")).expect("new");
     let proven = |log: &Log| log.machine.view().is_proven(web(log));
-    assert!(!proven(&log), "no task of it has run");
+    assert!(!proven(&log), "no task has run yet");
     let mut log = running();
     assert!(proven(&log));
     log.apply(update(1)).expect("is valid");
@@ -145,7 +145,7 @@ fn failed_update_returns_to_the_template_that_ran_and_its_version() {
     log.apply(update(2)).expect("is valid");
     let failed = step(&log, UpdateStep::RollBack { reason: because() });
     assert_eq!(log.plan(failed.clone()), APPLIED);
-    assert_eq!(web(&log).template_version, Version(2), "not that of the update that never ran");
+    assert_eq!(web(&log).template_version, Version(2), "the unproven version is skipped");
     assert_eq!(*web(&log).spec, *spec("web", 1));
     let back = state(&log).clone();
     assert_eq!((back.kind, back.phase), (UpdateKind::Rollback, UpdatePhase::Rolling));
@@ -156,9 +156,9 @@ fn failed_update_returns_to_the_template_that_ran_and_its_version() {
     let done = step(&log, UpdateStep::Complete { reason: String::new() });
     assert_eq!(log.plan(done), APPLIED);
     assert_eq!(state(&log).phase, UpdatePhase::Completed);
-    assert_eq!(state(&log).reason, because(), "why stays");
+    assert_eq!(state(&log).reason, because(), "the reason is kept");
     let newest = log.machine.view().histories[&WEB].records().last().cloned();
-    let newest = newest.expect("there is one");
+    let newest = newest.expect("the history has a record");
     assert_eq!((newest.cause, newest.proven), (Cause::RolledBack { to: Version(2) }, true));
 }
 
@@ -173,7 +173,7 @@ fn failed_update_pauses_if_there_is_no_version_to_return_to() {
     assert_eq!((state(&log).kind, state(&log).phase), (UpdateKind::Update, UpdatePhase::Paused));
     assert!(state(&log).reason.contains("no version before it ever ran"), "{:?}", state(&log));
     let late = step(&log, UpdateStep::Complete { reason: String::new() });
-    assert_eq!(log.plan(late), REFUSED, "it is paused");
+    assert_eq!(log.plan(late), REFUSED, "the update is paused");
 }
 
 #[test]
@@ -253,21 +253,21 @@ fn a_canary_is_tried_waits_and_is_promoted_once() {
     let asked = Op::UpdateService { id: WEB, version: None, spec, steered: true };
     log.apply(asked).expect("is valid");
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Trying), "updating"));
-    let early = log.apply(promote()).expect_err("it is tried").to_string();
+    let early = log.apply(promote()).expect_err("the canary is not proven yet").to_string();
     assert!(early.contains("has no update to promote: updating"), "{early}");
     let proved = step(&log, UpdateStep::Prove { promoted: false });
     assert_eq!(log.plan(proved.clone()), APPLIED);
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Waiting), "canary"));
     assert_eq!(log.plan(proved), REFUSED, "the same decision twice");
     let late = step(&log, UpdateStep::Prove { promoted: true });
-    assert_eq!(log.plan(late), REFUSED, "it was proven before");
-    log.apply(Op::PauseUpdate { id: WEB, paused: true }).expect("it waits");
-    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "it is paused");
-    log.apply(Op::PauseUpdate { id: WEB, paused: false }).expect("it is paused");
-    log.apply(promote()).expect("it waits");
+    assert_eq!(log.plan(late), REFUSED, "the canary is proven already");
+    log.apply(Op::PauseUpdate { id: WEB, paused: true }).expect("the canary is waiting");
+    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "the update is paused");
+    log.apply(Op::PauseUpdate { id: WEB, paused: false }).expect("the update is paused");
+    log.apply(promote()).expect("the canary is waiting");
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Promoted), "updating"));
-    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "it is active");
-    log.apply(rollback(None)).expect("there is one before");
+    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "the update is rolling");
+    log.apply(rollback(None)).expect("there is an earlier version");
     assert_eq!(state(&log).canary, None, "a rollback has no canary");
 }
 
@@ -300,17 +300,17 @@ fn changed_canary_starts_again_until_it_is_promoted() {
 fn user_pauses_and_resumes_an_update() {
     let mut log = running();
     let pause = |paused| Op::PauseUpdate { id: WEB, paused };
-    let none = log.apply(pause(true)).expect_err("there is none").to_string();
+    let none = log.apply(pause(true)).expect_err("there is no update").to_string();
     assert!(none.contains("has no update to pause: there was none yet"), "{none}");
     log.apply(update(1)).expect("is valid");
-    assert!(matches!(log.apply(pause(false)), Err(Rejection::NoUpdate { .. })), "it is active");
-    log.apply(pause(true)).expect("it is active");
+    assert!(matches!(log.apply(pause(false)), Err(Rejection::NoUpdate { .. })), "the update is rolling");
+    log.apply(pause(true)).expect("the update is rolling");
     assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Paused, 6));
-    log.apply(pause(false)).expect("it is paused");
-    assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Rolling, 9), "a new one");
-    log.apply(pause(true)).expect("it is active");
+    log.apply(pause(false)).expect("the update is paused");
+    assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Rolling, 9), "a new id");
+    log.apply(pause(true)).expect("the update is rolling");
     log.apply(update(1)).expect("the same spec");
-    assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Rolling, 11), "another one");
+    assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Rolling, 11), "a new id");
 }
 
 #[test]
@@ -346,7 +346,7 @@ fn voluntary_changes_are_refused_when_anything_of_the_service_changed_since() {
     log.apply(update(1)).expect("is valid");
     let voluntary = |id, slot| {
         let Decision::CreateTask(mut new) = new_task(id, 7, Version(5), Some(1)) else {
-            unreachable!("it is one")
+            unreachable!("`new_task` creates a task")
         };
         (new.voluntary, new.slot) = (true, Slot::Replica(slot));
         Decision::CreateTask(new)
@@ -359,9 +359,9 @@ fn voluntary_changes_are_refused_when_anything_of_the_service_changed_since() {
     assert_eq!(log.apply(both), Ok(Done::Plan { applied: 2, refused: 0 }));
     let late = plan(vec![voluntary(53, 4), old.clone()]);
     assert_eq!(log.apply(late), Ok(Done::Plan { applied: 0, refused: 2 }));
-    assert_eq!(log.plan(old.clone()), APPLIED, "decided anew");
+    assert_eq!(log.plan(old.clone()), APPLIED, "decided on the newest view");
     assert_eq!(log.task(50).desired, DesiredState::Shutdown);
-    assert_eq!(log.plan(old), REFUSED, "its version is another one");
+    assert_eq!(log.plan(old), REFUSED, "the task's version has changed");
 }
 
 #[test]
@@ -379,7 +379,7 @@ fn plan_from_before_a_change_of_the_service_does_not_continue_its_update() {
         let old = Decision::Yield { task: TaskId::from_raw(50), version: Version(4) };
         let Decision::CreateTask(mut new) = new_task(51, 7, web(&log).template_version, Some(1))
         else {
-            unreachable!("it is one")
+            unreachable!("`new_task` creates a task")
         };
         (new.voluntary, new.slot) = (true, Slot::Replica(2));
         let changes = vec![old, Decision::CreateTask(new)];

@@ -53,12 +53,12 @@ fn snapshot_keeps_the_location_of_data() {
     let version = log.machine.view().services[&DB].template_version;
     assert_eq!(log.plan(new_task(50, 7, version, Some(1))), APPLIED);
     log.apply(report(1, 50, ObservedState::Starting)).expect("reported");
-    assert!(log.machine.view().volume_data.is_empty(), "no program has run with it");
+    assert!(log.machine.view().volume_data.is_empty(), "no program has used the volume yet");
     log.apply(report(1, 50, ObservedState::Running)).expect("reported");
     let data = &log.machine.view().volume_data[&mounted(&log)];
     assert_eq!(data.home(1), Some(NodeId::from_raw(1)));
     let bytes = log.machine.snapshot().expect("small");
-    let restored = Machine::restore(&bytes).expect("whole");
+    let restored = Machine::restore(&bytes).expect("a valid snapshot");
     assert_eq!(restored.view(), log.machine.view());
 }
 
@@ -117,7 +117,7 @@ fn slots_after_a_container(local_volumes: bool) -> Vec<Vec<u32>> {
     assert_eq!(log.plan(new_task(50, 7, version, Some(1))), APPLIED);
     let mut task = log.task(50).clone();
     let RuntimeSpec::Container(container) = &mut Arc::make_mut(&mut task.template).runtime else {
-        unreachable!("it has an image")
+        unreachable!("the task is a container")
     };
     container.standalone = Some(StandaloneSpec { local_volumes, ..StandaloneSpec::default() });
     log.machine.view.put_task(task);

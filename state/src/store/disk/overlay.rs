@@ -19,7 +19,7 @@ use crate::store::Error;
 #[derive(Debug)]
 pub struct Overlay {
     _lock: File,
-    /// Every file that was opened, created or removed (`None`).
+    /// Every file that was opened, created or removed. The entry of a removed file is `None`.
     files: Mutex<BTreeMap<PathBuf, Option<Arc<Page>>>>,
 }
 
@@ -223,19 +223,19 @@ mod tests {
     fn tables_are_read_and_changed_without_a_write_to_the_disk() {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("new");
-        store.vote.save(b"old").expect("room");
-        store.agent_tasks.put(TaskId::from_raw(1), b"task").expect("room");
+        store.vote.save(b"old").expect("written");
+        store.agent_tasks.put(TaskId::from_raw(1), b"task").expect("written");
         drop(store);
         let before = files(dir.path());
         for _ in 0..2 {
-            let store = open(dir.path()).expect("whole");
+            let store = open(dir.path()).expect("undamaged");
             assert!(matches!(open(dir.path()), Err(Error::InUse { .. })));
             assert_eq!(store.vote.read().expect("readable").as_deref(), Some(&b"old"[..]));
             assert_eq!(store.agent_tasks.scan().expect("readable").len(), 1);
-            store.vote.save(b"new").expect("memory");
+            store.vote.save(b"new").expect("written to memory");
             assert_eq!(store.vote.read().expect("readable").as_deref(), Some(&b"new"[..]));
         }
         assert_eq!(files(dir.path()), before);
-        Store::open(dir.path()).expect("as it was");
+        Store::open(dir.path()).expect("the store is unchanged");
     }
 }

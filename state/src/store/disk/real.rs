@@ -60,8 +60,8 @@ impl RealDisk {
             }
             Err(TryLockError::Error(source)) => return Err(Error::io("lock", &path)(source)),
         }
-        // Failing to write the process id is not fatal. The id is only used in the error message above, and a full
-        // disk must not prevent a restart.
+        // Failing to write the process id is not fatal. Another process only uses the id to wait for this process
+        // and to name it in the error, and a full disk must not prevent a restart.
         if let Err(error) = file.set_len(0).and_then(|()| write!(file, "{}", std::process::id())) {
             tracing::debug!(%error, "process id not written to the lock file");
         }
@@ -81,7 +81,7 @@ fn holder(file: &mut File) -> Option<u32> {
     text.trim().parse().ok()
 }
 
-/// Waits until the process has closed its files, but not longer than [`EXIT`].
+/// Waits until the process has exited and thus released its lock, but not longer than [`EXIT`].
 fn wait_for_exit(pid: u32) {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     if let Some(Ok(process)) = pid.map(|pid| pidfd_open(pid, PidfdFlags::empty())) {

@@ -19,25 +19,25 @@ fn files_are_written_read_renamed_and_removed() {
         disk.create_dir(&dir).expect("made");
         disk.create_dir(&dir).expect("again");
         let file = disk.create(&dir.join("x")).expect("created");
-        file.write_at(3, b"abc").expect("room");
-        file.write_at(0, b"12").expect("room");
-        file.sync().expect("a sound disk");
+        file.write_at(3, b"abc").expect("written");
+        file.write_at(0, b"12").expect("written");
+        file.sync().expect("synced");
         assert_eq!(file.size().expect("open"), 6);
         let mut buf = [9; 8];
         assert_eq!(file.read_at(1, &mut buf).expect("readable"), 5);
         assert_eq!(buf, *b"2\0abc\x09\x09\x09");
-        assert_eq!(file.read_at(10, &mut buf).expect("nothing there"), 0);
-        disk.create(&dir.join("y")).expect("created").write_at(0, b"old").expect("room");
+        assert_eq!(file.read_at(10, &mut buf).expect("a read past the end"), 0);
+        disk.create(&dir.join("y")).expect("created").write_at(0, b"old").expect("written");
         disk.rename(&dir.join("x"), &dir.join("y")).expect("renamed");
         assert_eq!(disk.list(&dir).expect("readable"), ["y"]);
-        let reopened = disk.open(&dir.join("y")).expect("there");
+        let reopened = disk.open(&dir.join("y")).expect("exists");
         assert_eq!(read_all(&*reopened).expect("readable"), b"12\0abc");
         disk.remove(&dir.join("y")).expect("removed");
         assert_eq!(read_all(&*reopened).expect("still open"), b"12\0abc");
         assert!(disk.open(&dir.join("y")).is_err() && disk.remove(&dir.join("y")).is_err());
-        disk.create(&dir.join("z")).expect("created").write_at(0, b"long").expect("room");
+        disk.create(&dir.join("z")).expect("created").write_at(0, b"long").expect("written");
         assert_eq!(disk.create(&dir.join("z")).expect("emptied").size().expect("open"), 0);
-        disk.sync_dir(&dir).expect("a sound disk");
+        disk.sync_dir(&dir).expect("synced");
     });
 }
 
@@ -54,24 +54,24 @@ fn crash_keeps_what_was_synced_and_loses_some_of_the_rest() {
     let mut kept = std::collections::BTreeSet::new();
     for seed in 0..200 {
         let (disk, file, path) = one_file(seed);
-        file.write_at(0, b"synced").expect("room");
-        file.sync().expect("sound");
-        disk.sync_dir(Path::new("/d")).expect("sound");
-        file.write_at(6, b"maybe").expect("room");
+        file.write_at(0, b"synced").expect("written");
+        file.sync().expect("synced");
+        disk.sync_dir(Path::new("/d")).expect("synced");
+        file.write_at(6, b"maybe").expect("written");
         disk.crash();
-        assert!(file.size().is_err(), "handles die with the machine");
+        assert!(file.size().is_err(), "a crash invalidates open handles");
         let bytes = read_all(&*disk.open(&path).expect("its name was synced")).expect("readable");
         assert!(bytes.starts_with(b"synced") && b"syncedmaybe".starts_with(&bytes[..]));
         kept.insert(bytes.len());
     }
-    assert_eq!(kept, (6..=11).collect(), "each cut happens");
+    assert_eq!(kept, (6..=11).collect(), "the unsynced write is cut at every length");
 }
 
 #[test]
 fn name_that_was_not_synced_may_be_lost() {
     let survived = (0..50).filter(|&seed| {
         let (disk, file, path) = one_file(seed);
-        file.sync().expect("sound");
+        file.sync().expect("synced");
         disk.crash();
         disk.open(&path).is_ok()
     });
@@ -83,9 +83,9 @@ fn same_seed_leaves_the_same_disk() {
     let after = |seed| {
         let (disk, file, _) = one_file(seed);
         for at in 0..20 {
-            file.write_at(at * 700, &[7; 900]).expect("room");
+            file.write_at(at * 700, &[7; 900]).expect("written");
         }
-        disk.sync_dir(Path::new("/d")).expect("sound");
+        disk.sync_dir(Path::new("/d")).expect("synced");
         disk.crash();
         disk.files()
     };

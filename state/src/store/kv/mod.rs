@@ -89,7 +89,7 @@ impl Kv {
         Self::read(disk, dir, table)?.open(fault)
     }
 
-    /// Reads the map of `table` in `dir`, without changes.
+    /// Reads the map of `table` in `dir` without opening it for writing.
     ///
     /// # Errors
     /// The same as for [`Kv::open`].

@@ -26,12 +26,12 @@ fn batch_is_read_back_before_and_after_a_restart_on_both_disks() {
     let check = |disk: Arc<dyn Disk>, dir: &Path| {
         let kv = Kv::open(disk.clone(), dir, Table::Votes, DiskFault::default()).expect("new");
         assert!(kv.is_fresh());
-        kv.apply_durably(&[put(1, b"one"), put(2, b""), put(3, b"x")]).expect("room");
-        kv.apply_durably(&[Write::Remove(vec![3]), Write::Remove(vec![9])]).expect("room");
+        kv.apply_durably(&[put(1, b"one"), put(2, b""), put(3, b"x")]).expect("written");
+        kv.apply_durably(&[Write::Remove(vec![3]), Write::Remove(vec![9])]).expect("written");
         let expected = vec![(vec![1], b"one".to_vec()), (vec![2], Vec::new())];
         assert_eq!(kv.scan(&[]), expected);
         drop(kv);
-        let kv = Kv::open(disk, dir, Table::Votes, DiskFault::default()).expect("the same");
+        let kv = Kv::open(disk, dir, Table::Votes, DiskFault::default()).expect("reopened");
         assert!(!kv.is_fresh());
         assert_eq!(kv.scan(&[]), expected);
         assert_eq!(kv.scan(&[2]), [(vec![2], Vec::new())]);
@@ -47,7 +47,7 @@ fn journal_is_rewritten_when_it_has_grown() {
     let disk = MemDisk::new(1);
     let kv = open(&disk);
     for round in 0..5000u32 {
-        kv.apply_durably(&[put(1, &round.to_le_bytes()), put(2, &[7; 100])]).expect("room");
+        kv.apply_durably(&[put(1, &round.to_le_bytes()), put(2, &[7; 100])]).expect("written");
         assert!(kv.disk_bytes() < 2 * COMPACT_FLOOR);
     }
     assert_eq!(disk.files().len(), 1);
@@ -60,7 +60,7 @@ fn batch_beyond_one_record_is_split_and_a_value_beyond_it_refused() {
     let disk = MemDisk::new(1);
     let kv = open(&disk);
     let value = vec![5; 3 << 20];
-    kv.apply_durably(&[put(1, &value), put(2, &value), put(3, &value)]).expect("room");
+    kv.apply_durably(&[put(1, &value), put(2, &value), put(3, &value)]).expect("written");
     assert!(matches!(kv.apply(&[put(4, &vec![0; MAX_PAYLOAD])]), Err(Error::TooLarge { .. })));
     disk.crash();
     assert_eq!(open(&disk).scan(&[]).len(), 3);
@@ -70,14 +70,14 @@ fn batch_beyond_one_record_is_split_and_a_value_beyond_it_refused() {
 fn full_disk_changes_nothing_and_writes_succeed_when_there_is_space_again() {
     let disk = MemDisk::new(1);
     let kv = open(&disk);
-    kv.apply_durably(&[put(1, b"a")]).expect("room");
+    kv.apply_durably(&[put(1, b"a")]).expect("written");
     disk.set_free(Some(100));
     let large = vec![1; 40_000];
     assert!(matches!(kv.apply(&[put(2, &large)]), Err(Error::DiskFull { .. })));
     assert!(kv.apply(&[put(2, b"x")]).is_err(), "no room for a new journal");
     assert_eq!(kv.get(&[2]), None);
     disk.set_free(None);
-    kv.apply_durably(&[put(2, b"b")]).expect("room");
+    kv.apply_durably(&[put(2, b"b")]).expect("written");
     disk.crash();
     assert_eq!(open(&disk).scan(&[]).len(), 2);
 }
@@ -97,7 +97,7 @@ fn each_flipped_byte_is_detected_or_has_no_effect() {
     let disk = MemDisk::new(1);
     let kv = open(&disk);
     for key in 0..6 {
-        kv.apply_durably(&[put(key, &[key; 20])]).expect("room");
+        kv.apply_durably(&[put(key, &[key; 20])]).expect("written");
     }
     let (expected, used) = (kv.scan(&[]), kv.disk_bytes());
     drop(kv);
@@ -138,7 +138,7 @@ proptest! {
                     (states, ghosts) = (vec![now], Vec::new());
                 }
                 1 => {
-                    kv.sync().expect("sound");
+                    kv.sync().expect("synced");
                     states = states.split_off(states.len() - 1);
                 }
                 2 => disk.inject(Fault { kind: FaultKind::Write, after: 0 }),

@@ -90,7 +90,7 @@ impl Digests {
     }
 }
 
-/// The digest of one record: its position and its payload. Not collision-resistant against attackers.
+/// The hash of one record's position and payload. Not collision-resistant against attackers.
 fn hash(at: Position, payload: &[u8]) -> u64 {
     let mix = |hash: u64, word: u64| {
         (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95) // rustc's FxHash

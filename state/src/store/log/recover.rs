@@ -108,7 +108,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Adds the records of a segment; returns where and why they end.
+    /// Adds the records of a segment, and returns the offset at which they end. If they end in an incomplete
+    /// write, stores the reason in `cut`.
     fn walk(&mut self, found: &Found, header: &Header, limit: u64) -> Result<u64, Error> {
         let (start, mark) = (self.start, self.mark);
         let (cache, digests) = (&mut self.cache, &mut self.digests);
@@ -163,7 +164,7 @@ impl Recovery<'_> {
     /// Rewrites records that are not known to be durable: after a failed sync and a restart, the kernel may return
     /// cached bytes that it will never write to disk.
     fn rewrite_unsure(&self, found: &Found) -> Result<(), Error> {
-        let segment = self.segments.back().expect("the walk pushed it");
+        let segment = self.segments.back().expect("`walk` has added the segment");
         let sure = self.mark.map_or(0, |mark| mark.index + 1);
         if segment.next() > sure || segment.first >= sure {
             let from = segment.offset(sure.max(segment.first));

@@ -66,7 +66,7 @@ pub(super) struct Segment {
     pub(super) first: u64,
     /// The offset of each record.
     pub(super) offsets: Vec<u32>,
-    /// The end of the records.
+    /// The offset at which the records end.
     pub(super) end: u64,
     /// The length of the file. The bytes from `end` up to this length are zeros.
     pub(super) zeroed: u64,
@@ -86,7 +86,7 @@ impl Segment {
     }
 }
 
-/// The position for the next bytes.
+/// The file and the offset at which the next record is written.
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) path: PathBuf,

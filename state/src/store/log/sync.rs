@@ -59,8 +59,8 @@ impl SyncHandle {
             shared.fault.watch(&shared.dir, shared.disk.sync_dir(&shared.dir))?;
         }
         shared.durable_end.store(end, Ordering::Release);
-        // A new segment has begun, which happens once every few thousand records. This is a good time to save the
-        // mark.
+        // Save the mark durably only if a new segment has begun, which happens once every few thousand records.
+        // Otherwise write the mark without a sync.
         let noted = if dir_dirty { self.save(saved, last) } else { self.hint(saved, last) };
         if let Err(error) = noted {
             tracing::warn!(%error, "high-water mark not saved; the older one stays valid");

@@ -56,11 +56,11 @@ fn appended_records_are_read_back_before_and_after_a_restart() {
     on_both_disks(|disk, dir| {
         let mut log = try_open_in(disk.clone(), dir).expect("a new log");
         assert_eq!((log.last(), log.first_index()), (None, 0));
-        log.append(&records(0..10, 1)).expect("room");
-        log.append(&records(10..60, 2)).expect("room");
+        log.append(&records(0..10, 1)).expect("appended");
+        log.append(&records(10..60, 2)).expect("appended");
         let expected = [records(0..10, 1), records(10..60, 2)].concat();
         assert_eq!(all(&log), expected);
-        assert_eq!(log.sync().expect("a sound disk"), Some(Position { index: 59, term: 2 }));
+        assert_eq!(log.sync().expect("synced"), Some(Position { index: 59, term: 2 }));
         drop(log);
         let log = try_open_in(disk, dir).expect("the same log");
         assert_eq!(all(&log), expected);
@@ -73,7 +73,7 @@ fn appended_records_are_read_back_before_and_after_a_restart() {
 fn read_stops_at_its_limits_and_gives_at_least_one_record() {
     let disk = MemDisk::new(1);
     let mut log = open(&disk);
-    log.append(&records(0..50, 1)).expect("room");
+    log.append(&records(0..50, 1)).expect("appended");
     for start in [0, 20, 45] {
         let read = |end, bytes| log.read(start..end, bytes).expect("readable").len();
         assert_eq!(read(start + 5, usize::MAX), 5, "from {start}");
@@ -89,7 +89,7 @@ fn read_stops_at_its_limits_and_gives_at_least_one_record() {
 fn record_that_does_not_come_next_is_refused() {
     let disk = MemDisk::new(1);
     let mut log = open(&disk);
-    log.append(&records(0..2, 1)).expect("room");
+    log.append(&records(0..2, 1)).expect("appended");
     for index in [0, 1, 3] {
         let error = log.append(&[record(index, 1, 1)]).expect_err("not next");
         assert!(matches!(error, Error::NotNext { expected: 2, .. }), "{error}");
@@ -104,8 +104,8 @@ fn truncated_records_stay_gone_and_are_replaced() {
     for keep in [None, Some(0), Some(10), Some(33), Some(38), Some(39)] {
         let disk = MemDisk::new(1);
         let mut log = open(&disk);
-        log.append(&records(0..40, 1)).expect("room");
-        log.save_high_water().expect("a sound disk");
+        log.append(&records(0..40, 1)).expect("appended");
+        log.save_high_water().expect("synced");
         log.truncate_after(keep).expect("cut");
         let end = keep.map_or(0, |index| index + 1);
         let kept = records(0..end, 1);
@@ -113,8 +113,8 @@ fn truncated_records_stay_gone_and_are_replaced() {
         disk.crash();
         let mut log = open(&disk);
         assert_eq!(all(&log), kept, "after a crash");
-        log.append(&records(end..end + 3, 5)).expect("room");
-        log.sync().expect("a sound disk");
+        log.append(&records(end..end + 3, 5)).expect("appended");
+        log.sync().expect("synced");
         disk.crash();
         assert_eq!(all(&open(&disk)), [kept, records(end..end + 3, 5)].concat());
     }
@@ -124,10 +124,10 @@ fn truncated_records_stay_gone_and_are_replaced() {
 fn purge_frees_whole_files_and_keeps_the_rest() {
     let disk = MemDisk::new(1);
     let mut log = open(&disk);
-    log.append(&records(0..30, 1)).expect("room");
-    log.append(&records(30..100, 1)).expect("room");
-    log.append(&records(100..110, 1)).expect("room");
-    log.sync().expect("a sound disk");
+    log.append(&records(0..30, 1)).expect("appended");
+    log.append(&records(30..100, 1)).expect("appended");
+    log.append(&records(100..110, 1)).expect("appended");
+    log.sync().expect("synced");
     let before = disk.files().len();
     log.purge_upto(Position { index: 50, term: 1 }).expect("purged");
     assert!(disk.files().len() < before);
@@ -140,8 +140,8 @@ fn purge_frees_whole_files_and_keeps_the_rest() {
     assert_eq!(all(&log), records(51..110, 1));
     log.purge_upto(Position { index: 109, term: 1 }).expect("purged");
     assert_eq!((log.last(), log.first_index()), (None, 110));
-    log.append(&records(110..112, 2)).expect("room");
-    log.sync().expect("a sound disk");
+    log.append(&records(110..112, 2)).expect("appended");
+    log.sync().expect("synced");
     disk.crash();
     assert_eq!(all(&open(&disk)), records(110..112, 2));
 }
@@ -150,17 +150,17 @@ fn purge_frees_whole_files_and_keeps_the_rest() {
 fn log_continues_after_the_gap_when_records_beyond_its_end_are_purged() {
     let disk = MemDisk::new(1);
     let mut log = open(&disk);
-    log.append(&records(0..10, 1)).expect("room");
-    log.save_high_water().expect("a sound disk");
+    log.append(&records(0..10, 1)).expect("appended");
+    log.save_high_water().expect("synced");
     log.purge_upto(Position { index: 500, term: 3 }).expect("purged");
     assert_eq!((log.last(), log.first_index()), (None, 501));
     disk.crash();
     let mut log = open(&disk);
     assert_eq!((log.last(), log.first_index()), (None, 501));
-    log.append(&records(501..503, 3)).expect("room");
-    log.truncate_after(Some(500)).expect("cut down to the purged one");
-    log.append(&records(501..502, 4)).expect("room");
-    log.save_high_water().expect("a sound disk");
+    log.append(&records(501..503, 3)).expect("appended");
+    log.truncate_after(Some(500)).expect("cut back to the purged record");
+    log.append(&records(501..502, 4)).expect("appended");
+    log.save_high_water().expect("synced");
     disk.crash();
     assert_eq!(all(&open(&disk)), records(501..502, 4));
 }
@@ -169,7 +169,7 @@ fn log_continues_after_the_gap_when_records_beyond_its_end_are_purged() {
 fn log_continues_after_a_purge_beyond_its_end_that_failed_half_way() {
     let disk = MemDisk::new(1);
     let mut log = open(&disk);
-    log.append(&records(0..3, 1)).expect("room");
+    log.append(&records(0..3, 1)).expect("appended");
     disk.set_free(Some(100));
     let error = log.purge_upto(Position { index: 4, term: 2 }).expect_err("the disk is full");
     assert!(matches!(error, Error::DiskFull { .. }), "{error}");
@@ -177,7 +177,7 @@ fn log_continues_after_a_purge_beyond_its_end_that_failed_half_way() {
     disk.set_free(None);
     log.append(&records(5..8, 2)).expect("space is back");
     assert_eq!(all(&log), records(5..8, 2));
-    log.sync().expect("a sound disk");
+    log.sync().expect("synced");
     disk.crash();
     assert_eq!(all(&open(&disk)), records(5..8, 2));
 }
@@ -186,8 +186,8 @@ fn log_continues_after_a_purge_beyond_its_end_that_failed_half_way() {
 fn full_disk_fails_the_append_and_later_ones_succeed() {
     let disk = MemDisk::new(3);
     let mut log = open(&disk);
-    log.append(&records(0..3, 1)).expect("room");
-    log.sync().expect("a sound disk");
+    log.append(&records(0..3, 1)).expect("appended");
+    log.sync().expect("synced");
     disk.set_free(Some(700));
     let error = loop {
         let end = log.last().map_or(0, |last| last.index + 1);
@@ -196,12 +196,12 @@ fn full_disk_fails_the_append_and_later_ones_succeed() {
         }
     };
     assert!(matches!(error, Error::DiskFull { .. }), "{error}");
-    let end = log.last().expect("some fitted").index + 1;
+    let end = log.last().expect("some records were appended").index + 1;
     assert!(log.append(&records(end..end + 2, 1)).is_err(), "still full");
     assert_eq!(all(&log), records(0..end, 1));
     disk.set_free(None);
     log.append(&records(end..end + 1, 2)).expect("space is back");
-    log.sync().expect("a sound disk");
+    log.sync().expect("synced");
     disk.crash();
     assert_eq!(all(&open(&disk)), [records(0..end, 1), records(end..end + 1, 2)].concat());
 }
@@ -210,12 +210,12 @@ fn full_disk_fails_the_append_and_later_ones_succeed() {
 fn failed_write_leaves_no_half_record_behind_later_ones() {
     let disk = MemDisk::new(4);
     let mut log = open(&disk);
-    log.append(&records(0..3, 1)).expect("room");
+    log.append(&records(0..3, 1)).expect("appended");
     disk.inject(Fault { kind: FaultKind::Write, after: 0 });
     let error = log.append(&records(3..9, 1)).expect_err("injected");
     assert!(matches!(error, Error::Io { .. }), "{error}");
     log.append(&records(3..4, 2)).expect("the disk works again");
-    log.sync().expect("a sound disk");
+    log.sync().expect("synced");
     disk.crash();
     assert_eq!(all(&open(&disk)), [records(0..3, 1), records(3..4, 2)].concat());
 }
@@ -224,7 +224,7 @@ fn failed_write_leaves_no_half_record_behind_later_ones() {
 fn failed_sync_is_never_followed_by_success() {
     let disk = MemDisk::new(5);
     let mut log = open(&disk);
-    log.append(&records(0..3, 1)).expect("room");
+    log.append(&records(0..3, 1)).expect("appended");
     disk.inject(Fault { kind: FaultKind::Sync, after: 0 });
     assert!(matches!(log.sync(), Err(Error::Poisoned { .. })));
     assert!(matches!(log.sync(), Err(Error::Poisoned { .. })), "not retried");
@@ -246,14 +246,14 @@ fn sync_from_another_thread_covers_what_was_appended_before() {
     let (wake, woken) = std::sync::mpsc::sync_channel::<u64>(16);
     let syncing = std::thread::spawn(move || {
         for end in woken {
-            let last = handle.sync().expect("a sound disk").expect("records are there");
+            let last = handle.sync().expect("synced").expect("the log has records");
             assert!(last.index + 1 >= end && handle.durable_end() >= end);
         }
         handle.durable_end()
     });
     for start in (0..300).step_by(3) {
-        log.append(&records(start..start + 3, 1)).expect("room");
-        wake.send(start + 3).expect("the thread lives");
+        log.append(&records(start..start + 3, 1)).expect("appended");
+        wake.send(start + 3).expect("the thread is running");
     }
     drop(wake);
     assert_eq!(syncing.join().expect("no panic"), 300);

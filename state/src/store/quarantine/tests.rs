@@ -14,11 +14,11 @@ fn open(disk: &MemDisk) -> Result<Store, Error> {
 fn filled() -> MemDisk {
     let disk = MemDisk::new(1);
     let mut store = open(&disk).expect("new");
-    store.vote.save(b"term 3").expect("room");
-    store.agent_tasks.put(TaskId::from_raw(7), b"assignment").expect("room");
+    store.vote.save(b"term 3").expect("written");
+    store.agent_tasks.put(TaskId::from_raw(7), b"assignment").expect("written");
     let payload = bytes::Bytes::from_static(b"command");
-    store.log.append(&[Record { index: 0, term: 3, payload }]).expect("room");
-    store.close().expect("a sound disk");
+    store.log.append(&[Record { index: 0, term: 3, payload }]).expect("written");
+    store.close().expect("the disk works");
     drop(store);
     disk.kill();
     disk
@@ -26,19 +26,19 @@ fn filled() -> MemDisk {
 
 fn set_aside(disk: &MemDisk, lost: Table) -> PathBuf {
     let on: Arc<dyn Disk> = Arc::new(disk.clone());
-    Store::set_aside_on(&on, Path::new("/data"), lost).expect("a sound disk")
+    Store::set_aside_on(&on, Path::new("/data"), lost).expect("the disk works")
 }
 
 #[test]
 fn replica_starts_again_empty_and_the_agents_table_stays() {
     let disk = filled();
-    let counter = open(&disk).expect("sound").counter();
+    let counter = open(&disk).expect("undamaged").counter();
     let kept = set_aside(&disk, Table::Log);
     assert!(!disk.list(&kept.join("log")).expect("a folder").is_empty());
     let store = open(&disk).expect("empty");
     assert_eq!((store.vote.read().expect("readable"), store.log.last()), (None, None));
     assert_eq!(store.agent_tasks.scan().expect("readable").len(), 1);
-    assert!(store.counter() > counter, "the number continues");
+    assert!(store.counter() > counter, "the counter keeps growing");
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn agents_table_starts_again_empty_and_the_replica_stays() {
     let disk = filled();
     let kept = set_aside(&disk, Table::Agent);
     assert!(!disk.list(&kept.join("agent")).expect("a folder").is_empty());
-    let store = open(&disk).expect("the rest is whole");
+    let store = open(&disk).expect("the other tables are intact");
     assert_eq!(store.vote.read().expect("readable").as_deref(), Some(&b"term 3"[..]));
     assert_eq!(store.log.last(), Some(Position { index: 0, term: 3 }));
     assert!(store.agent_tasks.scan().expect("readable").is_empty());

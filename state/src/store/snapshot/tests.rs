@@ -27,16 +27,16 @@ fn latest(table: &SnapshotTable) -> Option<(Vec<u8>, Vec<u8>)> {
 fn snapshot_is_streamed_in_and_out_on_both_disks() {
     let check = |disk: Arc<dyn Disk>, dir: &Path| {
         let table = SnapshotTable::open(disk.clone(), dir, DiskFault::default()).expect("new");
-        assert!(table.is_empty() && table.latest().expect("nothing").is_none());
+        assert!(table.is_empty() && table.latest().expect("readable").is_none());
         let body: Vec<u8> =
             (0..700_000u32).map(|at| u8::try_from(at % 253).expect("small")).collect();
         let parts: Vec<&[u8]> = body.chunks(100_001).collect();
-        let reader = write(&table, b"meta", &parts).expect("room");
+        let reader = write(&table, b"meta", &parts).expect("written");
         assert_eq!((reader.length(), reader.meta()), (700_000, &b"meta"[..]));
         assert_eq!(reader.crc(), crc32c(&body));
-        assert_eq!(reader.read(699_990, 100).expect("there"), body[699_990..]);
+        assert_eq!(reader.read(699_990, 100).expect("exists"), body[699_990..]);
         assert!(reader.read(700_000, 100).expect("the end").is_empty());
-        let table = SnapshotTable::open(disk, dir, DiskFault::default()).expect("the same");
+        let table = SnapshotTable::open(disk, dir, DiskFault::default()).expect("reopened");
         assert_eq!(latest(&table), Some((b"meta".to_vec(), body)));
     };
     check(Arc::new(MemDisk::new(1)), Path::new(DIR));
@@ -48,8 +48,8 @@ fn snapshot_is_streamed_in_and_out_on_both_disks() {
 fn newer_snapshot_replaces_the_older_which_stays_readable_while_open() {
     let disk = MemDisk::new(1);
     let table = open(&disk);
-    let old = write(&table, b"1", &[b"old"]).expect("room");
-    write(&table, b"2", &[b"new"]).expect("room");
+    let old = write(&table, b"1", &[b"old"]).expect("written");
+    write(&table, b"2", &[b"new"]).expect("written");
     assert_eq!(disk.files().len(), 1);
     assert_eq!(old.read_all().expect("still open"), b"old");
     assert_eq!(latest(&open(&disk)), Some((b"2".to_vec(), b"new".to_vec())));
@@ -59,9 +59,9 @@ fn newer_snapshot_replaces_the_older_which_stays_readable_while_open() {
 fn dropped_or_failed_snapshot_leaves_the_older_one() {
     let disk = MemDisk::new(1);
     let table = open(&disk);
-    write(&table, b"1", &[b"old"]).expect("room");
-    let mut dropped = table.create(b"2").expect("room");
-    dropped.write(b"half").expect("room");
+    write(&table, b"1", &[b"old"]).expect("written");
+    let mut dropped = table.create(b"2").expect("written");
+    dropped.write(b"half").expect("written");
     drop(dropped);
     assert_eq!(disk.files().len(), 1);
     disk.set_free(Some(3));
@@ -73,7 +73,7 @@ fn dropped_or_failed_snapshot_leaves_the_older_one() {
             disk.inject(Fault { kind: fault, after });
             let failed = write(&table, b"2", &[b"a", b"b"]).is_err();
             let refuses = matches!(table.create(b"3"), Err(Error::Poisoned { .. }));
-            assert_eq!(refuses, failed && fault == FaultKind::Sync, "nothing after a failed sync");
+            assert_eq!(refuses, failed && fault == FaultKind::Sync, "only a failed sync stops the table");
             disk.forgive();
         }
     }
@@ -85,17 +85,17 @@ fn crash_at_any_moment_leaves_the_older_or_the_newer_one() {
     for seed in 0..300 {
         let disk = MemDisk::new(seed);
         let table = open(&disk);
-        write(&table, b"1", &[b"old"]).expect("room");
+        write(&table, b"1", &[b"old"]).expect("written");
         let finished = seed % 3 == 0;
         if finished {
-            write(&table, b"2", &[&[2; 1000]]).expect("room");
+            write(&table, b"2", &[&[2; 1000]]).expect("written");
         } else {
-            let mut unfinished = table.create(b"2").expect("room");
-            unfinished.write(&[2; 1000]).expect("room");
+            let mut unfinished = table.create(b"2").expect("written");
+            unfinished.write(&[2; 1000]).expect("written");
             std::mem::forget(unfinished);
         }
         disk.crash();
-        let (meta, _) = latest(&open(&disk)).expect("one of them");
+        let (meta, _) = latest(&open(&disk)).expect("a snapshot survives");
         assert_eq!(meta, if finished { b"2" } else { b"1" }, "seed {seed}");
     }
 }
@@ -103,7 +103,7 @@ fn crash_at_any_moment_leaves_the_older_or_the_newer_one() {
 #[test]
 fn each_flipped_byte_and_each_lost_tail_is_detected() {
     let disk = MemDisk::new(1);
-    write(&open(&disk), b"meta", &[b"some body", &[0; 50]]).expect("room");
+    write(&open(&disk), b"meta", &[b"some body", &[0; 50]]).expect("written");
     let (path, length) = disk.files().remove(0);
     for offset in 0..length {
         let copy = disk.copy(1);
@@ -112,9 +112,9 @@ fn each_flipped_byte_and_each_lost_tail_is_detected() {
         assert!(matches!(error, Error::Damaged { .. }), "byte {offset}: {error}");
         assert!(error.to_string().contains("0000000000000001.snap"), "{error}");
         let short = disk.copy(1);
-        let bytes = super::super::disk::read_all(&*short.open(&path).expect("there"));
+        let bytes = super::super::disk::read_all(&*short.open(&path).expect("exists"));
         let file = short.create(&path).expect("emptied");
-        file.write_at(0, &bytes.expect("readable")[..offset]).expect("room");
+        file.write_at(0, &bytes.expect("readable")[..offset]).expect("written");
         assert!(matches!(open(&short).latest(), Err(Error::Damaged { .. })), "cut at {offset}");
     }
 }

@@ -13,7 +13,7 @@ const EIO: i32 = 5;
 #[derive(Debug, Default)]
 pub(super) struct Platter {
     pub(super) random: u64,
-    /// Number of crashes: handles from before a crash are invalid.
+    /// Number of crashes and kills so far. A handle is invalid once this number has changed.
     pub(super) life: u64,
     pub(super) inodes: Vec<Inode>,
     pub(super) names: BTreeMap<PathBuf, usize>,
@@ -100,14 +100,15 @@ pub(super) fn put(into: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
 }
 
 impl Platter {
-    /// splitmix64 (Steele, Lea, Flood 2014): good enough for choosing what survives a crash.
+    /// A random number below `below`, from splitmix64 (Steele, Lea, Flood 2014). That is good enough for choosing
+    /// what survives a crash.
     pub(super) fn draw(&mut self, below: usize) -> usize {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.random;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         let bound = u64::try_from(below.max(1)).expect("usize fits u64");
-        usize::try_from((z ^ (z >> 31)) % bound).expect("below a usize")
+        usize::try_from((z ^ (z >> 31)) % bound).expect("the bound is a usize")
     }
 
     pub(super) fn fails(&mut self, kind: FaultKind) -> bool {

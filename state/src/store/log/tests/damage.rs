@@ -2,17 +2,17 @@
 
 use super::*;
 
-/// Three segments, all durable; `save_mark` says whether the mark is saved.
+/// A log with three segments, all durable. `save_mark` says whether the high-water mark is saved.
 fn small_log(save_mark: bool) -> (MemDisk, Vec<Record>) {
     let disk = MemDisk::new(9);
     let mut log = open(&disk);
     let written = records(0..36, 3);
     for part in written.chunks(4) {
-        log.append(part).expect("room");
-        log.sync().expect("a sound disk");
+        log.append(part).expect("written");
+        log.sync().expect("synced");
     }
     if save_mark {
-        log.save_high_water().expect("a sound disk");
+        log.save_high_water().expect("synced");
     }
     drop(log);
     disk.kill();
@@ -58,8 +58,8 @@ fn sector_of_zeros_before_the_mark_is_detected() {
     for (path, length) in files_in(&disk, "/data/log") {
         for sector in (0..length).step_by(512) {
             let copy = disk.copy(1);
-            let file = copy.open(&path).expect("it is there");
-            file.write_at(to_u64(sector), &vec![0; 512.min(length - sector)]).expect("room");
+            let file = copy.open(&path).expect("the file exists");
+            file.write_at(to_u64(sector), &vec![0; 512.min(length - sector)]).expect("written");
             if let Ok(log) = try_open(&copy) {
                 assert_eq!(all(&log), written, "{} sector at {sector}", path.display());
             }
@@ -74,8 +74,8 @@ fn missing_segment_is_detected() {
     assert!(files.len() >= 3, "{files:?}");
     for (path, _) in files {
         let copy = disk.copy(1);
-        copy.remove(&path).expect("it is there");
-        let error = try_open(&copy).expect_err("a hole");
+        copy.remove(&path).expect("the file exists");
+        let error = try_open(&copy).expect_err("a segment is missing");
         assert!(matches!(error, Error::Damaged { .. } | Error::RolledBack { .. }), "{error}");
     }
 }
@@ -84,17 +84,17 @@ fn missing_segment_is_detected() {
 fn old_copy_of_the_log_is_refused() {
     let disk = MemDisk::new(2);
     let mut log = open(&disk);
-    log.append(&records(0..3, 1)).expect("room");
-    log.save_high_water().expect("a sound disk");
+    log.append(&records(0..3, 1)).expect("written");
+    log.save_high_water().expect("synced");
     let old = disk.copy(1);
-    log.append(&records(3..5, 1)).expect("room");
-    log.save_high_water().expect("a sound disk");
+    log.append(&records(3..5, 1)).expect("written");
+    log.save_high_water().expect("synced");
     drop(log);
     // The old log with the current metadata.
     for (path, _) in files_in(&disk, "/data/log") {
-        let file = old.open(&path).expect("it is there");
+        let file = old.open(&path).expect("the file exists");
         let bytes = crate::store::disk::read_all(&*file).expect("readable");
-        disk.create(&path).and_then(|file| file.write_at(0, &bytes)).expect("room");
+        disk.create(&path).and_then(|file| file.write_at(0, &bytes)).expect("written");
     }
     disk.kill();
     let error = try_open(&disk).expect_err("an old copy");
@@ -107,7 +107,7 @@ fn old_copy_of_the_log_is_refused() {
 fn emptied_log_is_refused() {
     let (disk, _) = small_log(true);
     for (path, _) in files_in(&disk, "/data/log") {
-        disk.remove(&path).expect("it is there");
+        disk.remove(&path).expect("the file exists");
     }
     assert!(matches!(try_open(&disk), Err(Error::RolledBack { .. })));
 }
@@ -116,9 +116,9 @@ fn emptied_log_is_refused() {
 fn byte_that_changes_while_the_log_is_open_is_detected_by_the_reader() {
     let disk = MemDisk::new(2);
     let mut log = open(&disk);
-    log.append(&records(0..40, 1)).expect("room");
+    log.append(&records(0..40, 1)).expect("written");
     let (path, _) = files_in(&disk, "/data/log").remove(0);
     assert!(disk.flip(&path, 300, 4));
-    let error = log.read(0..10, usize::MAX).expect_err("rotten");
+    let error = log.read(0..10, usize::MAX).expect_err("a bit was flipped");
     assert!(matches!(error, Error::Damaged { .. }), "{error}");
 }

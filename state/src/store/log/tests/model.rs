@@ -72,13 +72,13 @@ impl Model {
         assert!(end >= must, "acknowledged up to {must}, found up to {end}");
         let found = log.read(self.start..end, usize::MAX).expect("readable");
         let (known, more) = found.split_at(found.len().min(self.records.len()));
-        assert!(known.iter().eq(self.records.values().take(known.len())), "not what was appended");
+        assert!(known.iter().eq(self.records.values().take(known.len())), "the records have changed");
         let from = more.first().map_or(0, |record| record.index);
         let failed = self.maybe.iter().any(|failed| {
             let skipped = failed.iter().take_while(|record| record.index < from).count();
             failed[skipped..].starts_with(more)
         });
-        assert!(more.is_empty() || failed, "a phantom");
+        assert!(more.is_empty() || failed, "the log has records that were never appended");
         self.records = found.into_iter().map(|record| (record.index, record)).collect();
         self.durable_end = self.end();
         self.maybe.clear();
@@ -99,7 +99,7 @@ impl Model {
                 }
             }
             Step::Sync => {
-                log.sync().expect("syncs are sound");
+                log.sync().expect("no sync failure is injected");
                 self.durable_end = self.end();
             }
             Step::SaveMark => {
