@@ -27,6 +27,7 @@ pub fn decode(text: &str) -> String {
     let mut rest = text.as_bytes();
     while let Some((first, behind)) = rest.split_first() {
         let digits = behind.get(..2).filter(|_| *first == b'%');
+        let digits = digits.filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
         let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok());
         match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
             Some(byte) => {
@@ -60,6 +61,7 @@ mod tests {
         assert_eq!(encode("web.1-a_b~"), "web.1-a_b~");
         assert_eq!(encode("a/b ü"), "a%2Fb%20%C3%BC");
         assert_eq!(decode_query("a+b%2Bc"), "a b+c");
+        assert_eq!(decode("%+A"), "%+A");
         assert_eq!((decode("100%"), decode("%zz")), ("100%".to_owned(), "%zz".to_owned()));
     }
 }

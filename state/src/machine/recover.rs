@@ -168,7 +168,9 @@ mod tests {
         let mut machine = cluster();
         let joins = Some(node(9, Role::Manager));
         let recovery = Recovery { joins, ..recovery(9, &[1, 2, 3]) };
-        machine.recover(Revision(1000), Timestamp::default(), &recovery).expect("the founder joins");
+        machine
+            .recover(Revision(1000), Timestamp::default(), &recovery)
+            .expect("the founder joins");
         let ids: Vec<_> = machine.view().nodes.keys().map(|id| id.raw()).collect();
         assert_eq!(ids, [4, 9]);
     }

@@ -169,13 +169,8 @@ impl Found {
         walk
     }
 
-<<<<<<< HEAD
-    /// The highest `durable_end` in the file's header and in the records from the byte offset `from` on. All
-    /// records below that index are proven to have been durable.
-=======
     /// The highest `durable_end` in the file's header and in the records from offset `from` on. All records below
     /// that index are proven to have been durable.
->>>>>>> a5cfbdb1198fa8bf67076503ff29c4b6214fc986
     pub(crate) fn evidence(&self, from: usize) -> u64 {
         let header = self.header.map_or(0, |header| header.durable_end);
         header.max(record::evidence(&self.bytes, from, self.epoch))

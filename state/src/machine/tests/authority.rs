@@ -56,7 +56,8 @@ fn only_managers_may_hold_the_key_of_a_new_ca() {
     let before = cluster(&log).clone();
     log.apply(Op::AddNode(new_node(2, Role::Worker))).expect("new");
     for holders in [&[1, 2][..], &[1, 3]] {
-        let refused = log.apply(new(&before.ca_certificate, 1, holders)).expect_err("not a manager");
+        let refused =
+            log.apply(new(&before.ca_certificate, 1, holders)).expect_err("not a manager");
         assert!(refused.to_string().contains("no longer a manager"), "{refused}");
     }
     log.apply(new(&before.ca_certificate, 1, &[1])).expect("only managers");

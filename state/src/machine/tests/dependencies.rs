@@ -36,7 +36,8 @@ fn a_service_may_wait_for_one_that_comes_later_or_never() {
     let mut log = Log::with_cluster();
     declare(&mut log, 7, "web", &["db", "cache"]).expect("db may come later");
     declare(&mut log, 8, "db", &["cache"]).expect("no cycle");
-    log.apply(Op::RemoveService { id: ServiceId::from_raw(8) }).expect("a dependency can be removed");
+    log.apply(Op::RemoveService { id: ServiceId::from_raw(8) })
+        .expect("a dependency can be removed");
     declare(&mut log, 9, "db", &[]).expect("the name is free");
 }
 

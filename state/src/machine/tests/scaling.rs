@@ -120,7 +120,9 @@ fn rollback_keeps_the_number_although_the_older_spec_has_no_autoscaling() {
     update(&mut log, scaled(2, 9, 0));
     assert_eq!(step(&mut log, to(8)), APPLIED);
     let back = |to| Op::RollbackService { id: WEB, version: None, to: Some(to) };
-    let [first, second] = log.machine.view().histories[&WEB].records() else { panic!("expected two records") };
+    let [first, second] = log.machine.view().histories[&WEB].records() else {
+        panic!("expected two records")
+    };
     let (first, second) = (first.version, second.version);
     let version = web(&log).meta.version;
     log.apply(back(second)).expect("is known");

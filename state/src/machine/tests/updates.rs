@@ -262,11 +262,17 @@ fn a_canary_is_tried_waits_and_is_promoted_once() {
     let late = step(&log, UpdateStep::Prove { promoted: true });
     assert_eq!(log.plan(late), REFUSED, "the canary is proven already");
     log.apply(Op::PauseUpdate { id: WEB, paused: true }).expect("the canary is waiting");
-    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "the update is paused");
+    assert!(
+        matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })),
+        "the update is paused"
+    );
     log.apply(Op::PauseUpdate { id: WEB, paused: false }).expect("the update is paused");
     log.apply(promote()).expect("the canary is waiting");
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Promoted), "updating"));
-    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "the update is rolling");
+    assert!(
+        matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })),
+        "the update is rolling"
+    );
     log.apply(rollback(None)).expect("there is an earlier version");
     assert_eq!(state(&log).canary, None, "a rollback has no canary");
 }
@@ -303,7 +309,10 @@ fn user_pauses_and_resumes_an_update() {
     let none = log.apply(pause(true)).expect_err("there is no update").to_string();
     assert!(none.contains("has no update to pause: there was none yet"), "{none}");
     log.apply(update(1)).expect("is valid");
-    assert!(matches!(log.apply(pause(false)), Err(Rejection::NoUpdate { .. })), "the update is rolling");
+    assert!(
+        matches!(log.apply(pause(false)), Err(Rejection::NoUpdate { .. })),
+        "the update is rolling"
+    );
     log.apply(pause(true)).expect("the update is rolling");
     assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Paused, 6));
     log.apply(pause(false)).expect("the update is paused");

@@ -73,7 +73,11 @@ fn dropped_or_failed_snapshot_leaves_the_older_one() {
             disk.inject(Fault { kind: fault, after });
             let failed = write(&table, b"2", &[b"a", b"b"]).is_err();
             let refuses = matches!(table.create(b"3"), Err(Error::Poisoned { .. }));
-            assert_eq!(refuses, failed && fault == FaultKind::Sync, "only a failed sync stops the table");
+            assert_eq!(
+                refuses,
+                failed && fault == FaultKind::Sync,
+                "only a failed sync stops the table"
+            );
             disk.forgive();
         }
     }

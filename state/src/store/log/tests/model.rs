@@ -72,7 +72,10 @@ impl Model {
         assert!(end >= must, "acknowledged up to {must}, found up to {end}");
         let found = log.read(self.start..end, usize::MAX).expect("readable");
         let (known, more) = found.split_at(found.len().min(self.records.len()));
-        assert!(known.iter().eq(self.records.values().take(known.len())), "the records have changed");
+        assert!(
+            known.iter().eq(self.records.values().take(known.len())),
+            "the records have changed"
+        );
         let from = more.first().map_or(0, |record| record.index);
         let failed = self.maybe.iter().any(|failed| {
             let skipped = failed.iter().take_while(|record| record.index < from).count();
