@@ -107,14 +107,19 @@ pub(super) fn object<'a>(
 
 /// Resolves `reference` to a task. A slot name, such as `web.1` or (for a job) `batch.run3.7`, refers to the
 /// newest active task of that slot. If the slot has no active task, the name refers to the slot's newest task.
+///
+/// The name of a service is never taken as a prefix of a task's id. Otherwise `exec db` could enter a task of
+/// another service.
 pub(super) fn task<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Task>, ApiError> {
     if let Some(task) = reference.parse().ok().and_then(|id: TaskId| view.tasks.get(&id)) {
         return Ok(task);
     }
     let named = in_slot(view, reference);
-    let prefixed = range(reference).into_iter().flat_map(|(first, last)| {
-        view.tasks.range(TaskId::from_raw(first)..=TaskId::from_raw(last)).map(|(_, task)| task)
-    });
+    let is_service = reference.parse().ok().and_then(|name| view.service_named(&name)).is_some();
+    let prefixed =
+        range(reference).filter(|_| !is_service).into_iter().flat_map(|(first, last)| {
+            view.tasks.range(TaskId::from_raw(first)..=TaskId::from_raw(last)).map(|(_, task)| task)
+        });
     let describe = |task: &&Arc<Task>| format!("{} ({})", task.id, task_name(view, task));
     pick(Kind::Task, reference, [named.into_iter().collect(), prefixed.collect()], describe)
 }

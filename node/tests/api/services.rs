@@ -391,3 +391,17 @@ async fn a_removal_needs_more_than_two_characters_of_an_id() {
     assert!(refused.message().contains("If you mean web, give its name"), "{refused:?}");
     assert_eq!(it.client.delete(&path(3)).await.status, 200);
 }
+
+#[tokio::test]
+async fn the_name_of_a_service_is_no_prefix_of_a_task_id() {
+    let it = Fixture::new(1);
+    it.client.post("/v1/services/create", &replicated("web", 1)).await;
+    let task = it.backend.start_task(0xe000_0000_0000_0000, "web", Slot::Replica(1), node_id(1));
+    let id = task.to_string();
+    let (name, longer) = (&id[..2], &id[..3]);
+    let path = format!("/v1/tasks/{name}");
+    assert_eq!(it.client.get(&path).await.body["ID"], id.as_str());
+    assert_eq!(it.client.post("/v1/services/create", &replicated(name, 1)).await.status, 201);
+    assert_eq!(it.client.get(&path).await.code(), "not_found");
+    assert_eq!(it.client.get(&format!("/v1/tasks/{longer}")).await.body["ID"], id.as_str());
+}

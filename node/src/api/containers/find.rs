@@ -57,8 +57,9 @@ pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Containe
     if let Some(found) = named.and_then(|service| standalone(view, node, service)) {
         return Ok(found);
     }
-    let is_meant =
-        |it: &Container| !name.is_empty() && (it.id().starts_with(name) || it.name() == name);
+    // The name of a service, or of a container on another node, is never taken as a prefix of an id.
+    let is_prefix = !name.is_empty() && named.is_none();
+    let is_meant = |it: &Container| (is_prefix && it.id().starts_with(name)) || it.name() == name;
     let mut found: Vec<_> = all(view, node).filter(is_meant).take(2).collect();
     if found.len() > 1 {
         return Err(ApiError::ambiguous(format!(
