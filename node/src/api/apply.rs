@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use swarm_control::declare::{Declared, Set, Step, Steps, declare};
 use swarm_model::actor::Actor;
-use swarm_model::command::Op;
+use swarm_model::command::{Command, Op};
 use swarm_model::config::Data;
 use swarm_model::edit::{EDITS_MAX, Edit};
 use swarm_model::id::{ObjectId, RequestId};
@@ -24,6 +24,7 @@ use swarm_model::secret::SecretSpec;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
+use swarm_state::codec::{COMMAND_BYTES_MAX, CodecError, encode_command};
 
 use super::answer;
 use super::consistency::Read;
@@ -94,6 +95,7 @@ pub(super) async fn apply(
     if is_asked("dry-run")? {
         let declared = complete.sealed(&api, &read.view, false).await?;
         let steps = declare(&read.view, &declared, &mut RandomIds)?;
+        check_size(&api, &write, &steps, complete.new_secret_bytes(&read.view))?;
         let ops = Vec::from_iter(op(&steps));
         let forecast = read.found(plan::forecast_of(&api, &read.view, ops).await)?;
         let mut answer = describe(&read.view, &steps, read.view.revision, None)?;
@@ -140,17 +142,37 @@ async fn make(
                 // The cluster remembers that it refused the old request id, so another attempt needs a new id.
                 request = RequestId::from_raw(api.backend.draw_id());
             }
-            Err(ProposeError::TooLarge { size, limit }) => {
-                return Err(ApiError::too_large(format!(
-                    "the changes total {size} bytes, which is over the limit of {limit} bytes for one \
-                     command; nothing was changed: declare the largest configs and secrets in separate files"
-                )));
-            }
+            Err(ProposeError::TooLarge { size, limit }) => return Err(too_large(size, limit)),
             Err(error) => return Err(api.refused(error)),
         }
     }
     Err(ApiError::conflict(
         "other users keep changing these objects; nothing was changed: try again",
+    ))
+}
+
+/// Refuses a dry run whose command would be too large. `omitted` is the number of bytes that `steps` leave out.
+fn check_size(api: &Api, write: &Write, steps: &Steps, omitted: usize) -> Result<(), ApiError> {
+    let Some(op) = op(steps) else { return Ok(()) };
+    let command = Command {
+        request: Some(write.request),
+        at: api.backend.now(),
+        actor: write.caller.clone(),
+        op,
+        if_revision: write.if_revision,
+    };
+    let size = match encode_command(&command) {
+        Ok(bytes) => bytes.len() + omitted,
+        Err(CodecError::TooLarge { bytes, .. }) => bytes + omitted,
+        Err(error) => return Err(ApiError::internal(error.to_string())),
+    };
+    if size > COMMAND_BYTES_MAX { Err(too_large(size, COMMAND_BYTES_MAX)) } else { Ok(()) }
+}
+
+fn too_large(size: usize, limit: usize) -> ApiError {
+    ApiError::too_large(format!(
+        "the changes total {size} bytes, which is over the limit of {limit} bytes for one command; nothing was \
+         changed: declare the largest configs and secrets in separate files"
     ))
 }
 
@@ -174,6 +196,12 @@ fn op(steps: &Steps) -> Option<Op> {
 }
 
 impl Complete {
+    /// The total size of the secrets that do not exist yet. A dry run omits their content.
+    fn new_secret_bytes(&self, view: &View) -> usize {
+        let is_new = |secret: &&SecretSpec| view.object_named(Kind::Secret, &secret.name).is_none();
+        self.secrets.iter().filter(is_new).map(|secret| secret.data.as_slice().len()).sum()
+    }
+
     /// The declaration with encrypted secrets. If the content of a secret is unchanged, the leader returns the
     /// stored encrypted form, so that a comparison finds no difference. New secrets are encrypted only if
     /// `is_stored` is set; in a dry run, their content is omitted.
@@ -226,8 +254,10 @@ async fn complete(
     let removed = request.removed.iter().map(|text| reference(text)).collect::<Result<_, _>>()?;
     let count = objects.len() + secrets.len() + request.services.len();
     if count > EDITS_MAX {
-        let message =
-            format!("{count} objects are declared, over the limit of {EDITS_MAX} in one request");
+        let message = format!(
+            "{count} objects are declared, over the limit of {EDITS_MAX} in one request: split them into several \
+             files, and give each file its own set or stack"
+        );
         return Err(ApiError::invalid(message));
     }
     let mut names: Vec<_> = objects.iter().map(|spec| (spec.kind(), spec.name())).collect();

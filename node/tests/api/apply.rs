@@ -268,3 +268,16 @@ async fn a_service_names_its_configs_in_every_request() {
     let reference = &service["Spec"]["TaskTemplate"]["Runtime"]["Process"]["Configs"][0];
     assert_eq!((&reference["ConfigID"], &reference["Target"]), (&config, &json!("conf")));
 }
+
+#[tokio::test]
+async fn a_dry_run_refuses_changes_that_are_too_large() {
+    let it = Fixture::new(1);
+    let data = "A".repeat(600_000);
+    let object = |name: usize| json!({"Name": format!("c{name}"), "Data": data});
+    let all: Vec<_> = (0..5).map(object).collect();
+    for declared in [json!({"Configs": all}), json!({"Secrets": all})] {
+        let refused = it.client.post("/v1/apply?dry-run=true", &declared).await;
+        assert_eq!(refused.status, 413);
+    }
+    assert_eq!(apply(&it, "?dry-run=true", &json!({"Secrets": all[..4]})).await.len(), 4);
+}
