@@ -114,7 +114,10 @@ impl Client {
         let key = RequestId::from_raw(rand::random());
         let request =
             connection::Request::new(Method::POST, target(path, query), Some(key), Some(body));
-        decode(&self.send(&request, deadline).await?.body)
+        let reply = self.send(&request, deadline).await?;
+        // A dry run is answered even without a quorum.
+        self.warn_if_stale(&reply.headers, query);
+        decode(&reply.body)
     }
 
     /// Sends a query that has a body and changes nothing. Prints a warning if the response may be stale.

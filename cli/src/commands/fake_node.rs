@@ -27,7 +27,7 @@ pub(super) struct FakeNode {
 impl FakeNode {
     /// Starts a fake node that calls `answer` with the method and target of each request, like `GET /v1/info`. A
     /// returned value that has a `Code` but no `State` is sent as an error. For a service's progress, the value
-    /// may be an array of lines.
+    /// may be an array of lines. A field `Swarm-Stale` is sent as that header.
     pub(super) fn new(answer: impl Fn(&str) -> Value + Send + 'static) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let endpoint = Endpoint::of_data_dir(dir.path());
@@ -37,7 +37,9 @@ impl FakeNode {
         tasks.spawn("fake node", async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let request = read(&mut stream).await;
-                let answer = answer(&request);
+                let mut answer = answer(&request);
+                let stale = answer.as_object_mut().and_then(|fields| fields.remove("Swarm-Stale"));
+                let stale = if stale.is_some() { "Swarm-Stale: true\r\n" } else { "" };
                 let is_error = answer.get("Code").is_some() && answer.get("State").is_none();
                 let status = if is_error { "409 Conflict" } else { "200 OK" };
                 let body = match &answer {
@@ -47,7 +49,8 @@ impl FakeNode {
                     one => one.to_string(),
                 };
                 log.lock().unwrap_or_else(PoisonError::into_inner).push(request);
-                let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n", body.len());
+                let length = body.len();
+                let head = format!("HTTP/1.1 {status}\r\n{stale}Content-Length: {length}\r\n\r\n");
                 let whole = head + &body;
                 stream.write_all(whole.as_bytes()).await.expect("the client reads");
             }

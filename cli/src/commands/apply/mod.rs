@@ -214,4 +214,16 @@ mod tests {
         assert!(refused.message.contains(".yaml, line 1: Services["), "{refused}");
         assert!(node.changes().is_empty());
     }
+
+    #[tokio::test]
+    async fn a_dry_run_without_a_quorum_gets_a_warning() {
+        let node = FakeNode::new(
+            |_request| json!({"Revision": 11, "Warnings": [], "Plan": null, "Objects": [], "Swarm-Stale": true}),
+        );
+        let file = file();
+        crate::output::notes::take();
+        assert_eq!(node.run(&format!("apply --dry-run {}", file.path().display())).await, Ok(()));
+        let said = crate::output::notes::take();
+        assert!(said.iter().any(|line| line.contains("may be outdated")), "{said:?}");
+    }
 }
