@@ -119,6 +119,13 @@ pub fn declare(
     if declared.prune || !declared.removed.is_empty() {
         planner.prune(declared);
     }
+    if let Some(Set::Named(set)) = &declared.set
+        && declared.prune
+        && planner.done == Steps::default()
+    {
+        let note = format!("nothing to do: the set {set} has no objects to remove");
+        planner.done.notes.push(note);
+    }
     Ok(planner.done)
 }
 
@@ -143,12 +150,25 @@ impl Planner<'_> {
         self.done.steps.push(Step { kind, name: name.clone(), id, edit, is_ending: false });
     }
 
+    /// Adds a note if a declared object stays outside of the named set. `labels` are the object's new labels.
+    fn note_outsider(&mut self, kind: Kind, name: &Name, labels: &BTreeMap<String, String>) {
+        let Some(set @ Set::Named(_)) = self.set else { return };
+        if kind != Kind::Volume && !has(labels, set) {
+            let (label, set) = set.label();
+            self.done.notes.push(format!(
+                "{kind} {name} was created outside of the set {set}, so --prune will not remove it: to add it to \
+                 the set, give it the label {label}={set}"
+            ));
+        }
+    }
+
     fn object(&mut self, mut spec: ObjectSpec) -> Result<(), Rejection> {
         let (kind, name) = (spec.kind(), spec.name().clone());
         let there = self.view.object_named(kind, &name);
         let before = there.map(|object| object.spec.labels());
         keep_set(spec.labels_mut(), before, self.set)
             .map_err(|reason| invalid(kind, &name, "Labels", reason))?;
+        self.note_outsider(kind, &name, spec.labels());
         let (id, edit) = match there {
             None => {
                 let id = self.sealed.get(&name).filter(|_| kind == Kind::Secret).copied();
@@ -181,6 +201,7 @@ impl Planner<'_> {
             let reason = format!("it already exists outside of the stack {stack}: remove it first");
             return Err(refuse("Name", reason));
         }
+        self.note_outsider(Kind::Service, &name, &spec.labels);
         let old = there.map(|service| service.spec.task_template.runtime.program());
         let old: BTreeMap<_, _> =
             old.into_iter().flat_map(Program::uses).map(|it| (it.id, it.version)).collect();

@@ -281,3 +281,25 @@ async fn a_dry_run_refuses_changes_that_are_too_large() {
     }
     assert_eq!(apply(&it, "?dry-run=true", &json!({"Secrets": all[..4]})).await.len(), 4);
 }
+
+#[tokio::test]
+async fn objects_outside_of_the_set_and_an_empty_set_get_a_warning() {
+    let it = Fixture::new(1);
+    let declared = shop(1, "YQ==");
+    apply(&it, "", &declared).await;
+    let answer = it.client.post("/v1/apply?set=shop", &declared).await.body;
+    for (at, object) in ["config conf", "service web"].into_iter().enumerate() {
+        let said = answer["Warnings"][at].as_str().expect("a warning");
+        assert!(
+            said.starts_with(&format!("{object} was created outside of the set shop")),
+            "{said}"
+        );
+        assert!(said.ends_with("the label swarm.set=shop"), "{said}");
+    }
+    let answer = it.client.post("/v1/apply?set=shop&prune=true", &json!({})).await.body;
+    assert_eq!(answer["Warnings"], json!(["nothing to do: the set shop has no objects to remove"]));
+    let own = json!({"Configs": [{"Name": "own", "Data": "YQ=="}]});
+    for _ in 0..2 {
+        assert_eq!(it.client.post("/v1/apply?set=shop", &own).await.body["Warnings"], json!([]));
+    }
+}

@@ -118,6 +118,7 @@ impl Change<'_> {
     ) -> Result<(), Failure> {
         let again = (self.again)(forecast.revision);
         match self.format {
+            Format::Table if answer.objects.is_empty() => {}
             Format::Table => {
                 line(&show::differences(&answer.objects))?;
                 if answer.objects.iter().any(|it| it.change != ObjectChange::Unchanged) {
