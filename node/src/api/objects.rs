@@ -17,13 +17,14 @@ use swarm_model::config::{Config, ConfigSpec, Data};
 use swarm_model::encoding::Format;
 use swarm_model::id::ObjectId;
 use swarm_model::kind::{Kind, SpecVisitor};
-use swarm_model::meta::{Meta, Revision};
+use swarm_model::meta::{Meta, Revision, Version};
 use swarm_model::node::Node;
 use swarm_model::object::{Declaration, NEWEST, Object, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
+use swarm_model::task_template::OnChange;
 use swarm_model::view::View;
 
 use super::answer;
@@ -235,9 +236,13 @@ pub(super) async fn update<S: Declaration>(
     validate(&spec)?;
     let id = change.find(S::KIND).await?;
     let op = |spec| Op::update_object(id, version, spec);
-    let mut done = write_response::of(&store(&api, change.write(), id, spec, op).await?, id);
+    let applied = store(&api, change.write(), id, spec, op).await?;
+    let mut done = write_response::of(&applied, id);
     let view = api.view_at(Revision(done.version.0)).await;
     done.warnings.extend(done.id.parse().ok().and_then(|id| left_behind(&view, id)));
+    if done.version == Version::from(applied.revision) {
+        done.warnings.extend(followers(&view, id));
+    }
     Ok(answer::json(StatusCode::OK, &done))
 }
 
@@ -269,19 +274,53 @@ fn left_behind(view: &View, id: ObjectId) -> Option<String> {
         let service = view.services.get(id)?;
         let mut uses = service.template.runtime.program().uses().filter(|it| it.id == object.id);
         let is_older = uses.any(|it| it.version.is_some_and(|used| used != object.meta.version));
-        is_older.then(|| name.to_string())
+        is_older.then(|| (name.to_string(), service.template.on_change))
     });
-    let names: Vec<String> = services.collect();
+    let (names, reactions): (Vec<String>, Vec<OnChange>) = services.unzip();
     let (kind, all) = (object.spec.kind(), names.join(", "));
     let (who, one, each) = match names.as_slice() {
         [] => return None,
         [one] => (format!("service {all} keeps"), one.as_str(), "it"),
         [_, ..] => (format!("services {all} keep"), "NAME", "each of them"),
     };
+    let advice = if reactions.contains(&OnChange::Restart) {
+        format!(
+            "With `--on-change restart`, this usually means that the update was rolled back: see `swarm service \
+             ps {one}`"
+        )
+    } else {
+        "Services with `--on-change restart` get new versions automatically".to_owned()
+    };
     Some(format!(
         "{who} the earlier version of this {kind}: `swarm service update --force {one}` gives {each} the new \
-         version. Services with `--on-change restart` get new versions automatically"
+         version. {advice}"
     ))
+}
+
+/// A warning for each service that reacts to the new version of a config or secret. The request does not wait for
+/// the reaction, so the warning says where to see the result.
+fn followers(view: &View, id: ObjectId) -> Vec<String> {
+    let Some(object) = view.objects.get(&id) else { return Vec::new() };
+    let (kind, newest) = (object.spec.kind(), Some(object.meta.version));
+    if !matches!(kind, Kind::Config | Kind::Secret) {
+        return Vec::new();
+    }
+    let warnings = view.service_names.iter().filter_map(|(name, service)| {
+        let template = &view.services.get(service)?.template;
+        let used = template.runtime.program().uses().find(|it| it.id == id)?.version;
+        match template.on_change {
+            OnChange::Restart if used == newest => Some(format!(
+                "service {name} is being updated to the new version of this {kind}: `swarm service ps {name}` \
+                 shows whether the update succeeds"
+            )),
+            OnChange::Signal => Some(format!(
+                "service {name} gets changed content of this {kind} with a signal: `swarm service ps {name}` \
+                 shows whether its tasks keep running. To undo the change, store the earlier content again"
+            )),
+            OnChange::Restart | OnChange::None => None,
+        }
+    });
+    warnings.collect()
 }
 
 /// Deletes a config that no service uses.

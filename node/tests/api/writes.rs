@@ -201,3 +201,31 @@ async fn the_last_manager_leaves_only_by_force() {
     assert_eq!((refused.status, refused.code()), (409, "conflict"));
     assert_eq!(it.client.post("/v1/leave", &json!({"Force": true})).await.status, 200);
 }
+
+#[tokio::test]
+async fn an_updated_config_names_the_services_that_react() {
+    let it = Fixture::new(1);
+    it.client.post("/v1/configs/create", &config("site", "aGk=")).await;
+    for (name, on_change) in [("shop", "restart"), ("web", "signal")] {
+        let mut spec = crate::services::spec(name, json!({"Global": {}}));
+        spec["TaskTemplate"]["Runtime"]["Process"]["Configs"] = json!([{"Name": "site"}]);
+        spec["TaskTemplate"]["OnChange"] = json!(on_change);
+        let made = it.client.post("/v1/apply", &json!({"Services": [spec]})).await;
+        assert_eq!(made.status, 200, "{made:?}");
+    }
+    let first = it.client.get("/v1/services/shop").await.body["Meta"]["Version"].clone();
+    let update = async || {
+        let done = it.client.post("/v1/configs/site/update", &config("site", "aG8=")).await;
+        serde_json::from_value::<Vec<String>>(done.body["Warnings"].clone()).unwrap()
+    };
+    let said = update().await;
+    assert_eq!(said.len(), 2, "{said:?}");
+    assert!(said[0].starts_with("service shop is being updated"), "{said:?}");
+    assert!(said[1].contains("with a signal: `swarm service ps web`"), "{said:?}");
+    assert_eq!(update().await, [""; 0], "the same content starts nothing");
+    let back = it.client.post(&format!("/v1/services/shop/rollback?to={first}"), &json!({})).await;
+    assert_eq!(back.status, 200, "{back:?}");
+    let said = update().await.concat();
+    assert!(said.starts_with("service shop keeps the earlier version"), "{said}");
+    assert!(said.ends_with("was rolled back: see `swarm service ps shop`"), "{said}");
+}
