@@ -9,25 +9,31 @@ use swarm_model::template::written;
 pub(crate) const HIDDEN: &str = "********";
 /// Substrings that mark a name as having a secret value.
 const PARTS: [&str; 6] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "CREDENTIAL"];
+/// Suffixes of words that mark a name as having a secret value.
+const ENDS: [&str; 4] = ["KEY", "KEYS", "PASS", "PWD"];
 
 /// Suffixes of names whose value is the location of a secret rather than the secret itself.
 const PLACES: [&str; 3] = ["FILE", "PATH", "DIR"];
 
-/// Whether the value of the variable or option `name` is secret. `KEY` only counts at the end of a word, so
+/// Whether the value of the variable or option `name` is secret. [`ENDS`] only count at the end of a word, so
 /// `API_KEY` matches and `KEYBOARD` does not.
 fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
-    let mut words = name.split(['_', '-', '.']);
+    // The shell keeps its working directories in these variables.
+    if matches!(name.as_str(), "PWD" | "OLDPWD") {
+        return false;
+    }
+    let mut words = name.split(['_', '-', '.']).filter(|word| !word.ends_with("BYPASS"));
     !PLACES.iter().any(|place| name.ends_with(place))
         && (PARTS.iter().any(|part| name.contains(part))
-            || words.any(|word| word.ends_with("KEY") || word.ends_with("KEYS")))
+            || words.any(|word| ENDS.iter().any(|end| word.ends_with(end))))
 }
 
 /// The value of the variable `name` for display.
 pub(crate) fn shown(name: &str, value: &str) -> String {
     match is_secret(name) && !value.is_empty() {
         true => HIDDEN.to_owned(),
-        false => without_password(&written(value)),
+        false => without_secret_settings(&without_password(&written(value))),
     }
 }
 
@@ -66,6 +72,24 @@ fn without_password(value: &str) -> String {
     hidden().unwrap_or_else(|| value.to_owned())
 }
 
+/// Hides the secret values in a connection string like `Server=db;Password=x` or `db?user=me&password=x`.
+fn without_secret_settings(text: &str) -> String {
+    // Between semicolons, a value may contain spaces.
+    let ends: &[char] = if text.contains(';') { &[';'] } else { &['&', ' '] };
+    let (mut shown, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once('=') {
+        let name = before.trim_end().rsplit([';', '&', '?', ' ']).next().unwrap_or_default();
+        shown.push_str(before);
+        shown.push('=');
+        rest = after;
+        if !after.is_empty() && (is_secret(name) || name.eq_ignore_ascii_case("pwd")) {
+            shown.push_str(HIDDEN);
+            rest = &after[after.find(ends).unwrap_or(after.len())..];
+        }
+    }
+    shown + rest
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,6 +101,10 @@ mod tests {
             ("github_token", true),
             ("AWS_SECRET_ACCESS_KEY_ID", true),
             ("APIKEY", true),
+            ("DB_PASS", true),
+            ("MYSQL_PWD", true),
+            ("PWD", false),
+            ("CACHE_BYPASS", false),
             ("SSH_KEY_FILE", false),
             ("KEYBOARD", false),
             ("MODE", false),
@@ -109,6 +137,19 @@ mod tests {
             ("https://user@host", "https://user@host"),
         ] {
             assert_eq!(shown("URL", value), want);
+        }
+    }
+
+    #[test]
+    fn a_connection_string_is_shown_without_its_password() {
+        for (value, want) in [
+            ("Server=db;User Id=sa;Password=a b;", "Server=db;User Id=sa;Password=********;"),
+            ("Uid=sa;Pwd=a=b", "Uid=sa;Pwd=********"),
+            ("host=db password=x port=1", "host=db password=******** port=1"),
+            ("mysql://db/app?password=x&ssl=1", "mysql://db/app?password=********&ssl=1"),
+            ("a=b;c=d", "a=b;c=d"),
+        ] {
+            assert_eq!(shown("DSN", value), want);
         }
     }
 }
