@@ -119,3 +119,18 @@ async fn a_command_that_continues_a_canary_waits_for_its_update() {
         assert_eq!(node.run("service update --timeout 5s --canary 2 web").await, Ok(()));
     }
 }
+
+#[tokio::test]
+async fn a_wait_without_a_limit_says_once_that_it_outlasts_failures() {
+    for (command, count) in [("service update --force web", 1), (UPDATE, 0)] {
+        let lines = vec![
+            progress("starting", "", "0 of 3 tasks of web run", &["web.1: failed"]),
+            progress("starting", "", "1 of 3 tasks of web run", &["web.2: failed"]),
+            progress("done", "converged", "converged: 3 of 3 tasks run", &[]),
+        ];
+        let (ended, said) = watched(command, lines).await;
+        assert_eq!(ended, Ok(()));
+        let notes = said.iter().filter(|line| line.contains("Ctrl-C or --timeout"));
+        assert_eq!(notes.count(), count, "{said:?}");
+    }
+}

@@ -17,6 +17,8 @@ use crate::output::progress::Progress;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long the connection may stay lost, since the daemon may be restarting.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The codes of reasons that can repeat without end, because the task is replaced each time.
+const REPEATING: [&str; 3] = ["failed", "rejected", "restarts"];
 
 /// The state of a wait that did not end in time.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub(crate) struct Watch {
     last: String,
     /// Whether a run of a job is active.
     is_job: bool,
+    /// Whether the user knows when the wait ends: it has a time limit, or a note has said that it has none.
+    is_end_known: bool,
     /// When the connection was lost.
     silent_since: Option<Instant>,
 }
@@ -61,6 +65,7 @@ impl Watch {
             progress,
             last: "the state of its tasks is not known yet".to_owned(),
             is_job: false,
+            is_end_known: false,
             silent_since: None,
         }
     }
@@ -74,6 +79,7 @@ impl Watch {
         client: &Client,
         limit: Option<Duration>,
     ) -> Result<Result<String, Late>, Failure> {
+        self.is_end_known = limit.is_some();
         let Some(limit) = limit else { return self.run(client).await.map(Ok) };
         if let Ok(ended) = timeout(limit, self.run(client)).await {
             return ended.map(Ok);
@@ -141,6 +147,15 @@ impl Watch {
         }
         if entry.state.is_end() {
             return;
+        }
+        let repeats = entry.reasons.iter().any(|reason| REPEATING.contains(&reason.code.as_str()));
+        if repeats && entry.state == ProgressState::Starting && !self.is_end_known {
+            self.is_end_known = true;
+            self.progress.say(&format!(
+                "still waiting ({}): there is no time limit while tasks are restarted. Ctrl-C or --timeout ends \
+                 the wait, but not the restarts",
+                entry.message
+            ));
         }
         let next = entry.next_at.map(|next| {
             let span = duration::in_words(next.since(now())).to_lowercase();
