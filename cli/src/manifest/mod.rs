@@ -127,6 +127,7 @@ fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequ
                       a list, as `swarm apply --help` shows";
         return Err(Fault::new(field.line, reason));
     }
+    typos::refuse_inspect_output(&tree)?;
     let tree = listed(tree)?;
     typos::refuse_decimal_modes(&tree)?;
     let manifest: Manifest = typed::read(&tree)?;
@@ -227,6 +228,8 @@ fn guess(text: &str) -> Result<Node, Fault> {
     let sign = first.find(['=', ':']).map(|at| first.as_bytes()[at]);
     match (first.as_bytes().first(), sign) {
         (Some(b'{'), _) => json::parse(text),
+        // A list in JSON, as `inspect` prints it.
+        _ if first == "[" || first.starts_with("[{") => json::parse(text),
         (Some(b'['), _) | (_, Some(b'=')) => toml::parse(text),
         _ => yaml::parse(text),
     }

@@ -280,3 +280,12 @@ fn the_examples_are_valid() {
     }
     assert!(seen >= 7, "only {seen} examples were found");
 }
+
+#[test]
+fn the_output_of_inspect_is_refused_with_a_command_that_prints_a_valid_file() {
+    for text in ["[\n{\"Spec\": {}}\n]", r#"{"Spec": {}}"#, r#"{"TaskTemplate": {}}"#] {
+        for extension in ["json", "unknown"] {
+            refused(text, extension, &[r#"--format '{"Services":[{{json .Spec}}]}'"#]);
+        }
+    }
+}

@@ -11,6 +11,23 @@ const OCTAL_MODES: [&str; 19] = [
     "750", "755", "770", "775", "777", "1777",
 ];
 
+/// Refuses the output of `service inspect`, or a part of that output, in place of a file with lists.
+///
+/// # Errors
+/// The message has a command that writes a valid file.
+pub(super) fn refuse_inspect_output(tree: &Node) -> Result<(), Fault> {
+    let is_service = tree.field("Spec").is_some() || tree.field("TaskTemplate").is_some();
+    if !is_service && !matches!(tree.value, Value::List(_)) {
+        return Ok(());
+    }
+    let command = r#"swarm service inspect --format '{"Services":[{{json .Spec}}]}' NAME"#;
+    let reason = format!(
+        "the file has to be an object with a list called Services: `{command}` prints such a file for an \
+         existing service"
+    );
+    Err(Fault::new(tree.line, reason))
+}
+
 /// Adds a hint to the syntax error `fault`, if its line in `text` has a common typo.
 pub(super) fn with_hint(text: &str, mut fault: Fault) -> Fault {
     let lines: Vec<&str> = text.lines().collect();
