@@ -69,6 +69,10 @@ impl<'a> Loader<'a, '_> {
         let mut all = Item { place: Place::file(""), value: Value::Nothing };
         for file in files {
             let Some(item) = self.file(file, context) else { continue };
+            if all.value == Value::Nothing {
+                // If all files are empty, errors still have to name a file.
+                all.place = item.place.clone();
+            }
             let both = merged(all.clone(), item, &[]);
             all = self.notes.kept(both).unwrap_or(all);
         }

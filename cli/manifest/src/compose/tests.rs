@@ -699,3 +699,8 @@ volumes:
     assert!(kept.contains("\"web:$TAG\"") && kept.contains("\"a$$b\""), "{kept}");
     assert_eq!(read(&[("c.yaml", &kept)]).0, read(&files).0, "{kept}");
 }
+
+#[test]
+fn the_error_for_an_empty_file_names_the_file() {
+    refused(&[("c.yaml", "")], &["/shop/c.yaml", "there are no services to deploy"]);
+}
