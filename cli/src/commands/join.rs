@@ -101,7 +101,7 @@ impl Join {
 /// Reads a file that contains a token and optional white space.
 fn read_token(path: &Path) -> Result<JoinToken, Failure> {
     let failed = |error: String| {
-        Failure::usage(format!("cannot read the join token in {}: {error}", path.display()))
+        Failure::usage(format!("cannot read the join token in {}: {error}", text_file::name(path)))
     };
     backend::token(&text_file::read(path)?).map_err(failed)
 }

@@ -15,6 +15,7 @@ use swarm_node::api::types::{ApplyRequest, ServiceEntry};
 use crate::client::Client;
 use crate::commands::list_query;
 use crate::commands::object::Entry;
+use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::output::{self, list::filters_json};
 
@@ -62,7 +63,7 @@ pub(crate) fn objects(
 ) -> Result<Vec<Object>, Failure> {
     let (mut objects, mut mistakes) = (Vec::new(), Vec::new());
     for (path, text) in texts {
-        match swarm_kube::read(&path.display().to_string(), text, namespace.unwrap_or("default")) {
+        match swarm_kube::read(&text_file::name(path), text, namespace.unwrap_or("default")) {
             Ok(found) => objects.extend(found),
             Err(mistake) => mistakes.push(mistake),
         }

@@ -86,7 +86,7 @@ pub(crate) fn read(path: &Path) -> Result<ApplyRequest, Failure> {
 pub(crate) fn of_text(path: &Path, text: &str) -> Result<ApplyRequest, Failure> {
     let folder = path.parent().unwrap_or(Path::new(""));
     let extension = path.extension().and_then(|it| it.to_str());
-    parse(text, extension, folder).map_err(|fault| of(&path.display().to_string(), fault))
+    parse(text, extension, folder).map_err(|fault| of(&text_file::name(path), fault))
 }
 
 /// Reads the built-in example, which is JSON.

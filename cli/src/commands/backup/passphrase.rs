@@ -27,7 +27,7 @@ impl PassphraseFile {
         let bytes = text_file::bytes(path)?;
         let text = text_file::decode(path, &bytes)?;
         match text.lines().next().unwrap_or_default() {
-            "" => Err(Failure::usage(format!("{} contains no passphrase", path.display()))),
+            "" => Err(Failure::usage(format!("{} contains no passphrase", text_file::name(path)))),
             words => Ok(Some(Passphrase::new(words, &bytes))),
         }
     }

@@ -15,6 +15,7 @@ use swarm_network::ipv6::LABEL as IPV6_LABEL;
 use swarm_node::api::json;
 use swarm_node::api::types::{Field, Form};
 
+use crate::commands::text_file;
 use crate::exit::Failure;
 
 /// Id of the argument for the content.
@@ -115,7 +116,8 @@ impl Fields {
 /// # Errors
 /// When the file cannot be read, or its size is not allowed.
 pub(crate) fn read<S: Declaration>(file: &str) -> Result<Vec<u8>, Failure> {
-    let failed = |error: std::io::Error| Failure::failed(format!("cannot read {file}: {error}"));
+    let name = text_file::name(file.as_ref());
+    let failed = |error: std::io::Error| Failure::failed(format!("cannot read {name}: {error}"));
     let (kind, (least, most)) = (S::KIND, S::CONTENT_BYTES.into_inner());
     let limit = u64::try_from(most).unwrap_or(u64::MAX) + 1;
     let mut bytes = Vec::new();
@@ -126,11 +128,11 @@ pub(crate) fn read<S: Declaration>(file: &str) -> Result<Vec<u8>, Failure> {
         open.take(limit).read_to_end(&mut bytes).map_err(failed)?;
     }
     if bytes.len() > most {
-        let message = format!("{file} is too large: a {kind} has at most {} KiB", most / 1024);
+        let message = format!("{name} is too large: a {kind} has at most {} KiB", most / 1024);
         return Err(Failure::usage(message));
     }
     if bytes.len() < least {
-        return Err(Failure::usage(format!("{file} is empty: a {kind} has at least one byte")));
+        return Err(Failure::usage(format!("{name} is empty: a {kind} has at least one byte")));
     }
     Ok(bytes)
 }

@@ -334,7 +334,8 @@ fn secure(spec: &mut ContainerSpec, option: &str) -> Result<(), Failure> {
         ("seccomp", file) => {
             let profile = text_file::read(file.as_ref())?;
             swarm_manifest::json::parse(&profile).map_err(|fault| {
-                Failure::usage(format!("{file}, line {}: {}", fault.line, fault.reason))
+                let name = text_file::name(file.as_ref());
+                Failure::usage(format!("{name}, line {}: {}", fault.line, fault.reason))
             })?;
             spec.seccomp = Some(Seccomp::Profile(profile));
         }

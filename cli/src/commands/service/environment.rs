@@ -19,8 +19,9 @@ pub(super) fn environment(
     let mut variables = BTreeMap::new();
     for file in files {
         let text = text_file::read(file.as_ref())?;
+        let name = text_file::name(file.as_ref());
         let read = key_value::env_file(&text, own)
-            .map_err(|reason| Failure::usage(format!("{file}, {reason}")))?;
+            .map_err(|reason| Failure::usage(format!("{name}, {reason}")))?;
         variables.extend(read);
     }
     for option in options {

@@ -13,6 +13,14 @@ use crate::exit::Failure;
 /// Maximum size of a text file in bytes.
 const BYTES_MAX: u64 = 64 << 20;
 
+/// The name of a file in messages: `-` is called stdin.
+pub(crate) fn name(path: &Path) -> String {
+    match path.to_str() {
+        Some("-") => "stdin".to_owned(),
+        _ => path.display().to_string(),
+    }
+}
+
 /// The text of a file in any supported encoding; `-` means stdin.
 ///
 /// # Errors
@@ -27,7 +35,7 @@ pub(crate) fn read(path: &Path) -> Result<String, Failure> {
 /// # Errors
 /// When the bytes are not text. The message names the file and the line.
 pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<String, Failure> {
-    let at = |reason| Failure::usage(format!("{}, {reason}", path.display()));
+    let at = |reason| Failure::usage(format!("{}, {reason}", name(path)));
     encoding::text(bytes).map_err(at)
 }
 
@@ -41,7 +49,7 @@ pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, Failure> {
         Some("-") => io::stdin().lock().take(BYTES_MAX + 1).read_to_end(&mut bytes),
         _ => File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes)),
     };
-    let name = path.display();
+    let name = name(path);
     read.map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
     if bytes.len() as u64 > BYTES_MAX {
         return Err(Failure::usage(format!("{name} has more than {BYTES_MAX} bytes")));
@@ -64,5 +72,11 @@ mod tests {
         assert!(failure.message.starts_with(&want), "{failure}");
         let absent = read(&dir.path().join("absent")).expect_err("is not there");
         assert_eq!((failure.exit, absent.exit), (Exit::Usage, Exit::Usage));
+    }
+
+    #[test]
+    fn messages_call_stdin_by_its_name() {
+        let failure = decode(Path::new("-"), b"A=1\nB=\xe4\n").expect_err("Latin-1");
+        assert!(failure.message.starts_with("stdin, line 2: "), "{failure}");
     }
 }
