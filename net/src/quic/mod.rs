@@ -201,6 +201,10 @@ impl Transport for Mesh {
     fn set_address(&self, node: NodeId, addr: SocketAddr) {
         if self.shared.addresses.announced(node, addr) {
             self.shared.pool.moved(node);
+        } else {
+            // A dial may have found the address before the node announced it. The other lanes then still have
+            // their connections to the old address.
+            self.shared.pool.keep_only(node, addr);
         }
     }
 

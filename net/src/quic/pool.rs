@@ -1,6 +1,7 @@
 //! The connections that this node opens: one link per peer and lane, created when first needed.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -43,6 +44,17 @@ impl Pool {
     /// Called when the node's address has changed and the old address no longer answers.
     pub(crate) fn moved(&self, node: NodeId) {
         self.of(node).for_each(|link| link.reconnect(b"moved"));
+    }
+
+    /// Closes the node's connections that lead to another address than `addr`.
+    pub(crate) fn keep_only(&self, node: NodeId, addr: SocketAddr) {
+        // An IPv6 socket reports IPv4 addresses in their mapped form.
+        let plain = |addr: SocketAddr| (addr.ip().to_canonical(), addr.port());
+        for link in self.of(node) {
+            if link.live().is_some_and(|live| plain(live.remote_address()) != plain(addr)) {
+                link.reconnect(b"moved");
+            }
+        }
     }
 
     /// Closes all connections, so that every node is dialed again.

@@ -164,6 +164,37 @@ async fn a_call_to_a_peers_old_address_fails_when_the_address_changes() {
     assert_eq!(call().await, Ok(BODY));
 }
 
+#[tokio::test]
+async fn all_lanes_follow_a_peer_that_was_found_before_it_announced_its_address() {
+    let root = root(1);
+    let caller = node(&identity(&root, 1, Role::Manager), any_port());
+    let peer = identity(&root, 2, Role::Manager);
+    let (old, addr) = doomed(&peer, any_port());
+    caller.mesh.set_address(peer.node_id(), addr);
+    let call = |method| caller.mesh.call(peer.node_id(), method, BODY, LONG);
+    call(Method::GossipSync).await.expect("answered");
+    let new = node(&peer, any_port());
+    drop(old);
+    // The old process has ended once its port is free. This socket never answers.
+    let _silent = loop {
+        match std::net::UdpSocket::bind(addr) {
+            Ok(socket) => break socket,
+            Err(_in_use) => tokio::time::sleep(Duration::from_millis(10)).await,
+        }
+    };
+    new.mesh.set_address(caller.id, caller.addr);
+    new.mesh.call(caller.id, Method::Propose, BODY, LONG).await.expect("answered");
+    call(Method::Propose).await.expect("answered");
+    assert_eq!(caller.mesh.address(new.id), Some(new.addr));
+
+    let mut stream = caller.mesh.open(new.id, Method::Proxy, BODY, LONG).await.expect("opened");
+    assert_eq!(stream.recv().await, Ok(Some(BODY)));
+    caller.mesh.set_address(new.id, new.addr);
+    assert_eq!(call(Method::GossipSync).await, Ok(BODY));
+    stream.send(BODY).await.expect("sent");
+    assert_eq!(stream.recv().await, Ok(Some(BODY)), "connections to the new address stay open");
+}
+
 /// Advances the clock by `time` while nothing runs, as if the process was suspended.
 async fn stand_still(time: Duration) {
     tokio::time::pause();
