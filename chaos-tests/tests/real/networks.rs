@@ -4,6 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
+use swarm_network::control::{Client, Request, Response};
+use swarm_runtime::process::DATA_PLANE;
 
 use crate::images::can_run;
 use crate::support::{SOON, fails, skip};
@@ -135,4 +137,38 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
         (count == 0).then_some(())
     };
     wait_until("the nodes remove their networks", SOON, left).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_starting_daemon_replaces_keys_that_its_peer_no_longer_uses() -> Result<()> {
+    if !can_run() || !Path::new("/dev/net/tun").exists() {
+        return skip("networks of containers need root and /dev/net/tun");
+    }
+    let mut cluster = Cluster::start(1, 1).await?;
+    let worker_id = cluster.nodes()[1].info().await?.node_id;
+    let manager = Client::new(&cluster.nodes()[0].dir.join(DATA_PLANE));
+    let worker = Client::new(&cluster.nodes()[1].dir.join(DATA_PLANE));
+    let path = || match worker.ask(&Request::Measure, SOON) {
+        Ok(Response::Status(status)) => status.peers.into_values().next(),
+        Ok(_) | Err(_) => None,
+    };
+    run(&cluster.nodes()[0].dir, "network create shop").await?;
+    wait_until("the manager answers", SOON, async || path()?.round_trip_us).await?;
+
+    // The manager gets a ticket that the worker's data plane has not issued. A copy of the worker has the same
+    // effect.
+    cluster.node(1).kill()?;
+    let silent = wait_until("the worker cannot read the manager's frames", SOON, async || {
+        let offer = manager.ask(&Request::Offer(worker_id), SOON).ok()?;
+        let Response::Hello(foreign) = offer else { return None };
+        manager.ask(&Request::Accept(worker_id, foreign), SOON).ok()?;
+        path().filter(|path| path.is_silent)
+    })
+    .await?;
+
+    cluster.node(1).restart()?;
+    wait_until("the manager answers again", SOON, async || {
+        path().filter(|path| path.received_bytes > silent.received_bytes).map(drop)
+    })
+    .await
 }

@@ -360,6 +360,29 @@ mod tests {
     }
 
     #[test]
+    fn offers_that_cross_lose_no_frame() {
+        let [a, b] = [1, 2].map(NodeId::from_raw);
+        let (at_a, at_b) = (knowing(b), knowing(a));
+        let check = || assert!(send(&at_a, &at_b, b) && send(&at_b, &at_a, a));
+        let answer = at_b.answer(a, &at_a.offer(b).unwrap()).unwrap();
+        at_a.accept(b, &answer).unwrap();
+        // The first frame confirms the key.
+        at_b.routes().peers[&a].heard(answer.ticket.number, 1);
+        for _round in 0..9 {
+            let (offer_of_a, offer_of_b) = (at_a.offer(b).unwrap(), at_b.offer(a).unwrap());
+            check();
+            let answer_of_a = at_a.answer(b, &offer_of_b).unwrap();
+            check();
+            let answer_of_b = at_b.answer(a, &offer_of_a).unwrap();
+            check();
+            at_a.accept(b, &answer_of_b).unwrap();
+            check();
+            at_b.accept(a, &answer_of_a).unwrap();
+            check();
+        }
+    }
+
+    #[test]
     fn a_node_that_does_not_answer_keeps_its_key() {
         let [a, b] = [1, 2].map(NodeId::from_raw);
         let (at_a, at_b) = (knowing(b), knowing(a));
