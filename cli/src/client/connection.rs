@@ -1,6 +1,7 @@
 //! A single request on its own connection.
 
 use std::io;
+use std::path::Path;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, header};
@@ -9,6 +10,8 @@ use hyper::body::{Body, Incoming};
 use hyper_util::rt::TokioIo;
 use swarm_model::id::RequestId;
 use swarm_net::task::TaskGroup;
+use swarm_node::config::CONFIG_FILE;
+use swarm_node::recovery::quarantine;
 
 use super::Endpoint;
 use crate::exit::{Exit, Failure};
@@ -161,10 +164,19 @@ impl SendError {
     /// The message for the user.
     pub(super) fn into_failure(self, endpoint: &Endpoint) -> Failure {
         let socket = endpoint.socket().display();
-        let data_dir = endpoint.socket().parent().unwrap_or(endpoint.socket()).display();
+        let dir = endpoint.socket().parent().unwrap_or(endpoint.socket());
+        let data_dir = dir.display();
         let unreachable = |message| Failure::new(Exit::Unreachable, message);
         match self {
             Self::Connect(error) => match error.kind() {
+                io::ErrorKind::NotFound if is_superseded(dir) => unreachable(format!(
+                    "the node's daemon refuses to start, because another process runs as this node; \
+                     `swarm doctor --data-dir {data_dir}` shows what to do"
+                )),
+                io::ErrorKind::NotFound if dir.join(CONFIG_FILE).exists() => unreachable(format!(
+                    "the node's daemon is not running: {socket} does not exist; start it with \
+                     `swarm start --data-dir {data_dir}`"
+                )),
                 io::ErrorKind::NotFound => unreachable(format!(
                     "no node runs here: {socket} does not exist; create a node with `swarm init` or \
                      `swarm join`, start a stopped one with `swarm start`, or select another one \
@@ -193,4 +205,9 @@ impl SendError {
             Self::Broken(reason) => Failure::failed(format!("cannot talk to {socket}: {reason}")),
         }
     }
+}
+
+/// Whether a copy has taken over the identity of the node in `dir`.
+fn is_superseded(dir: &Path) -> bool {
+    quarantine::read(dir).ok().flatten().is_some_and(|it| it.is_superseded())
 }

@@ -72,6 +72,22 @@ async fn a_refused_change_is_not_retried() {
 }
 
 #[tokio::test]
+async fn a_node_without_a_daemon_is_not_reported_as_missing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let client = Client::new(Endpoint::of_data_dir(dir.path()));
+    let superseded = r#"{"Reason": "a copy runs", "Step": "Superseded"}"#;
+    for (file, text, expect) in [
+        ("node.json", "{}", "swarm start --data-dir"),
+        ("quarantine.json", superseded, "another process runs as this node"),
+    ] {
+        std::fs::write(dir.path().join(file), text).expect("written");
+        let failure = client.get::<Value>("/v1/info", &[]).await.expect_err("there is no socket");
+        assert_eq!(failure.exit, Exit::Unreachable);
+        assert!(failure.message.contains(expect), "{failure}");
+    }
+}
+
+#[tokio::test]
 async fn a_missing_node_is_reported_at_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let client = Client::new(Endpoint::of_data_dir(dir.path()));

@@ -46,7 +46,7 @@ enum Step {
 
 impl Quarantine {
     /// Whether the daemon refuses to start, because another process runs as this node.
-    pub(crate) fn is_superseded(&self) -> bool {
+    pub fn is_superseded(&self) -> bool {
         self.step == Step::Superseded
     }
 
@@ -118,7 +118,7 @@ pub enum OpenError {
     },
     /// Another process has taken over this node's identity.
     #[error(
-        "{reason}. If this directory is the right one, stop the other process and remove {}",
+        "{reason}. If this directory is the right one, stop the other process, remove {} and run `swarm start`",
         marker.display()
     )]
     Superseded {
