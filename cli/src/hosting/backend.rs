@@ -21,6 +21,7 @@ use swarm_node::clock::{RandomIds, SystemClock};
 use swarm_node::config::{ConfigError, NodeConfig};
 use swarm_node::daemon::{self, DaemonError, Ended};
 use swarm_node::membership::{address, interfaces};
+use swarm_node::recovery::quarantine::OpenError;
 use swarm_node::recovery::recover::{self, RecoverError};
 use swarm_node::setup::error::SetupError;
 use swarm_node::setup::{self, InitOptions, JoinOptions, Prepared, running};
@@ -32,7 +33,7 @@ use swarm_runtime::{AdoptedState, TaskRuntime as _};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::{daemon_log, power};
+use super::{daemon_log, power, systemd};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 use crate::hosting::addresses;
@@ -233,6 +234,10 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
             ended
         }
     };
+    if matches!(ended, Err(DaemonError::Open(OpenError::Superseded { .. }))) {
+        // Every further start would fail, until a user decides which process is the node.
+        systemd::give_up(data_dir);
+    }
     ended.map(drop).map_err(|error| Failure::failed(chain(&error)))
 }
 

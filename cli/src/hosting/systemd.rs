@@ -214,6 +214,15 @@ pub(crate) fn restart(data_dir: &Path) -> Result<(), Failure> {
     systemctl(&["restart", &unit_name(data_dir)])
 }
 
+/// Keeps systemd from restarting the daemon of a data directory. The caller may be that daemon. The unit stays
+/// enabled.
+pub(crate) fn give_up(data_dir: &Path) {
+    if has_unit(data_dir) {
+        // After a failure, systemd restarts the daemon, and that daemon tries again.
+        let _stopped = systemctl(&["stop", "--no-block", &unit_name(data_dir)]);
+    }
+}
+
 /// Writes, enables and starts the unit.
 ///
 /// # Errors
