@@ -75,7 +75,10 @@ impl Authorities {
                 BRIDGE => all.bridges.push(der),
                 REPLACED => all.replaced = Some(der),
                 other => {
-                    return Err(Error::certificate(WHAT, format!("unexpected PEM block {other:?}")));
+                    return Err(Error::certificate(
+                        WHAT,
+                        format!("unexpected PEM block {other:?}"),
+                    ));
                 }
             }
         }

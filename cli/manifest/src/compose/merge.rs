@@ -137,7 +137,9 @@ fn listed(item: Item) -> Item {
         Value::List(items) => items,
         Value::Fields(fields) => {
             let line = |field: Field| {
-                let value = field.item.scalar().unwrap_or_default();
+                // A name in `extra_hosts` may have a list of addresses.
+                let values = field.item.items().iter().map(|it| it.scalar().unwrap_or_default());
+                let value = values.collect::<Vec<_>>().join(",");
                 Item::written(&field.place, format!("{}={value}", field.name))
             };
             fields.into_iter().map(line).collect()

@@ -85,6 +85,22 @@ fn volume(
     }
 }
 
+/// The source of a mount of a volume without a name. Such a volume supports none of the `options`.
+fn anonymous(options: &VolumeSource, item: &Item, notes: &mut Notes) -> Result<MountSource, Fault> {
+    for (key, is_set) in [("read_only", options.read_only), ("subpath", options.subpath.is_some())]
+    {
+        if is_set {
+            return Err(item.fault(format!("{key} needs a named volume: add a source")));
+        }
+    }
+    for (key, is_set) in [("nocopy", options.no_copy), ("labels", !options.labels.is_empty())] {
+        if is_set {
+            notes.warn(&item.place, format!("{key} has no effect on a volume without a source"));
+        }
+    }
+    Ok(MountSource::Volume(VolumeSource::default()))
+}
+
 /// Reads `[SOURCE:]TARGET[:OPTIONS]`.
 fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fault> {
     let text = item.text()?;
@@ -153,7 +169,7 @@ fn long(
                 ..VolumeSource::default()
             };
             match given.as_str() {
-                "" => MountSource::Volume(VolumeSource::default()),
+                "" => anonymous(&options, item, notes)?,
                 name => volume(name, options, item, objects)?,
             }
         }

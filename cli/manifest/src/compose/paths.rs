@@ -90,7 +90,7 @@ impl Folders {
         if let Value::Word(text) | Value::Text(text) = &mut item.value
             && let Some((name, file)) = text.split_once(['=', ':'])
             && name == "seccomp"
-            && !matches!(file, "unconfined" | "default")
+            && !matches!(file, "unconfined" | "default" | "builtin")
         {
             *text = format!("seccomp={}", self.absolute(file));
         }

@@ -547,6 +547,34 @@ secrets: {key: {file: none}}\nnetworks: {n: {driver: x}}\nvolumes: {v: {driver: 
 }
 
 #[test]
+fn the_builtin_seccomp_profile_is_not_a_file() {
+    check("security_opt: [seccomp=builtin]", "%/Image", &json!("web:1"), &[]);
+}
+
+#[test]
+fn options_of_an_anonymous_volume_are_not_dropped_silently() {
+    let keys = "volumes: [{type: volume, target: /d, volume: {nocopy: true, labels: {a: b}}}]";
+    let said = ["nocopy has no effect", "labels has no effect"];
+    check(keys, "@/Mounts/0/Target", &json!("/d"), &said);
+    for option in ["read_only: true", "volume: {subpath: x}"] {
+        let mount = format!("{{type: volume, target: /d, {option}}}");
+        let text = format!("services:\n  web:\n    image: web:1\n    volumes: [{mount}]\n");
+        refused(&[("c.yaml", &text)], &["needs a named volume"]);
+    }
+}
+
+#[test]
+fn a_merged_host_keeps_all_its_addresses() {
+    let base = "services:\n  web:\n    image: web:1\n    extra_hosts: {db: [10.0.0.1, 10.0.0.2]}\n";
+    let over = "services:\n  web:\n    extra_hosts: {mq: 10.0.0.3}\n";
+    let (value, _) = read(&[("c1.yaml", base), ("c2.yaml", over)]);
+    let hosts = &value["services"]["shop_web"]["TaskTemplate"]["Runtime"]["Container"]["Hosts"];
+    let hosts = hosts.as_array().expect("a list").iter();
+    let addresses: Vec<_> = hosts.map(|host| &host["Address"]).collect();
+    assert_eq!(addresses, ["10.0.0.1", "10.0.0.2", "10.0.0.3"]);
+}
+
+#[test]
 fn later_files_are_merged_into_earlier_ones() {
     let (value, warnings) = read(&[("c1.yaml", BASE), ("c2.yaml", OVER)]);
     assert_eq!(warnings.len(), 1, "{warnings:?}");
