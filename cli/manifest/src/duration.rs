@@ -21,6 +21,9 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         return Err(format!("a duration is missing: {HINT}"));
     }
     match parse_duration(text, Duration::from_millis(1)) {
+        Ok(span) if span.is_zero() && has_microseconds(text) => {
+            Err(format!("\"{text}\" is too short: write 0, or at least 1ms"))
+        }
         Ok(span) if u64::try_from(span.as_millis()).is_ok() => Ok(span),
         Ok(_) | Err(ParseDurationError::TooLong) => Err(format!("\"{text}\" is too long")),
         Err(ParseDurationError::Unit) => Err(format!("\"{text}\" is not a duration: {HINT}")),
@@ -28,6 +31,12 @@ pub fn parse(text: &str) -> Result<Duration, String> {
             Err(format!("\"{text}\" is not a duration or is too long: {HINT}"))
         }
     }
+}
+
+/// Whether `text` uses the unit `us` and is not zero. Fractions like `0.5ms` do not count: released versions read
+/// them as zero.
+fn has_microseconds(text: &str) -> bool {
+    text.contains("us") && text.contains(|c: char| matches!(c, '1'..='9'))
 }
 
 /// Formats a duration exactly, in the form that [`parse`] accepts.
@@ -95,6 +104,14 @@ mod tests {
             assert!(!error.is_empty(), "{text}");
         }
         assert!(parse("10").expect_err("no unit").contains("1m30s"));
+    }
+
+    #[test]
+    fn microseconds_do_not_become_zero() {
+        assert!(parse("500us").expect_err("too short").contains("at least 1ms"));
+        for (text, millis) in [("0us", 0), ("2000us", 2), ("0.5ms", 0)] {
+            assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
     }
 
     proptest! {
