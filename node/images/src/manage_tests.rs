@@ -82,6 +82,21 @@ fn a_saved_image_is_the_same_elsewhere() {
 }
 
 #[test]
+fn the_media_type_of_an_imported_layer_names_its_compression() {
+    let (_dir, images) = images();
+    let files = Tar::new().file("a", "a").bytes();
+    let level = ruzstd::encoding::CompressionLevel::Fastest;
+    let zstd = ruzstd::encoding::compress_to_vec(files.as_slice(), level);
+    for (archive, ending) in [(zstd, "tar+zstd"), (gzip(&files), "tar+gzip"), (files, "tar")] {
+        let digest = images.import(archive.as_slice(), &name("x"), ImageConfig::default()).unwrap();
+        let manifest = images.blobs().document("manifest", digest).unwrap();
+        let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
+        let media_type = manifest["layers"][0]["mediaType"].as_str().unwrap();
+        assert!(media_type.ends_with(ending), "{media_type}");
+    }
+}
+
+#[test]
 fn files_become_an_image() {
     if !is_root() {
         return;

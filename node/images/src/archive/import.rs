@@ -4,7 +4,7 @@ use std::io::{self, Read, Write as _};
 
 use crate::config::{ConfigFile, RootFs};
 use crate::digest::Hasher;
-use crate::layer::{Members, inflate};
+use crate::layer::{Members, inflate, media_suffix};
 use crate::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST};
 use crate::store::{BlobWriter, Way};
 use crate::{Digest, Error, ImageConfig, Images, Reference};
@@ -13,13 +13,11 @@ use crate::{Digest, Error, ImageConfig, Images, Reference};
 struct StoringReader<'a, 'b, R> {
     input: R,
     writer: &'a mut BlobWriter<'b>,
-    is_gzip: Option<bool>,
 }
 
 impl<R: Read> Read for StoringReader<'_, '_, R> {
     fn read(&mut self, part: &mut [u8]) -> io::Result<usize> {
         let count = self.input.read(part)?;
-        self.is_gzip.get_or_insert(part[..count].starts_with(&[0x1f]));
         self.writer.write_all(&part[..count])?;
         Ok(count)
     }
@@ -68,11 +66,10 @@ impl Images {
         self.need_writes("import an image")?;
         let mut lease = self.lease();
         let mut writer = self.blobs().writer()?;
-        let mut kept = StoringReader { input: archive, writer: &mut writer, is_gzip: None };
+        let mut kept = StoringReader { input: archive, writer: &mut writer };
         let read = digest_of(&mut kept);
         // Any data after the end of the archive is also part of the blob, so read it too.
         let read = read.and_then(|found| io::copy(&mut kept, &mut io::sink()).map(|_rest| found));
-        let is_gzip = kept.is_gzip == Some(true);
         let diff_id = read.map_err(|why| match why.kind() {
             io::ErrorKind::StorageFull => Error::io("write", &writer.path)(why),
             _other => Error::Damaged { what: "the archive".to_owned(), why },
@@ -82,7 +79,7 @@ impl Images {
         let rootfs = RootFs { kind: "layers".to_owned(), diff_ids: vec![diff_id] };
         let platform = self.settings().platform.clone();
         let config = ConfigFile { created, platform, config, rootfs };
-        let kind = if is_gzip { "+gzip" } else { "" };
+        let layer_type = self.layer_media_type(layer)?;
         let mut document = |kind: &str, bytes: &[u8]| {
             lease.add(Digest::of(bytes));
             let digest = self.blobs().put(bytes)?;
@@ -93,13 +90,20 @@ impl Images {
             schema_version: 2,
             media_type: Some(OCI_MANIFEST.to_owned()),
             config: document(OCI_CONFIG, &config)?,
-            layers: vec![Descriptor::new(&format!("{OCI_LAYER}{kind}"), layer, size)],
+            layers: vec![Descriptor::new(&layer_type, layer, size)],
         };
         let manifest = serde_json::to_vec(&manifest).expect("serializes to JSON");
         let digest = document(OCI_MANIFEST, &manifest)?.digest;
         self.blobs().sync()?;
         self.names().add(&[(Some(name.clone()), digest)], Way::Loaded)?;
         Ok(digest)
+    }
+
+    /// The media type of the stored layer `digest`, according to its first bytes.
+    pub(super) fn layer_media_type(&self, digest: Digest) -> Result<String, Error> {
+        let (blob, path) = (self.blobs().reader("layer", digest)?, self.blobs().path(digest));
+        let suffix = media_suffix(blob).map_err(Error::io("read", &path))?;
+        Ok(format!("{OCI_LAYER}{suffix}"))
     }
 }
 

@@ -16,7 +16,7 @@ use super::names::{clean, of_entry};
 use crate::error::plain;
 use crate::layer::{Members, inflate};
 use crate::manifest::{
-    DOCUMENT_MAX, Descriptor, Index, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, absent,
+    DOCUMENT_MAX, Descriptor, Index, Manifest, OCI_CONFIG, OCI_MANIFEST, absent,
 };
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, Images, Reference};
@@ -44,7 +44,6 @@ pub struct Loaded {
 struct Stored {
     digest: Digest,
     size: u64,
-    is_gzip: bool,
 }
 
 /// The contents of an archive.
@@ -170,7 +169,7 @@ impl Images {
             if self.blobs().size(digest) == Some(size) {
                 // The blob is already stored. The file in the archive is named after the same digest, so its
                 // content need not be stored again.
-                received.files.insert(path, Stored { digest, size, is_gzip: false });
+                received.files.insert(path, Stored { digest, size });
                 return Ok(());
             }
         }
@@ -183,17 +182,15 @@ impl Images {
     fn store(&self, content: &mut impl Read, expected: Option<Digest>) -> Result<Stored, Error> {
         let mut writer = self.blobs().writer()?;
         let mut part = vec![0; 128 << 10];
-        let mut is_gzip = None;
         loop {
             let count = content.read(&mut part).map_err(damaged)?;
             if count == 0 {
                 break;
             }
-            is_gzip.get_or_insert(part.starts_with(&[0x1f, 0x8b]));
             writer.write_all(&part[..count]).map_err(Error::io("write to", self.dir()))?;
         }
         let (digest, size) = writer.finish("file", expected)?;
-        Ok(Stored { digest, size, is_gzip: is_gzip == Some(true) })
+        Ok(Stored { digest, size })
     }
 
     /// Creates the manifests that archives from older Docker versions lack.
@@ -210,8 +207,7 @@ impl Images {
             let config = received.find(&image.config)?;
             let layer = |path: &PathBuf| {
                 let stored = received.find(path)?;
-                let kind = if stored.is_gzip { "+gzip" } else { "" };
-                Ok(stored.descriptor(&format!("{OCI_LAYER}{kind}")))
+                Ok(stored.descriptor(&self.layer_media_type(stored.digest)?))
             };
             let manifest = Manifest {
                 schema_version: 2,

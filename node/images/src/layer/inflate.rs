@@ -25,8 +25,7 @@ const BUFFER: usize = 64 << 10;
 pub fn inflate<'a>(mut input: impl Read + Send + 'a) -> io::Result<Box<dyn Read + Send + 'a>> {
     let mut head = Vec::with_capacity(HEAD);
     input.by_ref().take(HEAD as u64).read_to_end(&mut head)?;
-    let is_zstd =
-        head.starts_with(ZSTD) || head.get(1..).is_some_and(|at| at.starts_with(ZSTD_SKIPPABLE));
+    let is_zstd = begins_zstd(&head);
     let (is_gzip, unknown) = (
         head.starts_with(GZIP),
         match () {
@@ -47,6 +46,21 @@ pub fn inflate<'a>(mut input: impl Read + Send + 'a) -> io::Result<Box<dyn Read 
     } else {
         Ok(Box::new(whole))
     }
+}
+
+/// The suffix of the media type for the compression of `input`: `+gzip`, `+zstd` or nothing.
+pub(crate) fn media_suffix(input: impl Read) -> io::Result<&'static str> {
+    let mut head = Vec::with_capacity(HEAD);
+    input.take(HEAD as u64).read_to_end(&mut head)?;
+    Ok(match () {
+        () if head.starts_with(GZIP) => "+gzip",
+        () if begins_zstd(&head) => "+zstd",
+        () => "",
+    })
+}
+
+fn begins_zstd(head: &[u8]) -> bool {
+    head.starts_with(ZSTD) || head.get(1..).is_some_and(|at| at.starts_with(ZSTD_SKIPPABLE))
 }
 
 /// Reads a stream of consecutive zstd frames.

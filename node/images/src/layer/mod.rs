@@ -23,6 +23,7 @@ pub(crate) use attributes::{set_sum, sum};
 pub use directories::DEPTH_MAX;
 pub use extents::{EXTENTS_MAX, Extents};
 pub use inflate::inflate;
+pub(crate) use inflate::media_suffix;
 pub(crate) use lower_layers::LowerLayers;
 pub use lower_layers::open;
 pub(crate) use tar::Members;
