@@ -185,6 +185,7 @@ fn faults(elsewhere: String) -> Vec<(Fault, &'static str)> {
         (Reply::new(429, "").with("retry-after", "900"), "is rate-limiting requests"),
         (login, "requires a login"),
         (Reply::new(307, "").with("location", elsewhere), "which is not allowed"),
+        (Reply::new(307, ""), "a redirect without an address"),
         (hanging, "no answer within"),
     ];
     let fault = |(reply, word): (Reply, _)| {

@@ -126,10 +126,12 @@ impl Session {
                 }
                 _ if status.is_redirection() && asked.method.is_safe() => {
                     redirects += 1;
+                    if redirects > REDIRECTS_MAX {
+                        return Err(self.odd("it redirects requests too many times"));
+                    }
                     let next = headers.get(LOCATION).and_then(|next| next.to_str().ok());
-                    let next = next.filter(|_next| redirects <= REDIRECTS_MAX);
                     let next =
-                        next.ok_or_else(|| self.odd("it redirects requests too many times"))?;
+                        next.ok_or_else(|| self.odd("it sent a redirect without an address"))?;
                     url = self.follow(&place, next)?;
                 }
                 _ => return Ok(answer),
