@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use swarm_model::percent::{decode, decode_query};
 
@@ -43,10 +43,8 @@ impl Call {
         if head.headers.contains_key("impersonate-user") {
             return Err(Error::new(StatusCode::FORBIDDEN, "impersonation is not supported"));
         }
-        let too_large = |_error| {
-            Error::new(StatusCode::PAYLOAD_TOO_LARGE, "the request body is larger than 3 MiB")
-        };
-        let body = Limited::new(body, BODY_MAX).collect().await.map_err(too_large)?.to_bytes();
+        let body = Limited::new(body, BODY_MAX).collect().await;
+        let body = body.map_err(|error| unreadable(&*error))?.to_bytes();
         let text =
             |name| head.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
         let pairs =
@@ -78,5 +76,27 @@ impl Call {
 
     pub(crate) fn is(&self, name: &str) -> bool {
         matches!(self.get(name), "true" | "True" | "1")
+    }
+}
+
+/// The refusal of a request whose body could not be read.
+fn unreadable(error: &(dyn std::error::Error + Send + Sync + 'static)) -> Error {
+    if error.is::<LengthLimitError>() {
+        return Error::new(StatusCode::PAYLOAD_TOO_LARGE, "the request body is larger than 3 MiB");
+    }
+    Error::bad(format!("cannot read the request body: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_body_over_the_limit_is_too_large() {
+        let body = http_body_util::Full::new(Bytes::from_static(b"ab"));
+        let long = Limited::new(body, 1).collect().await.map(drop).expect_err("is too long");
+        assert_eq!(unreadable(&*long).code, StatusCode::PAYLOAD_TOO_LARGE);
+        let broken = std::io::Error::other("invalid chunk");
+        assert_eq!(unreadable(&broken).code, StatusCode::BAD_REQUEST);
     }
 }
