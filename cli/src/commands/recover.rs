@@ -280,6 +280,7 @@ pub(crate) fn text(report: &RecoveryReport) -> String {
 fn count_records(number: u64) -> String {
     match number {
         0 => "nothing".to_owned(),
+        1 => "1 record, which the recovery commits".to_owned(),
         number => format!("{number} records, which the recovery commits"),
     }
 }
@@ -332,5 +333,10 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn one_record_is_singular() {
+        assert!(count_records(1).starts_with("1 record, "));
     }
 }

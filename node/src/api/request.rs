@@ -134,8 +134,11 @@ impl Params {
         match self.0.iter().find(|(key, _)| !known.contains(&key.as_str())) {
             None => Ok(self),
             Some((key, _)) => {
-                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-                let message = format!("parameter \"{key}\" is not supported here: use {known}");
+                let advice = match known {
+                    [] => "this route has no parameters".to_owned(),
+                    _ => format!("use {}", known.join(", ")),
+                };
+                let message = format!("parameter \"{key}\" is not supported here: {advice}");
                 Err(ApiError::invalid(message))
             }
         }
@@ -176,6 +179,11 @@ impl Params {
     /// The version in parameter `key`.
     pub(super) fn version_of(&self, key: &str) -> Parsed<Version> {
         self.parse(key, "a version number", |text| text.parse().ok().map(Version))
+    }
+
+    /// The number of a job's run.
+    pub(super) fn run(&self) -> Parsed<u64> {
+        self.parse("run", "the number of a run", |text| text.parse().ok())
     }
 
     /// The revision in parameter `key`.

@@ -126,7 +126,7 @@ pub(super) async fn start(change: Change, params: Params) -> Result<Response, Ap
     responses((status = 200, description = "stopped", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn stop(change: Change, params: Params) -> Result<Response, ApiError> {
-    let run = params.allow(&["run", GUARD])?.version_of("run")?.map(|number| number.0);
+    let run = params.allow(&["run", GUARD])?.run()?;
     let done = change.service(|id| Op::StopRun { id, run }).await?;
     Ok(answer::json(StatusCode::OK, &done))
 }

@@ -237,8 +237,10 @@ pub fn read(archive: &[u8]) -> Result<Backup, BackupError> {
         return Err(altered("the length"));
     }
     let (Some(state), Some(keys)) = (state, keys) else { return Err(altered("the list of parts")) };
-    let machine = Machine::restore(state).map_err(|error| altered(error.to_string()))?;
-    let keys = ManagerKeys::decode(keys).map_err(altered)?;
+    let machine =
+        Machine::restore(state).map_err(|error| altered(format!("the state ({error})")))?;
+    let keys =
+        ManagerKeys::decode(keys).map_err(|error| altered(format!("the key file ({error})")))?;
     let cluster = machine.view().cluster.as_ref().map(|cluster| cluster.id);
     if cluster != Some(manifest.cluster_id) || keys.root.cluster_id() != manifest.cluster_id {
         return Err(altered("the cluster id"));

@@ -148,3 +148,10 @@ async fn a_drain_ends_with_the_last_task_of_the_node() {
     assert_eq!(line["Message"], "no task runs on n2");
     assert_eq!(lines.next().await, None, "the stream ends after the final state");
 }
+
+#[tokio::test]
+async fn a_route_without_parameters_says_so() {
+    let (it, _) = with_web(1, "any").await;
+    let refused = it.client.get("/v1/nodes/self/progress?x=1").await;
+    assert!(refused.message().ends_with("this route has no parameters"), "{refused:?}");
+}

@@ -87,6 +87,8 @@ async fn runs_are_started_and_stopped_or_refused_with_the_reason() {
         let target = format!("/v1/services/batch/stop-run{query}");
         it.client.post(&target, &Value::Null).await
     };
+    let wrong = stop("?run=last").await;
+    assert!(wrong.message().ends_with("is not the number of a run"), "{wrong:?}");
     assert_eq!(stop("?run=1").await.status, 200);
     let none = stop("").await;
     assert_eq!((none.status, none.code()), (404, "not_found"));

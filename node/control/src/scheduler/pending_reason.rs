@@ -53,7 +53,8 @@ pub(super) fn no_suitable_node<'a>(
         };
     }
     if let Some(more) = groups.len().checked_sub(GROUPS_MAX).filter(|more| *more > 0) {
-        let _infallible = write!(line, "; {more} more reasons");
+        let noun = if more == 1 { "reason" } else { "reasons" };
+        let _infallible = write!(line, "; {more} more {noun}");
     }
     line.push(')');
     line
