@@ -73,6 +73,8 @@ pub(super) fn update_progress(service: &Service, counts: Counts, expect: Expect)
             UpdateProgress::Failed(Ending::UpdatePaused, message)
         }
         (UpdateKind::Rollback, UpdatePhase::Completed) if !expect.back => {
+            // Only a rollback that a user requested has no reason.
+            let reason = if reason.is_empty() { "a user asked for it" } else { reason.as_str() };
             let message = format!(
                 "service {name} was rolled back: {reason}; it runs as before, see `swarm service ps {name}` \
                  and `swarm service diff {name}`"

@@ -135,3 +135,10 @@ fn another_update_takes_the_place_of_the_expected_one() {
     (update.to, update.kind) = (Version(9), UpdateKind::Update);
     assert!(is_replaced(&service, expect(7, false), &mut seen));
 }
+
+#[test]
+fn a_rollback_by_another_command_has_a_reason() {
+    let found = of(&web(UpdateKind::Rollback, UpdatePhase::Completed, ""), expect(7, false));
+    let UpdateProgress::Failed(_, said) = &found else { panic!("{found:?}") };
+    assert!(said.starts_with("service web was rolled back: a user asked for it; "), "{said}");
+}
