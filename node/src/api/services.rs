@@ -295,12 +295,11 @@ fn obstacle(view: &View, service: &Service) -> Option<String> {
     }
     let mut fitting = fitting.filter(|node| node.description.resources.covers(reserved)).peekable();
     if fitting.peek().is_none() {
-        let (cpu, memory) = (reserved.cpu, reserved.memory);
-        let generic = reserved.generic.iter().map(|(kind, count)| format!(", {count} of {kind}"));
-        let generic: String = generic.collect();
-        return Some(format!(
-            "no node is large enough for {cpu} CPUs, {memory} of memory{generic}"
-        ));
+        let cpu = (reserved.cpu.0 > 0).then(|| format!("{} CPUs", reserved.cpu));
+        let memory = (reserved.memory.0 > 0).then(|| format!("{} of memory", reserved.memory));
+        let generic = reserved.generic.iter().map(|(kind, count)| format!("{count} of {kind}"));
+        let amounts: Vec<String> = cpu.into_iter().chain(memory).chain(generic).collect();
+        return Some(format!("no node is large enough for {}", amounts.join(", ")));
     }
     if !fitting.any(|node| node.takes_tasks()) {
         return Some("every suitable node is paused, drained or unreachable".to_owned());

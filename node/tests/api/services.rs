@@ -137,7 +137,7 @@ async fn a_service_that_no_node_can_run_causes_a_warning() {
     huge["TaskTemplate"]["Resources"] = json!({"Reservations": {"MemoryBytes": 8_u64 << 30}});
     let made = it.client.post("/v1/services/create", &huge).await;
     let warning = made.body["Warnings"][0].as_str().unwrap();
-    assert!(warning.contains("no node is large enough"), "{warning}");
+    assert!(warning.contains("no node is large enough for 8GiB of memory"), "{warning}");
     let mut far = replicated("far", 1);
     far["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.labels.zone==mars"]});
     let made = it.client.post("/v1/services/create", &far).await;
