@@ -73,14 +73,15 @@ pub(super) async fn of_service(
     params.allow(&["monitor-ms", "rollback", VERSION])?;
     let since = params.version()?;
     let monitor = params.count("monitor-ms", 0..=MONITOR_MS_MAX)?.unwrap_or(MONITOR_MS);
-    let service = read.found(resolve::service(&read.view, &reference))?.id;
+    let service = read.found(resolve::service(&read.view, &reference))?;
+    let (service, name) = (service.id, service.spec.name.to_string());
     let expect = Expect {
         since,
         back: params.switch("rollback")?.unwrap_or(false),
         monitor: Duration::from_millis(u64::try_from(monitor).unwrap_or(u64::MAX)),
     };
     let after = since.map_or(Revision(0), |Version(version)| Revision(version));
-    let watch = Watch::new(&api, Subject::Service(service, expect), after);
+    let watch = Watch { name, ..Watch::new(&api, Subject::Service(service, expect), after) };
     Ok(read.mark(answer::lines(watch.lines(), &api.ending)))
 }
 
@@ -141,6 +142,8 @@ struct Watch {
     api: Api,
     views: watch::Receiver<Arc<View>>,
     subject: Subject,
+    /// The name of the service, for the error after its removal. Empty for other subjects.
+    name: String,
     /// The revision of the change. Earlier views are ignored.
     after: Revision,
     seen: Seen,
@@ -155,6 +158,7 @@ impl Watch {
         Self {
             views: api.backend.views(),
             subject,
+            name: String::new(),
             after,
             seen: Seen::default(),
             began: Instant::now(),
@@ -226,7 +230,11 @@ impl Watch {
         let now = self.api.backend.now();
         match self.subject {
             Subject::Service(id, expect) => {
-                let service = resolve::service(view, &id.to_string())?;
+                let service =
+                    resolve::service(view, &id.to_string()).map_err(|_gone| ApiError {
+                        message: format!("service {} was removed meanwhile", self.name),
+                        ..ApiError::not_found(Kind::Service, &self.name)
+                    })?;
                 Ok(progress(view, service, expect, &mut self.seen, now))
             }
             Subject::Node(id) => {

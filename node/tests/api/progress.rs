@@ -106,7 +106,9 @@ async fn a_service_that_is_removed_ends_the_stream_with_an_error() {
     let mut lines = watch(&it, &version).await;
     lines.next().await.unwrap();
     it.client.delete("/v1/services/web").await;
-    assert_eq!(lines.next().await.unwrap()["Code"], "not_found");
+    let last = lines.next().await.unwrap();
+    assert_eq!(last["Code"], "not_found");
+    assert_eq!(last["Message"], "service web was removed meanwhile");
     assert_eq!(lines.next().await, None);
     let unknown = it.client.get("/v1/services/nothing/progress").await;
     assert_eq!((unknown.status, unknown.code()), (404, "not_found"));
