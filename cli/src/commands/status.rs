@@ -57,13 +57,16 @@ fn nodes(status: &ClusterStatus) -> String {
     }
 }
 
-fn quorum(status: &ClusterStatus) -> &'static str {
-    let is_majority_heard = status.voters_reachable * 2 > status.voters;
-    match (status.quorum, is_majority_heard) {
-        (true, _) => "yes",
+fn quorum(status: &ClusterStatus) -> String {
+    let (reachable, voters) = (status.voters_reachable, status.voters);
+    let state = match (status.quorum, reachable * 2 > voters) {
+        (true, true) => "yes",
+        // Gossip may need longer than consensus to find a voter again.
+        (true, false) => return format!("yes ({voters} voters; gossip reaches only {reachable})"),
         (false, true) => "no leader yet: only reads are answered",
         (false, false) => "LOST: only reads are answered",
-    }
+    };
+    format!("{state} ({reachable} of {voters} voters)")
 }
 
 /// The whole screen.
@@ -77,14 +80,13 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
             format!("{} {name}", leader.short())
         }
     };
-    let quorum = quorum(status);
     let certificate = match info.certificate_expires_at.since(now) {
         left if left.is_zero() => "EXPIRED: renewed as soon as a manager is reached".to_owned(),
         left => format!("ends in {}", duration::in_words(left).to_lowercase()),
     };
     let facts = [
         ("Cluster", info.cluster_id.short()),
-        ("Quorum", format!("{quorum} ({} of {} voters)", status.voters_reachable, status.voters)),
+        ("Quorum", quorum(status)),
         ("Leader", leader),
         ("Term", format!("{}, revision {}, epoch {}", info.term, info.revision, info.epoch)),
         ("Nodes", nodes(status)),
@@ -195,5 +197,7 @@ web             1/3        no node fits";
         );
         let status = ClusterStatus { voters_reachable: 0, ..status };
         assert!(screen(&status, now).contains("\nQuorum:      LOST: only reads are answered"));
+        let status = ClusterStatus { quorum: true, voters: 3, voters_reachable: 1, ..status };
+        assert_eq!(quorum(&status), "yes (3 voters; gossip reaches only 1)");
     }
 }
