@@ -207,17 +207,25 @@ fn host(text: &str) -> Result<HostEntry, String> {
     HostEntry::new(name, address).map_err(|_none| form())
 }
 
-/// The settings of the container that the service runs.
+/// The settings of the container that the service runs. `option` is the option that needs a container.
 ///
 /// # Errors
 /// When the service runs a host program.
-pub(super) fn container(runtime: &mut RuntimeSpec) -> Result<&mut ContainerSpec, Failure> {
+pub(super) fn container<'a>(
+    runtime: &'a mut RuntimeSpec,
+    option: &str,
+) -> Result<&'a mut ContainerSpec, Failure> {
     match runtime {
         RuntimeSpec::Container(container) => Ok(container),
-        RuntimeSpec::Process(_) => {
-            Err(Failure::usage("the service runs a host program: remove the container options"))
-        }
+        RuntimeSpec::Process(_) => Err(Failure::usage(format!(
+            "the service runs a host program, but {option} is only for containers"
+        ))),
     }
+}
+
+/// The name of the first option that is given.
+fn first_given(options: &[(&'static str, bool)]) -> &'static str {
+    options.iter().find(|(_, is_given)| *is_given).map_or("one of the options", |(name, _)| *name)
 }
 
 impl ContainerOptions {
@@ -230,7 +238,18 @@ impl ContainerOptions {
         if self == Self::default() {
             return Ok(());
         }
-        let spec = container(runtime)?;
+        let option = first_given(&[
+            ("--entrypoint", self.entrypoint.is_some()),
+            ("--read-only", self.read_only.is_some()),
+            ("--init", self.init.is_some()),
+            ("--tty", self.tty.is_some()),
+            ("--privileged", self.privileged.is_some()),
+            ("--shm-size", self.shm_size.is_some()),
+            ("--cap-add", !self.cap_add.is_empty()),
+            ("--cap-drop", !self.cap_drop.is_empty()),
+            ("--security-opt", !self.security.is_empty()),
+        ]);
+        let spec = container(runtime, option)?;
         spec.entrypoint = self.entrypoint.map(|Words(words)| words).or(spec.entrypoint.take());
         for (field, given) in [
             (&mut spec.read_only, self.read_only),
@@ -264,7 +283,20 @@ impl ContainerLists {
         if self == Self::default() {
             return Ok(());
         }
-        let spec = container(runtime)?;
+        let option = first_given(&[
+            ("--mount", !self.mounts.is_empty()),
+            ("--volume", !self.volumes.is_empty()),
+            ("--tmpfs", !self.tmpfs.is_empty()),
+            ("--container-label", !self.container_labels.is_empty()),
+            ("--sysctl", !self.sysctls.is_empty()),
+            ("--ulimit", !self.ulimits.is_empty()),
+            ("--device", !self.devices.is_empty()),
+            ("--add-host", !self.hosts.is_empty()),
+            ("--dns", !self.dns.is_empty()),
+            ("--dns-search", !self.dns_search.is_empty()),
+            ("--dns-option", !self.dns_options.is_empty()),
+        ]);
+        let spec = container(runtime, option)?;
         let mounts = [self.mounts, self.volumes, self.tmpfs].concat();
         replace(&mut spec.program.mounts, mounts, |one, other| one.target == other.target);
         spec.labels.extend(self.container_labels);
@@ -296,7 +328,18 @@ impl RemovedFromContainer {
         if self == Self::default() {
             return Ok(());
         }
-        let spec = container(runtime)?;
+        let option = first_given(&[
+            ("--mount-rm", !self.mount_rm.is_empty()),
+            ("--container-label-rm", !self.container_label_rm.is_empty()),
+            ("--sysctl-rm", !self.sysctl_rm.is_empty()),
+            ("--ulimit-rm", !self.ulimit_rm.is_empty()),
+            ("--device-rm", !self.device_rm.is_empty()),
+            ("--rm-host", !self.rm_host.is_empty()),
+            ("--dns-rm", !self.dns_rm.is_empty()),
+            ("--dns-search-rm", !self.dns_search_rm.is_empty()),
+            ("--dns-option-rm", !self.dns_option_rm.is_empty()),
+        ]);
+        let spec = container(runtime, option)?;
         let mounts = &mut spec.program.mounts;
         remove("mount", mounts, &self.mount_rm, |mount, target| mount.target == *target);
         remove_keys("container label", &mut spec.labels, &self.container_label_rm);
@@ -372,7 +415,7 @@ mod tests {
         line.removed.apply(&mut runtime).expect("valid");
         line.added.0.apply(&mut runtime).expect("valid");
         line.options.apply(&mut runtime).expect("valid");
-        (container(&mut runtime).expect("is a container").clone(), output::notes::take())
+        (container(&mut runtime, "").expect("is a container").clone(), output::notes::take())
     }
 
     #[test]

@@ -267,7 +267,8 @@ mod tests {
         assert_eq!(host.task_template.runtime.program().command, ["/bin/web", "--port", "80"]);
         let refused = |options: &str| spec(options).expect_err(options).message;
         assert!(refused("/bin/web").contains("--runtime process"));
-        assert!(refused("--runtime process --read-only -- x").contains("container options"));
+        assert!(refused("--runtime process --read-only -- x").contains("--read-only is only"));
+        assert!(refused("--runtime process --ulimit nofile=9 -- x").contains("--ulimit is only"));
     }
 
     #[tokio::test]

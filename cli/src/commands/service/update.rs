@@ -147,7 +147,7 @@ impl ChangeOptions {
             set_replicas(&mut spec, replicas)?;
         }
         if let Some(image) = self.image {
-            container(&mut spec.task_template.runtime)?.image = image;
+            container(&mut spec.task_template.runtime, "--image")?.image = image;
         }
         // `--args` keeps the first word of a host command, which is the program. A container's command has only
         // arguments, since the program is part of the image.
