@@ -1,14 +1,15 @@
 //! `swarm service rollback`: rolls a service back to an earlier version.
 
 use clap::Args;
-use swarm_node::api::types::Written;
+use swarm_model::service::ServiceMode;
+use swarm_node::api::types::{HistoryEntry, Written};
 
 use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::exit::Failure;
-use crate::output;
+use crate::output::{self, secret};
 
 /// Roll a service back to an earlier version and wait until it runs
 ///
@@ -50,10 +51,50 @@ impl Rollback {
         let query: Vec<_> = to.iter().map(|version| ("to", version.as_str())).collect();
         let written: Written = client.post(&target, &self.guard.query(&query), &()).await?;
         output::line(&service)?;
+        if !self.wait.quiet {
+            note_target(client, &written).await;
+        }
         if self.wait.detach {
             return Ok(());
         }
         let expect = Expect::rollback(written.version);
         wait_for_update(client, global, &written.id, &self.wait, expect).await
+    }
+}
+
+/// Prints the version that the rollback has restored. The rollback is already committed, so a failure to read the
+/// history is not an error.
+async fn note_target(client: &Client, written: &Written) {
+    let target = format!("{}/history", path(&written.id));
+    let entries: Vec<HistoryEntry> = client.get(&target, &[]).await.unwrap_or_default();
+    let Some(entry) = entries.iter().find(|entry| entry.version == written.version) else { return };
+    let Some(version) = entry.cause.strip_prefix("rolled back to ") else { return };
+    let mut what = secret::command(&entry.spec.task_template.runtime.command_line());
+    if let ServiceMode::Replicated { replicas } = entry.spec.mode {
+        what = format!("{what} (replicas: {replicas})");
+    }
+    output::note(&format!("{} returns to version {version}: {what}", entry.spec.name));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::commands::fake_node::{FakeNode, service, written};
+    use crate::output;
+
+    #[tokio::test]
+    async fn a_rollback_names_the_version_that_it_restores() {
+        let node = FakeNode::new(|request| match request {
+            _ if request.contains("/history") => json!([{
+                "Version": 7, "TemplateVersion": 3, "At": "2026-01-01T00:00:00Z", "By": "",
+                "Cause": "rolled back to 3", "Ran": true, "Current": true,
+                "Spec": service("Rollback", "Rolling", "")["Spec"]
+            }]),
+            _ => written(11),
+        });
+        output::notes::take();
+        assert_eq!(node.run("service rollback --detach web").await, Ok(()));
+        assert_eq!(output::notes::take(), ["web returns to version 3: x (replicas: 0)"]);
     }
 }
