@@ -55,6 +55,10 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm registry", &["ls", "list"], "`swarm secret ls` shows the logins as registry-NAME"),
 ];
 
+/// The options of `docker service logs` that change the prefix of each line.
+const LOG_OPTIONS: &[&str] = &["--no-resolve", "--no-task-ids", "--details"];
+const LOG_ADVICE: &str = "leave it out; --raw shows the lines without task and node";
+
 /// Docker options that swarm lacks. Each entry has the command, the names of the option, and what to use instead.
 const OPTIONS: &[(&str, &[&str], &str)] = &[
     (
@@ -73,9 +77,11 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
         &["--no-resolve-image"],
         "leave it out: every image is looked up once, for all nodes",
     ),
+    ("swarm service logs", LOG_OPTIONS, LOG_ADVICE),
+    ("swarm stack logs", LOG_OPTIONS, LOG_ADVICE),
     (
         "swarm",
-        &["--no-resolve", "--no-task-ids", "--details"],
+        &["--no-resolve"],
         "leave it out; if the command has --format, that chooses the fields",
     ),
     (
@@ -112,11 +118,12 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
         ErrorKind::InvalidSubcommand => COMMANDS
             .iter()
             .find(|(of, names, _)| *of == place && names.contains(&unknown.as_str()))
-            .map(|(_, _, advice)| *advice),
+            .map(|(_, _, advice)| (*advice).to_owned()),
         ErrorKind::UnknownArgument => OPTIONS
             .iter()
             .find(|(of, names, _)| place.starts_with(of) && names.contains(&option.as_str()))
-            .map(|(_, _, advice)| *advice),
+            .map(|(_, _, advice)| (*advice).to_owned())
+            .or_else(|| add_option(command, &option)),
         _ => None,
     };
     if let Some(advice) = advice {
@@ -126,6 +133,20 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(advice));
     }
     error
+}
+
+/// Advice for an `option` that `command` has only with the suffix `-add`, like `--env` in `service update`.
+fn add_option(command: &Command, option: &str) -> Option<String> {
+    let name = match option {
+        "-e" => "env",
+        "-l" => "label",
+        "-p" => "publish",
+        "-v" => "volume",
+        long => long.strip_prefix("--")?,
+    };
+    let name = format!("{name}-add");
+    let exists = command.get_arguments().any(|it| it.get_long() == Some(name.as_str()));
+    exists.then(|| format!("use --{name}"))
 }
 
 /// The subcommand that `words` select, ignoring everything from the word `unknown` on.
@@ -160,6 +181,9 @@ mod tests {
             ("--data-dir /tmp run -d nginx", "`swarm service create IMAGE`"),
             ("service create --log-driver syslog nginx", "`swarm service logs`"),
             ("registry login -u me -p secret", "--password-stdin"),
+            ("service update --env A=2 web", "use --env-add"),
+            ("service update -p 80 web", "use --publish-add"),
+            ("service logs --no-task-ids web", "--raw shows"),
             ("service update --rollback web", "`swarm service rollback SERVICE`"),
         ] {
             let text = explained(line);
