@@ -57,3 +57,4 @@ pub use summary::{Summaries, TaskSummary, task_name};
 pub use volume_affinity::bound_to;
 #[cfg(test)]
 use wait_reasons::held_back;
+pub use wait_reasons::why_stranded;

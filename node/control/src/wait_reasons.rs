@@ -79,7 +79,8 @@ pub(crate) fn held_back(view: &View, task: &Task, now: Timestamp) -> Option<Stri
     WaitReasons::new(view, now).why(task)
 }
 
-fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Option<String> {
+/// Why `task` is not replaced although its node is down: that node has the task's volume data.
+pub fn why_stranded(view: &View, task: &Task, now: Timestamp) -> Option<String> {
     let service = view.services.get(&task.service).filter(|service| !service.removing)?;
     let nothing = Default::default();
     let facts = RoundContext::for_reading(view, now, &nothing);
@@ -89,6 +90,16 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     {
         let home = volume_affinity::home(view, &service.template, task.slot);
         return Some(format!("{}, which is down", volume_affinity::tell(view, home)));
+    }
+    None
+}
+
+fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Option<String> {
+    let service = view.services.get(&task.service).filter(|service| !service.removing)?;
+    let nothing = Default::default();
+    let facts = RoundContext::for_reading(view, now, &nothing);
+    if let Some(why) = why_stranded(view, task, now) {
+        return Some(why);
     }
     if !serves(facts, task) {
         return None;

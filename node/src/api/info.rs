@@ -213,7 +213,8 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
 }
 
 /// The reason why tasks do not run. In order of preference, this is a permanent obstacle, that the tasks have
-/// completed, the newest error of a task, or the reason why tasks are waiting.
+/// completed, that the node with a task's volume data is down, the newest error of a task, or
+/// the reason why tasks are waiting.
 fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
     let tasks = || view.tasks_of(service).map(AsRef::as_ref);
     let (mut given_up, mut waits, mut done, mut open) = (None, None, 0, 0);
@@ -234,6 +235,10 @@ fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
     }
     if done > 0 && open == 0 && waits.is_none() {
         return format!("{done} tasks completed successfully and are not started again");
+    }
+    if let Some(why) = tasks().find_map(|task: &Task| swarm_control::why_stranded(view, task, now))
+    {
+        return why;
     }
     let newest = tasks()
         .filter(|task: &&Task| !task.status.error.is_empty())

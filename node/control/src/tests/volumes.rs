@@ -144,6 +144,8 @@ fn task_waits_while_the_node_with_its_data_is_down() {
     let why = WaitReasons::new(cluster.view(), cluster.now).why(only(cluster.active(db)));
     let why = why.expect("the task waits");
     assert!(why.starts_with("volume pgdata is on n") && why.ends_with(", which is down"), "{why}");
+    let stranded = crate::why_stranded(cluster.view(), only(cluster.active(db)), cluster.now);
+    assert_eq!(stranded, Some(why), "the status of the cluster gives the same reason");
     cluster.reach(home, Reachability::Ready);
     cluster.settle();
     assert_eq!(only(cluster.running(db)).id, task, "the task was never stopped");
