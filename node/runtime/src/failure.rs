@@ -95,6 +95,14 @@ pub enum Failure {
         /// Its result.
         end: HookEnd,
     },
+    /// An init container failed. The program was not started.
+    #[error("init container \"{command}\" failed: {end}")]
+    InitContainer {
+        /// The container's program and arguments.
+        command: String,
+        /// Its result.
+        end: HookEnd,
+    },
     /// The task was stopped before its program ran.
     #[error("task {task} was stopped before its program started")]
     StoppedEarly {
@@ -205,6 +213,7 @@ impl Failure {
             | Self::BadConfigPath { .. }
             | Self::AlreadyStarted { .. } => true,
             Self::PreHook { .. }
+            | Self::InitContainer { .. }
             | Self::StoppedEarly { .. }
             | Self::UnknownTask { .. }
             | Self::NotListening { .. }
@@ -231,6 +240,7 @@ impl Failure {
             | Self::NotIsolated { .. }
             | Self::BadConfigPath { .. }
             | Self::PreHook { .. }
+            | Self::InitContainer { .. }
             | Self::StoppedEarly { .. }
             | Self::AlreadyStarted { .. }
             | Self::UnknownTask { .. }

@@ -155,6 +155,7 @@ impl NotStarted {
             Self::Init(place, _) | Self::InitFailed(place, _) => launch.inits.get(*place),
             _ => launch.pre.as_ref(),
         };
+        let command = || in_short(hook.map_or(&[][..], |hook| &hook.arguments[..]));
         match self {
             Self::Program(error) => error.into_failure(launch),
             Self::Missing => {
@@ -171,10 +172,8 @@ impl NotStarted {
                 };
                 error.into_failure(&hook.map_or_else(|| launch.clone(), as_hook))
             }
-            Self::PreFailed(end) | Self::InitFailed(_, end) => {
-                let words = hook.map_or(&[][..], |hook| &hook.arguments[..]);
-                Failure::PreHook { command: in_short(words), end }
-            }
+            Self::PreFailed(end) => Failure::PreHook { command: command(), end },
+            Self::InitFailed(_, end) => Failure::InitContainer { command: command(), end },
             Self::Stopped => Failure::StoppedEarly { task: launch.task },
         }
     }

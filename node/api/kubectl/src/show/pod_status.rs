@@ -13,8 +13,9 @@ use super::cluster::condition;
 use super::pod::Pod;
 use crate::snapshot::Snapshot;
 
-/// The prefix of a task's error if one of its init containers has failed.
-const INIT_FAILED: &str = "pre hook ";
+/// The prefixes of a task's error if one of its init containers has failed. Older versions of the runtime
+/// use the second prefix.
+const INIT_FAILED: [&str; 2] = ["init container ", "pre hook "];
 /// The `reason` of a waiting container while init containers have not completed.
 pub(super) const INITIALIZING: &str = "PodInitializing";
 
@@ -152,7 +153,7 @@ impl States {
 }
 
 fn has_failed_init(status: &TaskStatus) -> bool {
-    status.state.is_terminal() && status.error.starts_with(INIT_FAILED)
+    status.state.is_terminal() && INIT_FAILED.iter().any(|it| status.error.starts_with(*it))
 }
 
 fn outcome(status: &TaskStatus) -> &str {

@@ -21,6 +21,7 @@ use swarm_runtime::{
 };
 
 use super::super::execs::{copied, told, well};
+use super::super::hooks::refused;
 use super::super::probes::ends;
 use super::super::{GRACE, ProcessBench, conformance};
 use super::{Image, can_run};
@@ -135,6 +136,23 @@ async fn hooks_and_sidecars_share_files_network_and_memory_of_the_container() {
     assert_eq!(said.len(), 3, "{said:?}");
     assert!(said[0].starts_with("1 net:") && said.iter().all(|line| *line == said[0]), "{said:?}");
     within(bench.runtime.remove(task)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_failed_init_container_is_not_called_a_hook() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let companion = Companion { layers: vec![image.layer()], ..Companion::default() };
+    let name: swarm_model::name::Name = "first".parse().unwrap();
+    let launch = Launch {
+        inits: vec![Sidecar::new(name.clone(), words("exit 3"))],
+        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        ..image.with("true", |_container| {})
+    };
+    let line = refused(&bench, launch).await.to_line();
+    assert!(line.starts_with("init container ") && line.ends_with("exit code 3"), "{line}");
 }
 
 #[tokio::test]
