@@ -106,7 +106,9 @@ async fn a_service_that_is_removed_ends_the_stream_with_an_error() {
     let mut lines = watch(&it, &version).await;
     lines.next().await.unwrap();
     it.client.delete("/v1/services/web").await;
-    assert_eq!(lines.next().await.unwrap()["Code"], "not_found");
+    let last = lines.next().await.unwrap();
+    assert_eq!(last["Code"], "not_found");
+    assert_eq!(last["Message"], "service web was removed meanwhile");
     assert_eq!(lines.next().await, None);
     let unknown = it.client.get("/v1/services/nothing/progress").await;
     assert_eq!((unknown.status, unknown.code()), (404, "not_found"));
@@ -147,4 +149,11 @@ async fn a_drain_ends_with_the_last_task_of_the_node() {
     assert_eq!(state(&line), ("done", "drained", 0, 0));
     assert_eq!(line["Message"], "no task runs on n2");
     assert_eq!(lines.next().await, None, "the stream ends after the final state");
+}
+
+#[tokio::test]
+async fn a_route_without_parameters_says_so() {
+    let (it, _) = with_web(1, "any").await;
+    let refused = it.client.get("/v1/nodes/self/progress?x=1").await;
+    assert!(refused.message().ends_with("this route has no parameters"), "{refused:?}");
 }
