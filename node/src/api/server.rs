@@ -131,7 +131,7 @@ impl Server {
                 );
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot read the peer credentials of an API connection")
+                tracing::warn!(%error, "cannot identify an API client")
             }
         };
         let accept = async |socket: &Socket| {

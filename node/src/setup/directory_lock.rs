@@ -170,7 +170,7 @@ fn clear_but(dir: &Path, kept: &[&str]) -> io::Result<()> {
         }
     }
     // Otherwise a power cut could bring the node and its keys back.
-    fs::File::open(dir)?.sync_all()
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]
