@@ -130,9 +130,7 @@ impl Server {
                     serve(stream, native, translator, closing.clone(), slot),
                 );
             }
-            Err(error) => {
-                tracing::warn!(%error, "cannot identify an API client")
-            }
+            Err(error) => tracing::warn!(%error, "cannot identify an API client"),
         };
         let accept = async |socket: &Socket| {
             while let Ok(slot) = slots.clone().acquire_owned().await {
