@@ -32,7 +32,7 @@ pub(super) const ALL: [Scenario; 7] = [
     Scenario {
         number: 41,
         name: "join-killed",
-        injects: "a joining manager killed after 0..0.45 s, then it joins again, ×30",
+        injects: "a joining manager killed at any moment of its join, then it joins again, ×30",
         figure: "a ready member ≤ 30 s, and no duplicate",
         needs: &[],
         run: Run::Real(|ask| Box::pin(join_killed(ask))),
@@ -116,7 +116,7 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, 3, 0).await?;
     let mut chance = Chance::new(ask.seed, "join-killed");
     let rounds = ask.rounds(30, 3);
-    let (mut ghosts, mut amid) = (0, 0);
+    let (mut ghosts, mut amid, mut span_ms) = (0, 0, 0);
     for round in 0..rounds {
         let token = stage.cluster.token(Role::Manager).await?;
         let manager = stage.addr(0).to_string();
@@ -124,8 +124,15 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         let addr = node.addr.to_string();
         let join = ["join", "--foreground", "--token", &token, "--listen-addr", &addr, &manager];
         node.spawn(&join)?;
-        let step = u32::try_from(450 * round / rounds)?;
-        sleep(chance.millis(step, step + 15)).await;
+        // The first round measures a whole join. The kills of the other rounds are spread over 1.5 times as long.
+        if round == 0 {
+            let watch = Stopwatch::start();
+            node.serving().await?;
+            span_ms = u32::try_from(watch.elapsed().as_millis() * 3 / 2)?;
+        } else {
+            let step = span_ms * u32::try_from(round - 1)? / u32::try_from(rounds)?;
+            sleep(chance.millis(step, step + 15)).await;
+        }
         amid += usize::from(node.info().await.is_err());
         node.lose_machine()?;
         let watch = Stopwatch::start();
@@ -289,7 +296,7 @@ const BALLAST: usize = 12;
 const BALLAST_BYTES: usize = 500 * 1024;
 /// The log filter of the daemons, and the log messages that show that a snapshot is being sent or was installed.
 const LOGS: &str = "info,openraft=info";
-const SENT: &str = "::stream_snapshot";
+const SENT: &str = "-th snapshot sending";
 const INSTALLED: &str = "Done install complete snapshot";
 
 async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
@@ -319,21 +326,23 @@ async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
             (stage.load.acknowledged() >= goal).then_some(())
         })
         .await?;
-        let (sent, done) = snapshots(&stage, number)?;
         for life in 0..3 {
+            let before = snapshots(&stage, number)?;
             stage.cluster.node(number).restart()?;
             if life == 0 {
+                // The leader may have begun an attempt while the node was down, and that attempt may succeed.
                 wait_until("a snapshot is sent to the restarted node", PATIENCE, async || {
-                    snapshots(&stage, number).is_ok_and(|now| now.0 > sent).then_some(())
+                    snapshots(&stage, number).is_ok_and(|now| now != before).then_some(())
                 })
                 .await?;
             }
             sleep(chance.millis(0, if life == 0 { 100 } else { 700 })).await;
             stage.kill(number)?;
+            let (sent, done) = snapshots(&stage, number)?;
+            began += usize::from(sent > before.0);
+            broken += usize::from(sent > before.0 && done == before.1);
         }
-        let (sent_killed, done_killed) = snapshots(&stage, number)?;
-        began += sent_killed - sent;
-        broken += (sent_killed - sent).saturating_sub(done_killed - done);
+        let done_killed = snapshots(&stage, number)?.1;
         stage.restart(number).await?;
         stage.heals().await?;
         installed += snapshots(&stage, number)?.1 - done_killed;
@@ -362,7 +371,7 @@ async fn ballast(stage: &Stage, how: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns two counts: the snapshots that any node has begun to send, and the snapshots that the given node has
+/// Returns two counts: the attempts of all nodes to send a snapshot, and the snapshots that the given node has
 /// installed.
 fn snapshots(stage: &Stage, number: usize) -> Result<(usize, usize)> {
     let count = |number: usize, what: &str| {
