@@ -78,7 +78,7 @@ impl Global {
         self.endpoint().map(Client::new)
     }
 
-    /// Whether `--host` was given.
+    /// Whether `--host` or `SWARM_HOST` names a node. An empty value counts as unset.
     pub(crate) fn names_host(&self) -> bool {
         self.host.as_deref().is_some_and(|host| !host.is_empty())
     }

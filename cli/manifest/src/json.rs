@@ -1,6 +1,6 @@
 //! Parses JSON and records the line of each value.
 //!
-//! serde_json checks the text and parses the scalars. This module only adds the lines.
+//! serde_json checks the syntax and decodes the strings. This module builds the tree and records the lines.
 
 use serde::de::IgnoredAny;
 
@@ -9,7 +9,7 @@ use crate::tree::{DEPTH_MAX, Fault, Field, Node, Value, add};
 /// Parses a whole file.
 ///
 /// # Errors
-/// The first line that is not JSON.
+/// When the text is not valid JSON, an object has a field twice, or the nesting is too deep.
 pub fn parse(text: &str) -> Result<Node, Fault> {
     serde_json::from_str::<IgnoredAny>(text).map_err(|error| {
         let reason = error.to_string();

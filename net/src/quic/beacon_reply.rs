@@ -1,7 +1,8 @@
 //! Dials the senders of beacons, so that these nodes can find the cluster again.
 //!
-//! A sender with an expired certificate learns nothing from such a dial, because the handshake fails. A manager
-//! therefore sends a beacon back. The sender then dials the manager, and knows where to renew its certificate.
+//! A node with an expired certificate learns nothing from such a dial, because the handshake fails. A manager
+//! therefore replies with its own beacon. The node then dials the manager, and so learns where to renew its
+//! certificate.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

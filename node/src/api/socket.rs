@@ -17,8 +17,8 @@ pub const SOCKET_NAME: &str = "swarm.sock";
 const MODE: u32 = 0o660;
 /// The number of connections that may wait; the default of Linux.
 const BACKLOG: u32 = 4096;
-/// The longest path of a socket (`sun_path` without its terminator).
-const PATH_MAX: usize = 107;
+/// The longest path of a socket. `sun_path` holds 107 bytes, and the socket is first bound with the suffix `.new`.
+const PATH_MAX: usize = 103;
 
 /// The fallback socket path for the node in `data_dir`. It is used if no new file can be created on the node's
 /// disk.
@@ -26,7 +26,7 @@ pub fn spare_socket(data_dir: &Path) -> PathBuf {
     memory_dir(data_dir).join(SOCKET_NAME)
 }
 
-/// Why the socket was not created. Nothing was changed.
+/// Why the socket was not created. An existing file at the socket's path was not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// Another daemon listens on the path.
@@ -65,15 +65,15 @@ pub enum BindError {
     },
 }
 
-/// Listens on `path`; replaces the socket of a dead daemon. Blocking, inside a tokio runtime.
+/// Listens on `path`; replaces the socket of a dead daemon. This function blocks. Call it inside a tokio runtime.
 ///
 /// # Errors
 /// See [`BindError`].
 pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let failed = |source| BindError::Io { path: path.to_owned(), source };
     if let Some(parent) = path.parent() {
-        // Other users may have access to files in the directory, so those users need permission to traverse the
-        // directory.
+        // Tasks that run as other users must reach their own files below this directory. Mode 0711 lets other
+        // users traverse the directory, but not list it.
         fs::DirBuilder::new().recursive(true).mode(0o711).create(parent).map_err(failed)?;
     }
     refuse_if_in_use(path)?;
@@ -82,7 +82,7 @@ pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);
-    if temporary.as_os_str().len() > PATH_MAX {
+    if path.as_os_str().len() > PATH_MAX {
         return Err(BindError::PathTooLong { path: path.to_owned() });
     }
     swarm_file::remove_if_exists(&temporary).map_err(failed)?;

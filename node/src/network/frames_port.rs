@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-/// The offset from the mesh port to the port for frames: 4789 for 2377.
+/// The offset from the mesh port to the port for frames. For example, mesh port 2377 gives port 4789.
 const PORT_OFFSET: u16 = 2412;
 
 /// The address at which a node receives frames, given the node's mesh address. The port is 0 if adding the offset

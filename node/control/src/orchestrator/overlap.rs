@@ -1,6 +1,6 @@
-//! New tasks that run alongside the old task on the same node. If the two tasks share a network, the old task may
-//! respond to the new task's health command, such as `curl localhost:80`. A successful health command therefore
-//! proves nothing until the old task has ended.
+//! New tasks that run alongside the old task on the same node. If both tasks use the host's network namespace,
+//! they share `localhost`. The old task may then respond to the new task's health command, such as `curl
+//! localhost:80`. A successful health command therefore proves nothing until the old task has ended.
 
 use std::time::Duration;
 

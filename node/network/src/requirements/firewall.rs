@@ -43,7 +43,8 @@ pub fn closed_firewalls(interface: &str) -> io::Result<Vec<HostFirewall>> {
 
 /// Whether a rule names this interface, or matches `swarm-*`. Pure.
 fn names(rule: &[u8], interface: &str) -> bool {
-    /// The value that a rule contains for `swarm-*`. Values are padded with zeros.
+    /// The bytes of the interface pattern `swarm-*` in an encoded rule: the prefix without the `*`, padded with
+    /// zeros.
     const ALL: &[u8] = b"swarm-\0";
     let has = |text: &[u8]| rule.windows(text.len()).any(|part| part == text);
     has(ALL) || has(interface.as_bytes())
