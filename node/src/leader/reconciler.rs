@@ -21,6 +21,9 @@ use crate::core::Core;
 
 /// Pause after a plan that could not be committed.
 const RETRY: Duration = Duration::from_millis(100);
+/// After this many refused plans in a row, a refused plan is repeated only after an event or in the next full
+/// reconciliation. Every plan is written to the disks of all nodes, even if it is refused.
+const REFUSALS_MAX: u32 = 10;
 /// Interval of a full reconciliation, independent of events.
 const SWEEP: Duration = Duration::from_secs(60);
 
@@ -32,12 +35,19 @@ struct Agenda {
     later: BTreeSet<(Timestamp, ServiceId)>,
     /// The time of the last round.
     looked: Timestamp,
+    /// The number of plans in a row of which nothing was applied.
+    refusals: u32,
 }
 
 impl Default for Agenda {
     /// A new leader starts by reconciling everything.
     fn default() -> Self {
-        Self { now: Scope::everything(), later: BTreeSet::new(), looked: Timestamp::default() }
+        Self {
+            now: Scope::everything(),
+            later: BTreeSet::new(),
+            looked: Timestamp::default(),
+            refusals: 0,
+        }
     }
 }
 
@@ -63,6 +73,22 @@ impl Agenda {
         while let Some(due) = self.later.first().copied().filter(|(at, _)| *at <= now) {
             self.later.remove(&due);
             self.now.services.insert(due.1);
+        }
+    }
+
+    /// Puts `scope` back on the agenda if its round has to be repeated.
+    fn follow_up(&mut self, result: &Round, scope: Scope) {
+        match result {
+            // Once the limit is reached, only a full round proves that the refusals have ended.
+            Round::Done if scope.all || self.refusals < REFUSALS_MAX => self.refusals = 0,
+            Round::Done => {}
+            Round::Again => self.now.merge(scope),
+            Round::Stuck => {
+                self.refusals = self.refusals.saturating_add(1);
+                if self.refusals < REFUSALS_MAX {
+                    self.now.merge(scope);
+                }
+            }
         }
     }
 
@@ -113,11 +139,11 @@ pub(super) async fn run(core: &Core, term: Term) {
             platforms.hold_back(core, &core.consensus.view(), &mut scope);
             scope.platforms = platforms.known();
             match round(core, term, &scope, &mut agenda).await {
-                Ok(Round::Done) => {}
-                Ok(Round::Again) => agenda.now.merge(scope),
-                Ok(Round::Stuck) => {
-                    agenda.now.merge(scope);
-                    tokio::time::sleep(RETRY).await;
+                Ok(result) => {
+                    agenda.follow_up(&result, scope);
+                    if result == Round::Stuck {
+                        tokio::time::sleep(RETRY).await;
+                    }
                 }
                 Err(Error::NotLeader { .. } | Error::Stopped { .. }) => return,
                 Err(error) => {
@@ -163,16 +189,18 @@ async fn round(
     let Plan { changes, later, left } = decide(core, &view, scope, now);
     let later = later.into_iter().filter(|(_, at)| *at > now);
     agenda.later.extend(later.map(|(service, at)| (at, service)));
-    if changes.is_empty() {
-        return Ok(Round::Done);
-    }
+    let Some(first) = changes.first().cloned() else { return Ok(Round::Done) };
     tracing::debug!(changes = changes.len(), revision = view.revision.0, "proposing a plan");
     let op = Op::ApplyPlan { term, base: view.revision, changes };
     let applied = core.consensus.propose(&core.own_command(op)).await?;
     // The plan's changes cause events, which trigger the next round. Services that did not fit into the plan cause
     // no events, so they are added to the agenda here.
     agenda.now.services.extend(left);
-    Ok(judge(&applied.outcome))
+    let result = judge(&applied.outcome);
+    if result == Round::Stuck && agenda.refusals >= REFUSALS_MAX - 1 {
+        tracing::warn!(change = ?first, "plans keep being refused, trying again within a minute");
+    }
+    Ok(result)
 }
 
 /// Whether a plan has to be decided again, according to its outcome. Pure.
@@ -225,5 +253,29 @@ mod tests {
         agenda.now = Scope::default();
         agenda.take_due(at(1999));
         assert!(agenda.now.all, "the clock went back");
+    }
+
+    #[test]
+    fn a_plan_that_keeps_being_refused_waits_for_the_next_full_round() {
+        let one = || {
+            let mut scope = Scope::default();
+            scope.services.insert(ServiceId::from_raw(7));
+            scope
+        };
+        let mut agenda = Agenda::default();
+        let mut is_repeated = |result: Round, scope: Scope| {
+            agenda.now = Scope::default();
+            agenda.follow_up(&result, scope);
+            !agenda.now.is_empty()
+        };
+        for _ in 1..REFUSALS_MAX {
+            assert!(is_repeated(Round::Stuck, one()));
+        }
+        assert!(!is_repeated(Round::Stuck, one()));
+        assert!(is_repeated(Round::Again, one()), "a plan that makes progress continues");
+        assert!(!is_repeated(Round::Done, one()));
+        assert!(!is_repeated(Round::Stuck, Scope::everything()), "the refusals have not ended");
+        assert!(!is_repeated(Round::Done, Scope::everything()));
+        assert!(is_repeated(Round::Stuck, one()), "the count starts again");
     }
 }
