@@ -283,7 +283,7 @@ async fn wrong_specs_name_the_field() {
     assert!(renamed.message().contains("the name of a service cannot change"), "{renamed:?}");
     let mode = spec("web", json!({"Global": {}}));
     let changed = it.client.post("/v1/services/web/update", &mode).await;
-    assert!(changed.message().contains("the mode of a service cannot change"), "{changed:?}");
+    assert!(changed.message().contains("cannot change: remove the service"), "{changed:?}");
 }
 
 /// A service with one task on n1 whose program has ended with this state.

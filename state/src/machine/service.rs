@@ -161,7 +161,9 @@ impl Change<'_> {
         let mut service = self.service_at(id, given)?;
         self.check_identity(&service, spec)?;
         if !same_kind(service.spec.mode, spec.mode) {
-            return Err(invalid(SpecError::new("Mode", "the mode of a service cannot change")));
+            let reason =
+                "the mode of a service cannot change: remove the service, then create it again";
+            return Err(invalid(SpecError::new("Mode", reason)));
         }
         let mut spec = spec.clone();
         self.settle_versions(&mut spec);
