@@ -16,6 +16,9 @@ use crate::unknown_variant::UnknownVariant;
 /// Upper limit for the delay, the monitor time and the start timeout.
 pub const UPDATE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 
+/// The reason of an update that a user has paused. Any other paused update has failed.
+pub const PAUSED_BY_USER: &str = "a user asked for it";
+
 /// What happens when too many slots fail during an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

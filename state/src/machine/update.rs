@@ -12,7 +12,9 @@ use swarm_model::outcome::{Done, Outcome, Rejection};
 use swarm_model::schedule::ScheduleState;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::task_template::TaskTemplate;
-use swarm_model::update::{Canary, UpdateKind, UpdatePhase, UpdateState, UpdateStep};
+use swarm_model::update::{
+    Canary, PAUSED_BY_USER, UpdateKind, UpdatePhase, UpdateState, UpdateStep,
+};
 
 use super::Change;
 use super::autoscale::{keep_scale, scale_anew};
@@ -90,7 +92,7 @@ impl Change<'_> {
         match (update.phase, paused) {
             (UpdatePhase::Rolling, true) => {
                 update.phase = UpdatePhase::Paused;
-                "a user asked for it".clone_into(&mut update.reason);
+                PAUSED_BY_USER.clone_into(&mut update.reason);
             }
             (UpdatePhase::Paused, false) => return Ok(self.resume(service)),
             (UpdatePhase::Rolling | UpdatePhase::Paused | UpdatePhase::Completed, _) => {

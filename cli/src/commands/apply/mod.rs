@@ -204,6 +204,30 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_unchanged_service_fails_while_its_failed_update_is_paused() {
+        for (reason, is_ok) in [("1 of 3 tasks failed", false), ("a user asked for it", true)] {
+            let node = FakeNode::new(move |request| match request.split_once(' ') {
+                Some(("POST", _)) => json!({
+                    "Revision": 11, "Warnings": [], "Plan": null, "Objects": [{
+                        "Kind": "service", "Name": "web", "ID": "0".repeat(25), "Version": 9,
+                        "Change": "unchanged", "Differences": []
+                    }]
+                }),
+                Some((_, target)) if target.contains("version=0") => {
+                    fake_node::progress("failed", "update_paused", "updating web is paused", &[])
+                }
+                Some((_, target)) if target.contains("/progress?") => {
+                    fake_node::progress("done", "converged", "converged: 3 of 3 tasks run", &[])
+                }
+                _ => fake_node::service("Update", "Paused", reason),
+            });
+            let file = file();
+            let result = node.run(&format!("apply --timeout 9s {}", file.path().display())).await;
+            assert_eq!(result.is_ok(), is_ok, "{reason}: {result:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn an_invalid_file_is_refused_without_a_request_to_the_node() {
         let node = FakeNode::new(|_request| json!({}));
         let file = file();

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarm_model::meta::Version;
+use swarm_model::update::{PAUSED_BY_USER, UpdatePhase};
 use swarm_node::api::types::ServiceEntry;
 
 use super::wait::{Expect, watch_beside};
@@ -43,8 +44,10 @@ pub(crate) async fn wait_for_all(
     let each = services.iter().enumerate().map(|(at, Awaited { id, name, update, .. })| {
         let progress = Progress::among(&group, options.quiet, format!("service {name}: "));
         let hint = format!("see `{} service ps {name}`", global.invocation());
-        let expect = update.map_or(Expect::RUNNING, Expect::update);
-        async move { (at, watch_beside(client, &hint, id, options, expect, progress).await) }
+        async move {
+            let expect = Box::pin(expectation(client, id, *update)).await;
+            (at, watch_beside(client, &hint, id, options, expect, progress).await)
+        }
     });
     let mut kept = (0..services.len()).filter(|at| services[*at].update.is_some()).collect();
     let work = all(client, services, each.collect(), &mut kept);
@@ -61,6 +64,18 @@ pub(crate) async fn wait_for_all(
     }
     first.others.extend(failed.map(|failure| failure.message));
     Err(first)
+}
+
+/// The update to wait for. An earlier update that has failed and is still paused counts too, because the service
+/// does not run as declared.
+async fn expectation(client: &Client, id: &str, update: Option<Version>) -> Expect {
+    // If this request fails, the wait that follows reports the cause.
+    let entry = client.get::<ServiceEntry>(&path(id), &[]).await;
+    let newest = entry.ok().and_then(|entry| entry.service.update);
+    if newest.is_some_and(|it| it.phase == UpdatePhase::Paused && it.reason != PAUSED_BY_USER) {
+        return Expect::resumed(false);
+    }
+    update.map_or(Expect::RUNNING, Expect::update)
 }
 
 /// Waits for the services and returns their failures. A service whose own wait fails is removed from `updated`.

@@ -113,8 +113,8 @@ fn older(name: &Name, update: &UpdateState) -> UpdateProgress {
         }
         (kind, UpdatePhase::Paused) => {
             let message = format!(
-                "{} {name} stays paused ({}), tasks of both versions run: continue with `swarm \
-                 service resume {name}`, or go back with {back}",
+                "{} {name} stays paused ({}): continue with `swarm service resume {name}`, or go back with \
+                 {back}",
                 verb(kind),
                 update.reason
             );

@@ -77,7 +77,7 @@ fn an_older_update_that_waits_names_the_commands_that_continue_it() {
     assert!(said.contains("`swarm service promote web` updates the other tasks"), "{said}");
     let (cause, said) = later(&web(UpdateKind::Update, UpdatePhase::Paused, "1 of 3 tasks failed"));
     assert_eq!(cause, Cause::UpdatePaused);
-    assert!(said.starts_with("updating web stays paused (1 of 3 tasks failed), "), "{said}");
+    assert!(said.starts_with("updating web stays paused (1 of 3 tasks failed): "), "{said}");
     assert!(said.contains("`swarm service resume web`"), "{said}");
 }
 
