@@ -18,6 +18,8 @@ pub const UPDATE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 
 /// The reason of an update that a user has paused. Any other paused update has failed.
 pub const PAUSED_BY_USER: &str = "a user asked for it";
+/// The end of the reason of a failed update that is paused because it has no version to roll back to.
+pub const NO_WAY_BACK: &str = "there is nothing to go back to: no version before it ever ran";
 
 /// What happens when too many slots fail during an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

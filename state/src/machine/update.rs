@@ -13,7 +13,7 @@ use swarm_model::schedule::ScheduleState;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::{
-    Canary, PAUSED_BY_USER, UpdateKind, UpdatePhase, UpdateState, UpdateStep,
+    Canary, NO_WAY_BACK, PAUSED_BY_USER, UpdateKind, UpdatePhase, UpdateState, UpdateStep,
 };
 
 use super::Change;
@@ -167,10 +167,7 @@ impl Change<'_> {
                     Some((Err(refused), _)) => {
                         pause(update, format!("{reason}; it cannot go back: {refused}"));
                     }
-                    None => {
-                        let none = "there is nothing to go back to: no version before it ever ran";
-                        pause(update, format!("{reason}; {none}"));
-                    }
+                    None => pause(update, format!("{reason}; {NO_WAY_BACK}")),
                 }
             }
         }

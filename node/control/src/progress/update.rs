@@ -3,7 +3,7 @@
 use swarm_model::meta::Version;
 use swarm_model::name::Name;
 use swarm_model::service::Service;
-use swarm_model::update::{UpdateKind, UpdatePhase, UpdateState};
+use swarm_model::update::{NO_WAY_BACK, UpdateKind, UpdatePhase, UpdateState};
 
 use super::report::{Cause, Ending, Expect, Phase, Seen};
 use crate::counts::Counts;
@@ -57,18 +57,10 @@ pub(super) fn update_progress(service: &Service, counts: Counts, expect: Expect)
             let (done, all) = (counts.updated, counts.desired);
             UpdateProgress::Rolling(phase, format!("{verb} {name}: {done} of {all} tasks{why}"))
         }
-        (kind, UpdatePhase::Paused) => {
-            let back = match kind {
-                UpdateKind::Update => format!("go back with `swarm service rollback {name}`"),
-                UpdateKind::Rollback => {
-                    format!(
-                        "go to another version with `swarm service rollback --to VERSION {name}`"
-                    )
-                }
-            };
+        (_, UpdatePhase::Paused) => {
+            let choices = choices(name, update);
             let message = format!(
-                "{verb} {name} is paused: {reason}; correct it and update again, continue with \
-                 `swarm service resume {name}`, or {back}"
+                "{verb} {name} is paused: {reason}; correct it and update again, {choices}"
             );
             UpdateProgress::Failed(Ending::UpdatePaused, message)
         }
@@ -112,13 +104,23 @@ fn older(name: &Name, update: &UpdateState) -> UpdateProgress {
             UpdateProgress::Stands(Cause::CanaryWaits, message)
         }
         (kind, UpdatePhase::Paused) => {
-            let message = format!(
-                "{} {name} stays paused ({}): continue with `swarm service resume {name}`, or go back with \
-                 {back}",
-                verb(kind),
-                update.reason
-            );
+            let (verb, reason, choices) = (verb(kind), &update.reason, choices(name, update));
+            let message =
+                format!("{verb} {name} stays paused ({reason}): update it again, {choices}");
             UpdateProgress::Stands(Cause::UpdatePaused, message)
+        }
+    }
+}
+
+/// The ways to end the pause of `update`, other than a new update.
+fn choices(name: &Name, update: &UpdateState) -> String {
+    let resume = format!("continue with `swarm service resume {name}`");
+    match update.kind {
+        UpdateKind::Update if update.reason.ends_with(NO_WAY_BACK) => format!("or {resume}"),
+        UpdateKind::Update => format!("{resume}, or go back with `swarm service rollback {name}`"),
+        UpdateKind::Rollback => {
+            let command = format!("swarm service rollback --to VERSION {name}");
+            format!("{resume}, or go to another version with `{command}`")
         }
     }
 }

@@ -142,3 +142,14 @@ fn a_rollback_by_another_command_has_a_reason() {
     let UpdateProgress::Failed(_, said) = &found else { panic!("{found:?}") };
     assert!(said.starts_with("service web was rolled back: a user asked for it; "), "{said}");
 }
+
+#[test]
+fn a_rollback_is_suggested_only_if_an_earlier_version_ran() {
+    for (reason, is_suggested) in [("1 of 3 tasks failed", true), (NO_WAY_BACK, false)] {
+        let paused = web(UpdateKind::Update, UpdatePhase::Paused, reason);
+        for since in [7, 8] {
+            let said = format!("{:?}", of(&paused, expect(since, false)));
+            assert_eq!(said.contains("swarm service rollback"), is_suggested, "{said}");
+        }
+    }
+}
