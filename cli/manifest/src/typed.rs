@@ -230,7 +230,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         known: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
@@ -247,6 +247,16 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             (_, Some(word)) => (word, None),
             _ => return self.unfit(&format!("one of {}", known.join(", ")).as_str()),
         };
+        if name == "Share" && content.is_none() {
+            let (count, percent) = match word.strip_suffix('%') {
+                Some(percent) => ("2", percent),
+                None if word.parse::<u32>().is_ok() => (word, "25"),
+                None => ("2", "25"),
+            };
+            let reason =
+                format!("write a number of tasks as {{Count: {count}}}, or {{Percent: {percent}}}");
+            return Err(Error::custom(reason));
+        }
         let word = find(known, word).ok_or_else(|| unknown("kind", word, known))?;
         visitor.visit_enum(Choice { word, content })
     }

@@ -289,3 +289,11 @@ fn the_output_of_inspect_is_refused_with_a_command_that_prints_a_valid_file() {
         }
     }
 }
+
+#[test]
+fn the_error_for_a_bare_number_of_tasks_shows_the_form() {
+    for (given, said) in [("1", "{Count: 1}"), ("10%", "{Percent: 10}")] {
+        let text = format!("{YAML}    updateConfig:\n      canary: {given}\n");
+        refused(&text, "yaml", &[said]);
+    }
+}
