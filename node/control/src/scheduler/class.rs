@@ -14,6 +14,7 @@ use swarm_model::resources::Resources;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
+use swarm_model::view::View;
 
 use super::filter::{self, Candidate, Refusal};
 use super::freed_resources::{self, Fate};
@@ -151,6 +152,21 @@ pub(super) struct Class<'a> {
     pub(super) yields_nowhere: bool,
 }
 
+/// What a new task of `service` needs to find on its node.
+///
+/// Tasks share an ingress port, so it is normally no resource. But an old task may still have the same port in
+/// host mode, and the state machine refuses to put the new task on that task's node.
+fn needs<'a>(view: &View, service: &'a Service) -> Cow<'a, Resources> {
+    let mut needs = service.template.needs();
+    for port in service.template.ports.iter().filter(|port| port.is_ingress()) {
+        let kind = port.host().kind();
+        if view.usage.values().any(|usage| usage.reserved.generic(&kind) > 0) {
+            needs.to_mut().generic.insert(kind, 1);
+        }
+    }
+    needs
+}
+
 impl<'a> Class<'a> {
     /// The class of `service`. Up to `demand` of its tasks are to be placed.
     pub(super) fn new(
@@ -167,7 +183,7 @@ impl<'a> Class<'a> {
         let mut class = Self {
             facts,
             service,
-            needs: service.template.needs(),
+            needs: needs(facts.view, service),
             lacks: facts.platforms.lacks(facts.view, service),
             shares,
             preferences,

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use swarm_model::container::ContainerSpec;
 use swarm_model::id::ServiceId;
-use swarm_model::port::{ANY, Port, Protocol};
+use swarm_model::ingress::INGRESS_ID;
+use swarm_model::port::{ANY, Port, Protocol, PublishMode};
+use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::{Priority, ServiceSpec};
 use swarm_model::share::Share;
 use swarm_model::task::TaskStatus;
@@ -255,4 +258,32 @@ fn new_task_that_found_no_node_in_time_gets_the_place_of_the_old_one() {
     cluster.update(web, |spec| spec.min_available = None);
     cluster.settle();
     assert_eq!(new(&cluster), 2);
+}
+
+#[test]
+fn an_update_moves_a_port_between_host_mode_and_ingress() {
+    let with_mode = |mode| {
+        let mut web = server("web", Some(2));
+        let program = web.task_template.runtime.program().clone();
+        let image = "app".to_owned();
+        let container = ContainerSpec { image, program, ..ContainerSpec::default() };
+        web.task_template.runtime = RuntimeSpec::Container(Box::new(container));
+        web.task_template.ports = vec![Port { mode, ..port(80) }];
+        let mut web = web.declared().expect("is valid");
+        // Set the network's id, as the API does.
+        for network in &mut web.task_template.runtime.program_mut().networks {
+            network.network = INGRESS_ID;
+        }
+        web
+    };
+    let mut cluster = Cluster::new(2);
+    let web = cluster.create(with_mode(PublishMode::Host));
+    cluster.settle();
+    for mode in [PublishMode::Ingress, PublishMode::Host] {
+        cluster.update(web, |spec| *spec = with_mode(mode));
+        cluster.settle();
+        let running = cluster.running(web);
+        let modes: Vec<_> = running.iter().map(|task| task.template.ports[0].mode).collect();
+        assert_eq!(modes, [mode; 2]);
+    }
 }
