@@ -118,6 +118,7 @@ pub fn declare(
     }
     if declared.prune || !declared.removed.is_empty() {
         planner.prune(declared);
+        planner.done.steps.sort_by_key(|step| !frees_a_declared_port(view, declared, step));
     }
     if let Some(Set::Named(set)) = &declared.set
         && declared.prune
@@ -143,6 +144,15 @@ struct Planner<'a> {
     /// The new templates of declared services, with the services' names.
     templates: BTreeMap<ServiceId, (Name, TaskTemplate)>,
     done: Steps,
+}
+
+/// Whether `step` removes a service whose port a declared service takes, as after a renaming. Such a step has to
+/// come first.
+fn frees_a_declared_port(view: &View, declared: &Declared, step: &Step) -> bool {
+    let Some(Edit::RemoveService { id, .. }) = &step.edit else { return false };
+    let Some(removed) = view.services.get(id) else { return false };
+    let mut wanted = declared.services.iter().flat_map(|spec| &spec.task_template.ports);
+    wanted.any(|port| removed.spec.task_template.ports.iter().any(|old| port.excludes(old)))
 }
 
 impl Planner<'_> {

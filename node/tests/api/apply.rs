@@ -303,3 +303,22 @@ async fn objects_outside_of_the_set_and_an_empty_set_get_a_warning() {
         assert_eq!(it.client.post("/v1/apply?set=shop", &own).await.body["Warnings"], json!([]));
     }
 }
+
+#[tokio::test]
+async fn a_renamed_service_keeps_its_port() {
+    let it = Fixture::new(1);
+    let file = |name: &str| {
+        let template = json!({
+            "Runtime": {"Container": {"Image": "app:1"}},
+            "Ports": [{"PublishedPort": 8080, "TargetPort": 80, "PublishMode": "ingress"}],
+        });
+        let service = json!({"Name": name, "Mode": {"Global": {}}, "TaskTemplate": template});
+        json!({"Services": [service]})
+    };
+    let query = "?set=shop&prune=true";
+    assert_eq!(apply(&it, query, &file("old")).await, ["service old created"]);
+    assert_eq!(
+        apply(&it, query, &file("new")).await,
+        ["service old removed", "service new created"]
+    );
+}
