@@ -64,12 +64,12 @@ impl List {
         self.0.lock().expect("unpoisoned").keys.insert(node, key);
     }
 
-    fn set_epoch(&self, epoch: Epoch) {
+    pub(crate) fn set_epoch(&self, epoch: Epoch) {
         self.0.lock().expect("unpoisoned").epoch = Some(epoch);
     }
 
     /// Waits until a node of another epoch is encountered; returns the latest encounter.
-    async fn foreign(&self) -> Foreign {
+    pub(crate) async fn foreign(&self) -> Foreign {
         let look = async {
             loop {
                 if let Some(met) = self.0.lock().expect("unpoisoned").met.last() {

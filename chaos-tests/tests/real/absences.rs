@@ -71,6 +71,42 @@ async fn nodes_that_were_off_for_100_days_come_back_except_a_removed_one() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_was_off_for_100_days_follows_a_restored_backup() -> Result<()> {
+    let Some(later) = wrong_clock("+100d") else { return skip("libfaketime is needed") };
+    let mut leftovers = ClockLeftovers::default();
+    let mut cluster = Cluster::start(1, 1).await?;
+    works(&cluster, 0, 2, "before").await?;
+    cluster.settled().await?;
+    let secret = cluster.scratch().join("secret");
+    fs::write(&secret, "correct horse battery\n")?;
+    let file = cluster.scratch().join("cluster.swarmbak");
+    let (secret, file) = (secret.display().to_string(), file.display().to_string());
+    let (dir, addr) = (cluster.nodes()[0].dir.clone(), cluster.nodes()[0].addr);
+    let make = ["backup", "create", "--passphrase-file", &secret, &file];
+    Swarm::at(&dir, &make).run().await?.ok()?;
+    cluster.node(1).kill()?;
+    cluster.node(0).lose_machine()?;
+
+    // The new machine has the address of the lost manager.
+    let new = cluster.add_place()?;
+    new.addr = addr;
+    new.set_environment(later);
+    let addr = addr.to_string();
+    let restore = ["backup", "restore", "--passphrase-file", &secret];
+    let here = ["--foreground", "--listen-addr", &addr, "--advertise-addr", &addr, &file];
+    new.spawn(&[&restore[..], &here[..]].concat())?;
+    leftovers.of(new.pid());
+    new.serving().await?;
+    start(&mut cluster, &[1], "+100d", &mut leftovers)?;
+    wait_until("the worker follows", LONG, async || {
+        let worker = cluster.nodes()[1].info().await.ok()?;
+        (worker.epoch == 2 && worker.quarantine.is_none()).then_some(())
+    })
+    .await?;
+    works(&cluster, 2, 2, "restored").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_that_was_off_for_100_days_comes_back() -> Result<()> {
     if wrong_clock("+0").is_none() {
         return skip("libfaketime is needed");

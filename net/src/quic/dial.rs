@@ -169,15 +169,18 @@ impl Link {
     }
 
     async fn dial_at(&self, shared: &Shared, addr: SocketAddr) -> Result<Connection, CallError> {
-        let connection = shared
+        let dialed = shared
             .endpoint
             .connect_with(shared.dial_config(self.lane), addr, &server_name(self.node))
             .map_err(|error| self.unreachable(&error.to_string()))?
-            .await
-            .map_err(|error| {
-                shared.note_close(self.node, &error);
-                self.dial_fault(&error)
-            })?;
+            .await;
+        if dialed.as_ref().is_err_and(codes::found_expired) {
+            epochs::tell_expired(shared, self.node, addr).await;
+        }
+        let connection = dialed.map_err(|error| {
+            shared.note_close(self.node, &error);
+            self.dial_fault(&error)
+        })?;
         let heed = |error: &ConnectionError| {
             epochs::heed(shared, self.node, &connection, error);
             self.dial_fault(error)

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use quinn::{Connection, ConnectionError};
 use swarm_model::epoch::{Encounter, Epoch};
 use swarm_model::id::NodeId;
+use swarm_model::node::Role;
 use tokio::time::timeout;
 
 use super::hello::{Hello, closing_message, read_closing_message};
@@ -117,7 +118,40 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
             tracing::debug!(peer = %node, "the node was not told about this epoch: no answer")
         }
     }
+    if has_expired {
+        tell_expired(shared, node, addr).await;
+    }
     has_expired
+}
+
+/// Sends this manager's epoch to `node`, whose certificate has expired, if `node` is in an older epoch.
+///
+/// The manager of a restored backup is a new node. A worker only renews its certificate there after it has adopted
+/// the manager's epoch. The connection carries no calls, and this node records nothing that `node` says.
+pub(super) async fn tell_expired(shared: &Shared, node: NodeId, addr: SocketAddr) {
+    let Some(ours) = shared.members.epoch().filter(|ours| *ours != Epoch::FIRST) else { return };
+    if shared.members.membership(shared.me) != Membership::Member(Role::Manager) {
+        return;
+    }
+    let telling = async {
+        let config = shared.expired_dial_config();
+        let dialed = shared.endpoint.connect_with(config, addr, &server_name(node)).ok()?;
+        let connection = dialed.await.ok()?;
+        let mut first_stream = connection.accept_uni().await.ok()?;
+        let hello = first_stream.read_to_end(limits::HELLO_SIZE).await.ok()?;
+        let hello: Hello = frame::decode(&hello).ok()?;
+        let is_older = hello.epoch.is_some_and(|theirs| ours.meet(theirs) == Encounter::Older);
+        if is_older {
+            let removed = shared.members.membership(node) == Membership::Removed;
+            connection.close(codes::OTHER_EPOCH, &closing_message(ours, removed));
+        } else {
+            connection.close(codes::DONE, b"");
+        }
+        Some(is_older)
+    };
+    if timeout(limits::DIAL_DEADLINE, telling).await == Ok(Some(true)) {
+        tracing::debug!(peer = %node, "a node with an expired certificate was told about this epoch");
+    }
 }
 
 /// Tells the member list that the peer belongs to another epoch, or that the peer considers this node excluded.

@@ -45,6 +45,11 @@ impl Shared {
         self.credentials.read().unwrap_or_else(PoisonError::into_inner).dial(lane)
     }
 
+    /// The configuration for dialing a node whose certificate has expired.
+    pub(crate) fn expired_dial_config(&self) -> quinn::ClientConfig {
+        self.credentials.read().unwrap_or_else(PoisonError::into_inner).dial_expired.clone()
+    }
+
     /// The CAs whose certificates this node accepts.
     pub(crate) fn roots(&self) -> Arc<RootCertStore> {
         self.credentials.read().unwrap_or_else(PoisonError::into_inner).roots.clone()

@@ -15,6 +15,7 @@ use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use swarm_model::clock::Clock;
+use swarm_model::units::Timestamp;
 
 use super::{limits, trust};
 use crate::Error;
@@ -41,6 +42,16 @@ impl quinn::TimeSource for WallClock {
     }
 }
 
+/// A clock that stands at 1970. By this clock, no certificate has expired: see [`trust::judged_at`].
+#[derive(Debug)]
+struct BeforeExpiry;
+
+impl Clock for BeforeExpiry {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(0)
+    }
+}
+
 /// The server and client configurations for one identity.
 pub(crate) struct Credentials {
     pub(crate) accept: quinn::ServerConfig,
@@ -48,6 +59,8 @@ pub(crate) struct Credentials {
     pub(crate) roots: Arc<RootCertStore>,
     /// The node's certificate (DER).
     pub(crate) certificate: Vec<u8>,
+    /// Dials with all checks except the expiry of the peer's certificate. Such a connection must carry no calls.
+    pub(crate) dial_expired: quinn::ClientConfig,
     rpc: quinn::ClientConfig,
     raft: quinn::ClientConfig,
     gossip: quinn::ClientConfig,
@@ -66,6 +79,11 @@ impl Credentials {
             accept: server(identity, clock, members)?,
             roots: roots(identity)?,
             certificate: identity.cert_der().to_vec(),
+            dial_expired: client(
+                Lane::Rpc,
+                |config| member_config(config, identity, members),
+                &WallClock(Arc::new(BeforeExpiry)),
+            )?,
             rpc: dial(Lane::Rpc)?,
             raft: dial(Lane::Raft)?,
             gossip: dial(Lane::Gossip)?,

@@ -3,6 +3,7 @@
 
 mod admission;
 mod authorities;
+mod epochs;
 mod hostile;
 mod join;
 mod reconnect;
