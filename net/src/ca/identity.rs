@@ -124,6 +124,12 @@ impl Identity {
         self.contents.issued_at
     }
 
+    /// When the CA that signed the certificate was created.
+    pub fn ca_created_at(&self) -> Timestamp {
+        // `new` has parsed the CA's certificate, so the default is never used.
+        certificate::parse(&self.ca).map(|ca| certificate::issued_at(&ca)).unwrap_or_default()
+    }
+
     /// When the certificate stops being accepted.
     pub fn expires_at(&self) -> Timestamp {
         self.contents.expires_at

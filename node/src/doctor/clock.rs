@@ -38,7 +38,11 @@ fn set(now: Timestamp, issued_at: Option<Timestamp>) -> Finding {
             "this clock shows {now}, but this node's certificate was signed at {issued_at}: this clock is \
              behind, or the signer's was ahead"
         );
-        Finding::bad(CHECK, found, FIX)
+        let fix = format!(
+            "{FIX}. If this clock is right, the node renews its certificate once the other managers confirm \
+             the time. `swarm ca --rotate` renews it too"
+        );
+        Finding::bad(CHECK, found, &fix)
     } else {
         Finding::ok(CHECK, format!("this clock shows {now}"))
     }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::{Deserialize, Serialize};
 use swarm_model::id::NodeId;
@@ -21,6 +22,7 @@ use swarm_net::transport::{Members as _, Membership, Peer};
 use crate::core::Core;
 use crate::membership::authority;
 use crate::membership::ca_adoption::{Accepted, CaOffers};
+use crate::membership::join::CLOCK_TOLERANCE;
 use crate::membership::keys::{KeyRing, ManagerKeys};
 use crate::membership::removal_notice;
 
@@ -64,6 +66,39 @@ fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
     } else {
         Need::None
     }
+}
+
+/// Whether the certificate starts in the future, although the clock was set. A clock that shows a time before the
+/// creation of the CA was never set, and a signer does not use it: see [`issue_time`]. Pure.
+fn is_postdated(identity: &Identity, now: Timestamp) -> bool {
+    identity.issued_at().since(now) > CLOCK_TOLERANCE && now >= identity.ca_created_at()
+}
+
+/// Whether the other clocks confirm the local one. `others` has `None` for each node that did not answer. The
+/// limit is half of the limit in [`is_postdated`], so a certificate from these nodes is not postdated. Pure.
+fn clocks_agree(now: Timestamp, others: &[Option<Timestamp>]) -> bool {
+    let agrees = |other: Timestamp| other.since(now).max(now.since(other)) <= CLOCK_TOLERANCE / 2;
+    !others.is_empty() && others.iter().all(|other| other.is_some_and(agrees))
+}
+
+/// Whether the certificate was signed by a clock that was ahead. The local clock may be behind instead, and so may
+/// the leader's. A renewal would then produce a certificate that nodes with correct clocks refuse as expired.
+/// Therefore all other managers have to confirm the local clock. The only manager of a cluster asks the workers.
+async fn was_signed_ahead(core: &Core, identity: &Identity) -> bool {
+    if !is_postdated(identity, core.clock.now()) || core.leader().is_none() {
+        return false;
+    }
+    let view = core.consensus.view();
+    let others = || view.nodes.values().filter(|node| node.id != core.id);
+    let has_manager = others().any(|node| node.spec.role == Role::Manager);
+    let calls: Vec<_> = others()
+        .filter(|node| !has_manager || node.spec.role == Role::Manager)
+        .map(|node| core.transport.call(node.id, Method::Clock, Bytes::new(), DEADLINE))
+        .collect();
+    let answers = join_all(calls).await;
+    let clocks: Vec<Option<Timestamp>> =
+        answers.into_iter().map(|answer| frame::decode(&answer.ok()?).ok()).collect();
+    clocks_agree(core.clock.now(), &clocks)
 }
 
 /// The identity to start with. A manager has the CA's key, so it renews its own expired certificate before it
@@ -114,7 +149,7 @@ fn sign_own(
     identity.renewed(with_ca).map_err(|error| error.to_string())
 }
 
-/// Renews the certificate if its age or the node's `role` requires a renewal.
+/// Renews the certificate if its age, its start date or the node's `role` requires a renewal.
 ///
 /// # Errors
 /// The reason why the certificate could not be renewed yet.
@@ -124,6 +159,8 @@ pub(crate) async fn keep(core: &Core, role: Role) -> Result<(), String> {
         Need::None if authority::was_replaced(&core.consensus.view(), &identity) => Need::Due,
         need => need,
     };
+    let is_misdated = need == Need::None && was_signed_ahead(core, &identity).await;
+    let need = if is_misdated { Need::Due } else { need };
     match (need, core.keys.keys()) {
         (Need::None, _) => Ok(()),
         (Need::Due, _) => {
@@ -210,7 +247,8 @@ async fn install(
 ) -> Result<(), String> {
     let now = core.clock.now();
     let is_alike = identity.role() == renewed.role() && identity.ca_der() == renewed.ca_der();
-    if is_alike && need(&renewed, role, now) >= need(identity, role, now) {
+    let urgency = |it: &Identity| (need(it, role, now), is_postdated(it, now));
+    if is_alike && urgency(&renewed) >= urgency(identity) {
         let issued_at = renewed.issued_at();
         return Err(format!(
             "the new certificate is valid from {issued_at}, but this node's clock shows \
@@ -444,6 +482,22 @@ mod tests {
         assert!(is_believed(by, None, silent(0)));
         assert!(is_believed(by, Some(other), silent(3)));
         assert!(!is_believed(by, Some(other), silent(1)));
+    }
+
+    #[test]
+    fn a_certificate_from_the_future_is_renewed_only_if_the_other_clocks_agree() {
+        let (root, identity) = manager();
+        let request = identity.key().request().expect("signed");
+        let ahead = NOW.after(DAY * 365);
+        let issued = root.issue(&request, identity.node_id(), Role::Manager, ahead, LIFE);
+        let postdated = identity.renewed(issued.expect("issued")).expect("the same node");
+        assert!(is_postdated(&postdated, NOW.after(DAY)));
+        assert!(!is_postdated(&postdated, ahead));
+        assert!(!is_postdated(&postdated, Timestamp::default()), "the clock was never set");
+        let near = Some(NOW.after(Duration::from_secs(2)));
+        assert!(clocks_agree(NOW, &[near, Some(NOW)]));
+        assert!(!clocks_agree(NOW, &[near, Some(ahead)]), "the local clock may be behind");
+        assert!(!clocks_agree(NOW, &[near, None]) && !clocks_agree(NOW, &[]));
     }
 
     #[test]
