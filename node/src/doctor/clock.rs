@@ -58,7 +58,7 @@ fn apart(peers: &[PeerClock]) -> Option<Finding> {
     };
     let worst = peers.iter().max_by_key(|peer| off(peer))?;
     let direction = if worst.ahead_ms < 0 { "behind" } else { "ahead of" };
-    let found = format!("{} is {:.1?} {direction} this node", worst.hostname, off(worst));
+    let found = format!("{} is {} {direction} this node", worst.hostname, rounded(off(worst)));
     Some(match off(worst) {
         off if off >= CLOCK_TOLERANCE => {
             let found = format!(
@@ -70,6 +70,16 @@ fn apart(peers: &[PeerClock]) -> Option<Finding> {
         off if off >= NOTABLE => Finding::warn(CHECK, found, FIX),
         _ => Finding::ok(CHECK, format!("within {NOTABLE:.0?} of {} other members", peers.len())),
     })
+}
+
+/// `span` in the largest unit that fits at least twice.
+fn rounded(span: Duration) -> String {
+    let units = [(365 * 86_400, "years"), (86_400, "days"), (3600, "hours"), (60, "minutes")];
+    let seconds = span.as_secs();
+    match units.into_iter().find(|(length, _)| seconds >= 2 * length) {
+        Some((length, unit)) => format!("{} {unit}", (seconds + length / 2) / length),
+        None => format!("{span:.1?}"),
+    }
 }
 
 #[cfg(test)]
@@ -92,6 +102,12 @@ mod tests {
         assert_eq!(verdict(&[peer(400_000, 10)]), Some(Verdict::Bad));
         let behind = apart(&[peer(-2000, 0)]).expect("one peer");
         assert!(behind.found.contains("n1 is 2.0s behind this node"), "{behind:?}");
+    }
+
+    #[test]
+    fn a_large_difference_is_shown_in_a_large_unit() {
+        let shown = [90, 400, 10_800, 864_342, 994_377_747].map(Duration::from_secs).map(rounded);
+        assert_eq!(shown, ["90.0s", "7 minutes", "3 hours", "10 days", "32 years"]);
     }
 
     #[test]
