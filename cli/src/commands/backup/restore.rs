@@ -122,7 +122,7 @@ impl Restore {
             Some(_) | None => line(&format!(
                 "Restored: this node ({}) is the first manager of epoch {}, at revision {}.\n\
                  State verified: sha256 {}.\n\
-                 The {} former managers are excluded. To add one again, run `swarm leave --force` \
+                 Former managers excluded: {}. To add one again, run `swarm leave --force` \
                  on it, then `swarm join`.\n\
                  Their tasks may still run beside the replacements here: `swarm leave --force` stops \
                  them. It also deletes the volumes there: save them first.",
