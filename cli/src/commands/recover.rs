@@ -160,7 +160,8 @@ pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
     format!(
         "\nThe cluster continues as epoch {} at revision {}; this node is its only voter.\n\
          Excluded: {}. Add managers with `swarm node promote NODE` or `swarm join-token manager`.\n\
-         To add an excluded node again, run `swarm leave --force` on it, then `swarm join`.",
+         To add an excluded node again, first export its volumes there (`swarm volume export`).\n\
+         Then run `swarm leave --force` on it, which deletes the volumes, and `swarm join`.",
         info.epoch,
         info.revision,
         match report.lost.len() {
@@ -269,12 +270,28 @@ pub(crate) fn text(report: &RecoveryReport) -> String {
     let all = [rows(&report.kept, "stays"), rows(&report.lost, "excluded permanently")].concat();
     text.push('\n');
     text.push_str(&table::render(&["ID", "HOSTNAME", "ROLE", "ADDRESS", "FATE"], &all));
+    text.push_str(&lost_volumes(&report.lost));
     text.push_str(
         "\n\nChanges since this node last heard from a leader are lost if only the excluded managers\n\
          have stored them. Make sure that these managers are off or disconnected: a manager that\n\
          still runs is fenced only when it hears of the recovery.",
     );
     text
+}
+
+/// A paragraph that names the volumes on the excluded managers; empty if they have none.
+fn lost_volumes(lost: &[RecoveryMember]) -> String {
+    let holders = lost.iter().filter(|member| !member.volumes.is_empty());
+    let lines: Vec<_> =
+        holders.map(|it| format!("  {}: {}", it.hostname, it.volumes.join(", "))).collect();
+    if lines.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\n\nThe data of these volumes stays on the excluded managers:\n{}\n\
+         The tasks that used this data start on EMPTY volumes on other nodes.",
+        lines.join("\n")
+    )
 }
 
 fn count_records(number: u64) -> String {
@@ -299,6 +316,7 @@ mod tests {
             role: Role::Manager,
             addr: format!("10.0.0.{id}:2377"),
             voter: true,
+            volumes: Vec::new(),
         }
     }
 
@@ -318,7 +336,10 @@ mod tests {
             tasks_here: 1,
             tasks_lost: 2,
             kept: vec![member(1, "alpha")],
-            lost: vec![member(2, "beta"), member(3, "gamma")],
+            lost: vec![
+                RecoveryMember { volumes: vec!["pgdata".to_owned()], ..member(2, "beta") },
+                member(3, "gamma"),
+            ],
         };
         let text = text(&report);
         for part in [
@@ -330,6 +351,7 @@ mod tests {
             "2 managers",
             "gamma",
             "excluded permanently",
+            "managers:\n  beta: pgdata\nThe tasks that used this data start on EMPTY volumes",
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
@@ -338,5 +360,10 @@ mod tests {
     #[test]
     fn one_record_is_singular() {
         assert!(count_records(1).starts_with("1 record, "));
+    }
+
+    #[test]
+    fn managers_without_volumes_cause_no_warning() {
+        assert_eq!(lost_volumes(&[member(2, "beta")]), "");
     }
 }

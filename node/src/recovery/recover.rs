@@ -142,6 +142,7 @@ impl Survivor<'_> {
             role: node.spec.role,
             addr: node.status.addr.clone(),
             voter: self.voters.contains(&node.id),
+            volumes: self.view.volumes_on(node.id).map(|it| it.spec.name().to_string()).collect(),
         }
     }
 }

@@ -23,6 +23,9 @@ pub struct RecoveryMember {
     pub addr: String,
     /// Whether it is a voter.
     pub voter: bool,
+    /// The names of the volumes that have data on it.
+    #[serde(default)]
+    pub volumes: Vec<String>,
 }
 
 /// The state of this node, and the effect of a recovery without the majority.
