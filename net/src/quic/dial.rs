@@ -207,8 +207,8 @@ impl Link {
             }
             error if codes::found_other_key(error) => CallError::Impostor { node: self.node },
             error if codes::says_other_key(error) => self.unreachable(
-                "the peer has recorded a different key for this node: run `swarm leave --force` \
-                 here, then join again",
+                "the peer has recorded a different key for this node: export this node's volumes, \
+                 run `swarm leave --force` here, which deletes them, then join again",
             ),
             other => self.unreachable(&other.to_string()),
         }

@@ -80,11 +80,12 @@ impl CaOffers {
             (Some((count, offer)), None) if (count + own) * 2 >= managers => Ok(accept(offer)),
             (Some((count, _)), None) => Err(format!(
                 "the cluster's CA was replaced, and only {count} of the {managers} managers that this node lists \
-                 confirm it: start more of them, or run `swarm leave --force` here, then join again"
+                 confirm it: start more of them, or export this node's volumes, run `swarm leave --force` here, \
+                 which deletes them, then join again"
             )),
             (Some(_), Some(_)) => Err(
-                "the managers that this node lists name different CAs, so one of them may have been removed: run \
-                 `swarm leave --force` here, then join again"
+                "the managers that this node lists name different CAs, so one of them may have been removed: \
+                 export this node's volumes, run `swarm leave --force` here, which deletes them, then join again"
                     .to_owned(),
             ),
         }

@@ -300,7 +300,7 @@ fn sign(core: &Core, node: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
         // Without a recorded key, anyone who holds a former CA's key could send this request in the node's name.
         return Err(format!(
             "the cluster had recorded no key for node {node} when its CA was replaced: \
-             run `swarm leave --force` there, then join again"
+             export its volumes, run `swarm leave --force` there, which deletes them, then join again"
         ));
     }
     let root = keys.present_ca(cluster)?;

@@ -62,7 +62,8 @@ impl Fence {
     pub fn reason(&self) -> String {
         format!(
             "this node was left out when the cluster was recovered as epoch {}: \
-             run `swarm leave --force`, then join again",
+             export its volumes (`swarm volume export`), run `swarm leave --force`, which deletes \
+             them, then join again",
             self.epoch
         )
     }
@@ -294,7 +295,8 @@ fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
     let ours = core.members.epoch().unwrap_or_default();
     format!(
         "node {}{addr} belongs to another cluster of epoch {}: {}; on each node of the other cluster, \
-         run `swarm leave --force`, which deletes its volumes, then join again{}",
+         export the volumes (`swarm volume export`), run `swarm leave --force`, which deletes its \
+         volumes, then join again{}",
         met.node,
         met.epoch,
         why_apart(ours.meet(met.epoch), usurper),
@@ -549,5 +551,6 @@ mod tests {
         assert_eq!(fence(dir.path()).expect("a missing file is no error"), None);
         let fence = Fence { epoch, by: NodeId::from_raw(1), at: Timestamp::default() };
         assert!(fence.reason().contains("epoch 2") && fence.reason().contains("leave --force"));
+        assert!(fence.reason().contains("`swarm volume export`), run `swarm leave"));
     }
 }

@@ -249,7 +249,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     if !core.consensus.view().nodes.contains_key(&node) {
         let message = format!(
             "node {node} is no longer a member of the cluster, or was left out when the cluster was recovered: \
-             run `swarm leave --force` on that node, then join again"
+             export its volumes, run `swarm leave --force` on that node, which deletes them, then join again"
         );
         return Err(Refusal::new(RefusalCode::NotAllowed, message));
     }
