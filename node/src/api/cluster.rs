@@ -69,7 +69,10 @@ pub(super) async fn leave(
     let lost: Vec<_> =
         view.volumes_on(node).map(|volume| format!("volume {}", volume.spec.name())).collect();
     if !request.force && !lost.is_empty() {
-        return Err(Rejection::LosesVolumes { node, volumes: lost }.into());
+        return Err(ApiError::conflict(format!(
+            "node {node} has data of {}: save the data with `swarm volume export`, or discard it with --force",
+            lost.join(", ")
+        )));
     }
     let left = api.backend.leave(write.caller, request.force).await;
     left.map_err(|error| api.refused(error))?;

@@ -219,7 +219,8 @@ pub enum Rejection {
     },
     /// Removing the node would lose the data of its volumes.
     #[error(
-        "node {node} has data of {}: save the data with `swarm volume export`, or discard it with --force",
+        "node {node} is down and has data of {}: start the node again to save the data, or discard the data \
+         with --force",
         volumes.join(", ")
     )]
     LosesVolumes {

@@ -215,6 +215,7 @@ fn data_is_lost_only_with_force_and_deleted_only_with_a_removed_volume() {
     let kept = cluster.apply(Op::RemoveNode { id: home, force: false });
     let lost = vec!["volume pgdata".to_owned()];
     assert_eq!(kept, Err(Rejection::LosesVolumes { node: home, volumes: lost }));
+    assert!(kept.is_err_and(|why| why.to_string().contains("start the node again")));
 
     cluster.reach(home, Reachability::Ready);
     cluster.apply(Op::RemoveService { id: db }).expect("the service exists");
