@@ -104,6 +104,17 @@ pub enum ConfigError {
     },
 }
 
+impl ConfigError {
+    /// Whether the file was read, but its content is damaged.
+    fn is_damage(&self) -> bool {
+        match self {
+            Self::Malformed { .. } => true,
+            Self::Io { source, .. } => source.kind() == io::ErrorKind::InvalidData,
+            Self::NoNode { .. } | Self::Offer { .. } => false,
+        }
+    }
+}
+
 impl NodeConfig {
     /// Reads the settings of the node in `dir`. Blocks on the disk.
     ///
@@ -149,12 +160,20 @@ impl NodeConfig {
 /// The last known addresses of the other nodes.
 pub type Peers = BTreeMap<NodeId, SocketAddr>;
 
-/// Reads the addresses that [`save_peers`] stored; a missing file is not an error. Blocks on the disk.
+/// Reads the addresses that [`save_peers`] stored; a missing file is not an error. A damaged file counts as
+/// missing, because the replica has the addresses too. Blocks on the disk.
 ///
 /// # Errors
-/// See [`ConfigError`].
+/// When the disk fails.
 pub fn load_peers(dir: &Path) -> Result<Peers, ConfigError> {
-    Ok(load(&dir.join(PEERS_FILE))?.unwrap_or_default())
+    let path = dir.join(PEERS_FILE);
+    match load::<Peers>(&path) {
+        Err(error) if error.is_damage() => {
+            tracing::warn!(path = %path.display(), "the stored addresses are damaged: ignoring them");
+            Ok(Peers::new())
+        }
+        loaded => Ok(loaded?.unwrap_or_default()),
+    }
 }
 
 /// Stores the addresses of the other nodes. Blocks on the disk.
@@ -298,5 +317,19 @@ mod tests {
         assert!(matches!(offer(&[("a b", 1), ("port", 0)]), Err(ConfigError::Offer { .. })));
         assert_eq!(offer(&[]).expect("readable"), both);
         assert_eq!(offer(&[("port", 0)]).expect("valid"), [of("licence", 3)]);
+    }
+
+    #[test]
+    fn damaged_addresses_of_peers_count_as_missing() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join(PEERS_FILE);
+        let peers = Peers::from([(NodeId::from_raw(1), SocketAddr::from(([10, 0, 0, 1], 2377)))]);
+        save_peers(dir.path(), &peers).expect("written");
+        assert_eq!(load_peers(dir.path()).expect("intact"), peers);
+        let changed = fs::read_to_string(&path).expect("readable").replace("10.0.0.1", "10.9.0.7");
+        for damaged in [changed.as_str(), "", "{"] {
+            fs::write(&path, damaged).expect("written");
+            assert_eq!(load_peers(dir.path()).expect("ignored"), Peers::new(), "{damaged:?}");
+        }
     }
 }
