@@ -85,7 +85,7 @@ pub enum ConfigError {
         source: io::Error,
     },
     /// The file is not valid.
-    #[error("{} is damaged: restore it, or join the cluster as a new node", path.display())]
+    #[error("{} is damaged: restore it, or save the volumes and join as a new node", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,

@@ -20,7 +20,8 @@ pub(super) fn read<T>(
     let bytes = swarm_file::read(path).map_err(fault("read"))?;
     let text = std::str::from_utf8(&bytes).map_err(|error| Error::certificate("text", error));
     text.and_then(parse).map_err(|error| {
-        let way_out = "restore it from a copy, or have the node join the cluster again";
+        let way_out =
+            "restore it from a copy, or save the node's volumes and have it join the cluster again";
         fault("used")(io::Error::new(io::ErrorKind::InvalidData, format!("{error}; {way_out}")))
     })
 }

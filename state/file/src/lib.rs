@@ -34,11 +34,12 @@ pub type Bytes = Zeroizing<Vec<u8>>;
 /// The content of a file differs from what was written.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
-    "its content does not match its checksum: restore it from a copy, or have the node join the cluster \
-     again; if it was changed by hand, `sed -i 's/[[:blank:]]*$//' {}` keeps the change", path.display()
+    "its content does not match its checksum: restore it from a copy, or save the node's volumes and have \
+     it join the cluster again{hint}"
 )]
 pub struct Damaged {
-    path: PathBuf,
+    /// How to keep a manual change. Empty for a binary file.
+    hint: String,
 }
 
 /// Reads a text file that was written by [`write()`]. A file without a checksum is accepted, too. Blocks on the
@@ -83,7 +84,7 @@ pub fn read_bytes(path: &Path) -> io::Result<Bytes> {
     let mut sums = known.lines().filter_map(|sum| u32::from_str_radix(sum, 16).ok());
     let corrected = sums.find_map(|sum| correct(&bytes, sum));
     corrected
-        .ok_or_else(|| damaged(path))
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, Damaged { hint: String::new() }))
         .map(|(bytes, flipped)| log_correction(path, bytes, flipped))
 }
 
@@ -175,8 +176,13 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }
 
+/// The error for a damaged text file.
 fn damaged(path: &Path) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, Damaged { path: path.to_owned() })
+    let hint = format!(
+        "; if it was changed by hand, `sed -i 's/[[:blank:]]*$//' {}` keeps the change",
+        path.display()
+    );
+    io::Error::new(io::ErrorKind::InvalidData, Damaged { hint })
 }
 
 /// Returns the content, and logs the correction if a bit was corrected.
@@ -345,7 +351,9 @@ mod tests {
         let refused = read(&text).expect_err("it was changed").to_string();
         assert!(refused.contains("checksum") && refused.contains("sed -i"), "{refused}");
         fs::write(&bytes, [9; 32]).expect("written");
-        assert_eq!(read_bytes(&bytes).expect_err("changed").kind(), io::ErrorKind::InvalidData);
+        let refused = read_bytes(&bytes).expect_err("changed");
+        assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+        assert!(!refused.to_string().contains("sed -i"), "{refused}");
     }
 
     #[test]
