@@ -292,11 +292,13 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
     Ok(())
 }
 
-/// Adds a checksum to the secret's file in `dir`, if an older program wrote the file without a checksum. Blocks on
-/// the disk.
+/// Rewrites the binary key files in `dir` if a bit had to be corrected, or if an older program wrote them without
+/// a checksum. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) {
-    if let Err(error) = swarm_file::renew_bytes(&dir.join(SECRET_FILE)) {
-        tracing::warn!(%error, "cannot add a checksum to the cluster secret");
+    for name in [SECRET_FILE, SEALING_FILE] {
+        if let Err(error) = swarm_file::renew_bytes(&dir.join(name)) {
+            tracing::warn!(name, %error, "cannot rewrite a file with manager keys");
+        }
     }
 }
 
@@ -435,5 +437,17 @@ mod tests {
         assert!(again.keys().expect("the ring has keys").sealing_key(more[0].id()).is_some());
         again.discard();
         assert_eq!(std::fs::read_dir(dir.path()).expect("readable").count(), 0);
+    }
+
+    #[test]
+    fn a_corrected_sealing_key_is_written_back() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        save(dir.path(), &keys(&[1])).expect("writable");
+        let path = dir.path().join(SEALING_FILE);
+        let mut flipped = [1_u8; 32];
+        flipped[5] ^= 4;
+        std::fs::write(&path, flipped).expect("written");
+        renew(dir.path());
+        assert_eq!(std::fs::read(&path).expect("readable"), [1_u8; 32]);
     }
 }
