@@ -38,6 +38,16 @@ async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result
     ensure!(of(&stopped, "node")?.verdict == Verdict::Warn, "{stopped:?}");
     ensure!(of(&stopped, "clocks").is_err(), "clocks were compared without a daemon: {stopped:?}");
 
+    for name in ["boot.json", "epoch.json", "identity.pem", "ca.pem", "cluster-secret"] {
+        let path = dir.join(name);
+        let Ok(whole) = std::fs::read(&path) else { continue };
+        std::fs::write(&path, "")?;
+        let damaged = findings(&dir).await?;
+        let node = of(&damaged, "node")?;
+        ensure!(node.verdict == Verdict::Bad && node.fix.contains(name), "{name}: {node:?}");
+        std::fs::write(&path, whole)?;
+    }
+
     let taken = UdpSocket::bind(addr)?;
     let ill = findings(&dir).await?;
     ensure!(of(&ill, "port")?.verdict == Verdict::Bad, "{ill:?}");

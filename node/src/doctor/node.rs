@@ -1,24 +1,49 @@
 //! Checks whether the node in the data directory takes part in its cluster, or needs a user's intervention.
 
+use std::error::Error;
 use std::io;
+use std::path::Path;
+
+use swarm_net::ca::Identity;
 
 use super::{Finding, Inputs};
 use crate::config::{ConfigError, NodeConfig};
-use crate::recovery::epoch;
+use crate::daemon::with_sources;
+use crate::membership::keys::KeyRing;
 use crate::recovery::quarantine::{self, MARKER_FILE};
+use crate::recovery::{epoch, loss, start_count};
 
 const CHECK: &str = "node";
 
 /// A finding, if the directory contains a node and this user may read the node's files.
 pub(super) fn check(inputs: &Inputs) -> Option<Finding> {
-    match NodeConfig::load(&inputs.data_dir).and_then(|_config| standing(inputs)) {
+    let found = match NodeConfig::load(&inputs.data_dir).and_then(|_config| standing(inputs)) {
+        Ok(finding) => read_files(&inputs.data_dir).map(|()| finding),
+        Err(ConfigError::NoNode { .. }) => return None,
+        Err(error) => Err(error.into()),
+    };
+    match found {
         Ok(finding) => Some(finding),
-        Err(ConfigError::NoNode { .. }) => None,
-        Err(ConfigError::Io { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {
-            None
-        }
-        Err(error) => Some(Finding::bad(CHECK, "its daemon cannot start", error.to_string())),
+        Err(error) if is_denied(&*error) => None,
+        Err(error) => Some(Finding::bad(CHECK, "its daemon cannot start", with_sources(&*error))),
     }
+}
+
+/// Reads the remaining small files that the daemon needs for its start.
+fn read_files(dir: &Path) -> Result<(), Box<dyn Error>> {
+    Identity::load(dir)?;
+    KeyRing::open(dir)?;
+    start_count::last(dir)?;
+    epoch::last(dir)?;
+    loss::last(dir)?;
+    Ok(())
+}
+
+/// Whether the cause of `error` is that this user may not read a file.
+fn is_denied(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |&error| error.source())
+        .filter_map(|error| error.downcast_ref::<io::Error>())
+        .any(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 fn standing(inputs: &Inputs) -> Result<Finding, ConfigError> {
@@ -51,18 +76,22 @@ mod tests {
     use crate::config;
     use crate::doctor::Verdict;
 
-    #[test]
-    fn a_node_that_waits_for_a_user_is_bad_and_a_stopped_one_is_not() {
-        let home = tempfile::tempdir().expect("temp dir");
-        let stopped = Inputs {
-            data_dir: home.path().to_owned(),
+    fn stopped_in(dir: &Path) -> Inputs {
+        Inputs {
+            data_dir: dir.to_owned(),
             listen: ([127, 0, 0, 1], 0).into(),
             is_running: false,
             now: Timestamp::default(),
             peers: Vec::new(),
             impersonated: Vec::new(),
             rival: None,
-        };
+        }
+    }
+
+    #[test]
+    fn a_node_that_waits_for_a_user_is_bad_and_a_stopped_one_is_not() {
+        let home = tempfile::tempdir().expect("temp dir");
+        let stopped = stopped_in(home.path());
         let running = Inputs { is_running: true, ..stopped.clone() };
         let verdict = |inputs: &Inputs| standing(inputs).expect("readable").verdict;
         assert_eq!(check(&stopped), None, "there is no node");
@@ -80,5 +109,17 @@ mod tests {
         let fence = epoch::Fence { epoch: Epoch::FIRST.next(7), by, at };
         config::save(&home.path().join(epoch::FENCE_FILE), &fence).expect("written");
         assert_eq!(verdict(&running), Verdict::Bad);
+    }
+
+    #[test]
+    fn a_node_with_an_empty_identity_is_bad() {
+        let home = tempfile::tempdir().expect("temp dir");
+        let settings = r#"{"ClusterID": "0000000000000000000000001", "NodeID": "0000000000000000000000002",
+            "Listen": "127.0.0.1:2377", "Advertise": "127.0.0.1:2377", "SnapshotInterval": 1000}"#;
+        std::fs::write(home.path().join(config::CONFIG_FILE), settings).expect("written");
+        std::fs::write(home.path().join("identity.pem"), "").expect("written");
+        let found = check(&stopped_in(home.path())).expect("there is a node");
+        assert_eq!(found.verdict, Verdict::Bad);
+        assert!(found.fix.contains("identity.pem") && found.fix.contains("restore"), "{found:?}");
     }
 }
