@@ -195,6 +195,11 @@ pub(crate) fn install_upgrade(helper: &Path, data_dir: &Path) -> Result<(), Fail
     enable(&name)
 }
 
+/// Whether systemd is running the unit that performs an upgrade.
+pub(crate) fn is_upgrading(data_dir: &Path) -> bool {
+    has_unit(data_dir) && systemctl(&["is-active", "--quiet", &upgrade_name(data_dir).0]).is_ok()
+}
+
 /// Removes the unit of a completed upgrade. The caller may be running in this unit.
 pub(crate) fn remove_upgrade(data_dir: &Path) {
     let (name, path) = upgrade_name(data_dir);

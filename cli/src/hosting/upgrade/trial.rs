@@ -123,18 +123,23 @@ fn start(record: &Record, data_dir: &Path) -> Result<(), Failure> {
 }
 
 /// Called when the daemon starts. Resumes an interrupted upgrade, unless another process is already performing the
-/// upgrade. Under systemd, the upgrade's own unit resumes the upgrade instead.
+/// upgrade. Under systemd, this rewrites and starts the upgrade's unit, which may be missing, empty or inactive.
 pub(crate) fn resume(data_dir: &Path) {
-    let Ok(Some(record)) = Record::load(data_dir) else { return };
-    if record.step.is_last() || systemd::has_unit(data_dir) {
-        return;
-    }
-    let Ok(Some(lock)) = Lock::take(data_dir) else { return };
-    drop(lock);
+    let Some(record) = interrupted(data_dir, systemd::is_upgrading) else { return };
     tracing::info!(from = record.from, to = record.to, "continuing an interrupted upgrade");
     if let Err(failure) = start(&record, data_dir) {
         tracing::error!(error = failure.message, "cannot continue the upgrade");
     }
+}
+
+/// The recorded upgrade, if it is incomplete and no process performs it.
+fn interrupted(data_dir: &Path, unit_is_active: impl Fn(&Path) -> bool) -> Option<Record> {
+    let record = Record::load(data_dir).ok().flatten()?;
+    // The unit is checked before the lock. A unit that has just started fails if it finds the lock taken.
+    if record.step.is_last() || unit_is_active(data_dir) {
+        return None;
+    }
+    Lock::take(data_dir).ok().flatten().map(|_lock| record)
 }
 
 /// Performs the remaining steps of the recorded upgrade, and returns the final record.
@@ -261,4 +266,32 @@ async fn is_back(client: &Client, record: &Record) -> bool {
     // This read is confirmed by a majority.
     let node = client.get::<Value>("/v1/nodes/self", &[("stale", "false")]).await;
     node.is_ok_and(|node| node["Description"]["Version"] == record.to)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upgrade_is_resumed_only_if_no_unit_or_process_performs_it() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path();
+        let record = Record {
+            program: "/usr/bin/swarm".into(),
+            helper: "/usr/bin/swarm.old".into(),
+            from: "0.2.0".to_owned(),
+            to: "0.3.0".to_owned(),
+            within_ms: 60_000,
+            step: Step::Replace,
+            request: None,
+        };
+        record.save(dir).unwrap();
+        assert_eq!(interrupted(dir, |_| false).as_ref(), Some(&record));
+        assert_eq!(interrupted(dir, |_| true), None);
+        let lock = Lock::take(dir).unwrap();
+        assert_eq!(interrupted(dir, |_| false), None);
+        drop(lock);
+        Record { step: Step::Done, ..record }.save(dir).unwrap();
+        assert_eq!(interrupted(dir, |_| false), None);
+    }
 }
