@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
 use serde_json::json;
-use swarm_node::api::types::Info;
+use swarm_node::api::types::{ClusterStatus, Info};
 use swarm_node::config::NodeConfig;
 use swarm_node::doctor::peer_clocks::PeerClock;
 use swarm_node::doctor::{self, Finding, Inputs, Verdict};
@@ -72,11 +72,27 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
         false => (Vec::new(), None),
     };
     let (impersonated, rival) = info.map(|it| (it.impersonated, it.rival)).unwrap_or_default();
+    let lacks_quorum = is_running && has_lost_quorum(&client).await;
     // The default listen address applies if there is no node yet or its settings cannot be read. The node itself
     // reports unreadable settings when it starts.
     let listen = NodeConfig::load(&data_dir)
         .map_or_else(|_| SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)), |it| it.listen);
-    Ok(Inputs { data_dir, listen, is_running, now: now(), peers, impersonated, rival })
+    Ok(Inputs {
+        data_dir,
+        listen,
+        is_running,
+        lacks_quorum,
+        now: now(),
+        peers,
+        impersonated,
+        rival,
+    })
+}
+
+/// Whether the daemon reports that it has no quorum.
+async fn has_lost_quorum(client: &Client) -> bool {
+    let status = client.get::<ClusterStatus>("/v1/status", &[("stale", "true")]).await;
+    status.is_ok_and(|status| !status.quorum)
 }
 
 /// The clocks of the other nodes. The list is empty if the request fails, as it does with an older daemon.

@@ -19,6 +19,8 @@ pub struct Inputs {
     pub listen: SocketAddr,
     /// Whether the node's daemon is running, and therefore uses the port.
     pub is_running: bool,
+    /// Whether the daemon reports that it reaches no leader with a majority of the voters.
+    pub lacks_quorum: bool,
     /// The wall clock.
     pub now: Timestamp,
     /// The other members' clocks; empty if they cannot be asked.

@@ -61,6 +61,12 @@ fn standing(inputs: &Inputs) -> Result<Finding, ConfigError> {
     }
     Ok(match &inputs.rival {
         Some(rival) => Finding::bad(CHECK, "has detected a rival cluster", rival.as_str()),
+        None if inputs.lacks_quorum => Finding::warn(
+            CHECK,
+            "its daemon is running, but has no quorum: changes are refused",
+            "start the voting managers or repair the network to them; `swarm status` lists them. If \
+             they are permanently lost, run `swarm recover` on a manager",
+        ),
         None if inputs.is_running => Finding::ok(CHECK, "its daemon is running"),
         None => Finding::warn(CHECK, "its daemon is not running", "run `swarm start`"),
     })
@@ -81,6 +87,7 @@ mod tests {
             data_dir: dir.to_owned(),
             listen: ([127, 0, 0, 1], 0).into(),
             is_running: false,
+            lacks_quorum: false,
             now: Timestamp::default(),
             peers: Vec::new(),
             impersonated: Vec::new(),
@@ -121,5 +128,13 @@ mod tests {
         let found = check(&stopped_in(home.path())).expect("there is a node");
         assert_eq!(found.verdict, Verdict::Bad);
         assert!(found.fix.contains("identity.pem") && found.fix.contains("restore"), "{found:?}");
+    }
+
+    #[test]
+    fn a_node_without_a_quorum_is_not_ok() {
+        let home = tempfile::tempdir().expect("temp dir");
+        let inputs = Inputs { is_running: true, lacks_quorum: true, ..stopped_in(home.path()) };
+        let found = standing(&inputs).expect("readable");
+        assert!(found.verdict == Verdict::Warn && found.found.contains("no quorum"), "{found:?}");
     }
 }
