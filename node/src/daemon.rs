@@ -63,7 +63,7 @@ pub enum DaemonError {
     /// The identity in the data directory belongs to another node.
     #[error(
         "the identity in {} belongs to another node and does not match the settings: \
-         restore both from one backup, or join the cluster as a new node", dir.display()
+         restore both from one backup, or save the volumes and join as a new node", dir.display()
     )]
     MixedUp {
         /// The data directory.

@@ -21,8 +21,8 @@ use crate::reply::{self, Reply};
 const ALREADY_A_MEMBER: &str = "This node is already part of a swarm.";
 const NOT_A_MEMBER: &str = "This node is not part of a swarm";
 /// How a node becomes a member of another cluster.
-const HOW_TO_JOIN: &str = "to join another cluster, export this node's volumes, then run `swarm leave --force`, which erases \
-     this node, and `swarm join`";
+const HOW_TO_JOIN: &str = "to join another cluster, export this node's volumes, then run \
+     `swarm leave --force`, which erases this node, and `swarm join`";
 
 /// Routes a request below `/swarm`. `None` if there is no such route.
 pub(crate) async fn route(call: &mut Call, action: &[&str]) -> Option<Result<Reply, Error>> {
