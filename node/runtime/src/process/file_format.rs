@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, c_char};
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -11,6 +11,8 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
+
+use rustix::fs::{Mode, OFlags};
 
 use super::launch_record::LaunchRecord;
 
@@ -23,7 +25,9 @@ const HEAD: u64 = 256;
 /// effects, so the file is checked through a descriptor that does not open it.
 fn head(file: &Path) -> Vec<u8> {
     let read = || -> io::Result<Vec<u8>> {
-        let handle = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(file)?;
+        // With musl, the standard library would drop the flag `O_PATH`.
+        let flags = OFlags::PATH | OFlags::CLOEXEC;
+        let handle = File::from(rustix::fs::open(file, flags, Mode::empty())?);
         let metadata = handle.metadata()?;
         let mut bytes = Vec::new();
         if metadata.is_file() && metadata.mode() & 0o111 != 0 {
@@ -110,7 +114,7 @@ mod tests {
         std::fs::write(file.path(), "#!/bin/sh\r\n").unwrap();
         assert_eq!(head(file.path()), b"", "a file that is not executable was read");
         assert_eq!(head(Path::new("/dev/zero")), b"", "a device was read");
-        rustix::fs::chmod(file.path(), rustix::fs::Mode::RWXU).unwrap();
+        rustix::fs::chmod(file.path(), Mode::RWXU).unwrap();
         for (text, is_broken) in [
             ("#!/bin/sh\r\ntrue\r\n", true),
             ("#!/usr/bin/env python3\r\n", true),
