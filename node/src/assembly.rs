@@ -330,6 +330,9 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
 /// through the checks in `readmission`.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
     let voters = core.consensus.status_now().voters;
+    // The stored addresses may have been lost. A sole voter still has to ask its workers.
+    let has_run = core.incarnation.boot() > 1;
+    let peers = if peers.is_empty() && has_run { core.peers() } else { peers };
     // A replica counts as new if there is no other node, or if this is the node's first start and it knows no
     // voters yet.
     let alone = peers.is_empty() && voters.iter().all(|voter| *voter == core.id);

@@ -83,14 +83,17 @@ fn clocks_agree(now: Timestamp, others: &[Option<Timestamp>]) -> bool {
 
 /// Whether the certificate was signed by a clock that was ahead. The local clock may be behind instead, and so may
 /// the leader's. A renewal would then produce a certificate that nodes with correct clocks refuse as expired.
-/// Therefore all other managers have to confirm the local clock. The only manager of a cluster asks the workers.
+/// Therefore all other managers have to confirm the local clock. If the leader is the only other manager, or there
+/// is none, the workers are asked too.
 async fn was_signed_ahead(core: &Core, identity: &Identity) -> bool {
     if !is_postdated(identity, core.clock.now()) || core.leader().is_none() {
         return false;
     }
     let view = core.consensus.view();
     let others = || view.nodes.values().filter(|node| node.id != core.id);
-    let has_manager = others().any(|node| node.spec.role == Role::Manager);
+    let leader = core.leader();
+    let has_manager =
+        others().any(|node| node.spec.role == Role::Manager && Some(node.id) != leader);
     let calls: Vec<_> = others()
         .filter(|node| !has_manager || node.spec.role == Role::Manager)
         .map(|node| core.transport.call(node.id, Method::Clock, Bytes::new(), DEADLINE))
