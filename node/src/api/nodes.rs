@@ -290,7 +290,10 @@ mod tests {
         let (spec, deadline, warnings) =
             change(&before, &update, Timestamp::default()).expect("valid");
         assert_eq!(spec, NodeSpec { role: Role::Worker, ..before.spec });
-        assert_eq!((deadline, warnings), (None, vec![]));
+        assert_eq!(
+            (deadline, warnings),
+            (None, Vec::from_iter(keeps_keys(&node(Availability::Pause))))
+        );
     }
 
     #[test]

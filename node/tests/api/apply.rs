@@ -309,7 +309,7 @@ async fn a_renamed_service_keeps_its_port() {
     let it = Fixture::new(1);
     let file = |name: &str| {
         let template = json!({
-            "Runtime": {"Container": {"Image": "app:1"}},
+            "Runtime": {"Process": {"Command": ["x"], "Networks": [{"Name": "ingress"}]}},
             "Ports": [{"PublishedPort": 8080, "TargetPort": 80, "PublishMode": "ingress"}],
         });
         let service = json!({"Name": name, "Mode": {"Global": {}}, "TaskTemplate": template});

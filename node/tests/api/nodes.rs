@@ -53,7 +53,9 @@ async fn nodes_are_demoted_drained_and_labelled() {
         "LabelsAdd": {"zone": "a"}, "LabelsRemove": ["gpu"]});
     let changed = it.client.post("/v1/nodes/n2/update", &update).await;
     assert_eq!(changed.status, 200, "{changed:?}");
-    assert_eq!(changed.body["Warnings"], json!(["label gpu was not set"]));
+    let warnings = changed.body["Warnings"].as_array().expect("a list");
+    assert_eq!((warnings.len(), &warnings[0]), (2, &json!("label gpu was not set")));
+    assert!(warnings[1].to_string().contains("n2 was a manager"), "{warnings:?}");
     let node = it.client.get("/v1/nodes/n2").await.body;
     assert_eq!(
         node["Spec"],
