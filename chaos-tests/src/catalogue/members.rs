@@ -86,8 +86,11 @@ async fn address_changes(ask: Ask) -> Result<Sheet> {
     let mut moved = 0;
     for round in 0..ask.rounds(3, 1) {
         let leader = stage.cluster.leader().await?;
-        let number = (leader + 1 + chance.between(0, 3) as usize) % MANAGERS;
         let before = programs(&stage.cluster, STEADY)?;
+        let followers: Vec<_> = (0..MANAGERS)
+            .filter(|number| *number != leader && before.iter().any(|it| it.node == *number))
+            .collect();
+        let number = *chance.pick(&followers).ok_or_else(|| invalid("no follower has a task"))?;
         moved += before.iter().filter(|it| it.node == number).count();
         let id = stage.id(number).await?;
         stage.kill(number)?;
@@ -102,9 +105,6 @@ async fn address_changes(ask: Ask) -> Result<Sheet> {
         ensure!(pids(&before) == pids(&after), "tasks were changed: {before:?}, then {after:?}");
     }
     stage.sheet.fact("programs whose node moved", moved.to_string());
-    if moved == 0 {
-        return Err(invalid("no node that moved had a task"));
-    }
     stage.finish().await
 }
 

@@ -105,6 +105,12 @@ async fn udp_blocked(ask: Ask) -> Result<Sheet> {
     let after = pids(&programs(&stage.cluster, STEADY)?);
     let touched = before.difference(&after).count();
     stage.sheet.no_more("tasks that ended", u64::try_from(touched)?, 0);
+    // Almost all answered operations come after the heal. Without them, the run could stay below the floor.
+    let enough = stage.load.acknowledged() + 300;
+    wait_until("300 more writes are acknowledged", PATIENCE, async || {
+        (stage.load.acknowledged() >= enough).then_some(())
+    })
+    .await?;
     stage.finish().await
 }
 
