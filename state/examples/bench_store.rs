@@ -2,9 +2,9 @@
 //!
 //! `bench_store DIR [ROUNDS]` prints the table of docs/design/storage.md. It measures durable commits of 1, 8 and
 //! 64 entries, with 256 bytes per entry. Each commit is a group commit with one entry per waiting writer. The
-//! engines take turns. Afterwards, the benchmark flips single bits and shows how each engine reacts. Written bytes
-//! are counted at the block device, so the count is exact only if DIR is on a dedicated file system. The ratio is
-//! relative to a raw append + `fdatasync`.
+//! engines take turns. Afterwards, the benchmark flips single bits and shows how each engine reacts. The benchmark
+//! counts the bytes that are written to the block device, so the count is exact only if DIR is on a dedicated file
+//! system. The column `ratio` is an engine's speed relative to a raw append followed by `fdatasync`.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -114,8 +114,9 @@ fn payload(seed: u64) -> Bytes {
 }
 
 /// Bytes written to the block device that holds `dir`, including the writes of the file system itself and of other
-/// programs. The figure is therefore exact only on a dedicated file system, such as ext4 on a loop device. (The
-/// per-process counter is not usable: it counts a whole large folio for each small write.)
+/// programs. The figure is therefore exact only on a dedicated file system, such as ext4 on a loop device. The
+/// kernel's per-process counter is not usable, because it counts a whole large folio of the page cache for each
+/// small write.
 fn device_bytes(dir: &Path) -> u64 {
     let device = fs::metadata(dir).unwrap().dev();
     let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xf_ff00));

@@ -107,8 +107,9 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
     decode(COMMANDS, COMMAND_BYTES_MAX, bytes)
 }
 
-/// The stored form of a snapshot, in a format that is not older than `oldest`. Passing `oldest` avoids failed
-/// attempts in older formats. Each failed attempt would cost as much as writing the whole snapshot.
+/// The stored form of a snapshot, in a format that is not older than `oldest`. The encoder tries `oldest` first,
+/// and starts again in a newer format if the value needs one. Pass the best known `oldest`, because each failed
+/// attempt can cost as much as writing the whole snapshot.
 pub(crate) fn encode_snapshot<T: Serialize>(
     oldest: Format,
     value: &T,

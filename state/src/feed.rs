@@ -20,7 +20,7 @@ pub const EVENTS_KEPT: usize = 4096;
 pub struct Gone {
     /// The requested revision.
     pub asked: Revision,
-    /// The oldest available revision.
+    /// The oldest revision that can be requested. The feed has only the events after it.
     pub oldest: Revision,
 }
 
@@ -102,7 +102,7 @@ mod tests {
         let mut feed = Feed::default();
         feed.push((0..10).map(|_| event(1)));
         feed.push((0..EVENTS_KEPT as u64).map(|n| event(2 + n)));
-        assert!(feed.since(Revision(0)).is_err(), "part of revision 1 would be missing");
+        assert!(feed.since(Revision(0)).is_err(), "revision 1 is no longer available");
         assert_eq!(feed.since(Revision(1)).map(|events| events.len()), Ok(EVENTS_KEPT));
     }
 }

@@ -50,6 +50,9 @@ fn snapshot(bytes: &[u8]) -> bool {
     let Ok(machine) = Machine::restore(bytes) else { return false };
     let again = machine.snapshot().expect("a decoded value can be encoded again");
     let restored = Machine::restore(&again).expect("a new snapshot can be restored");
-    assert!(restored.snapshot().is_ok_and(|third| third == again), "a snapshot is not stable");
+    assert!(
+        restored.snapshot().is_ok_and(|third| third == again),
+        "a restored machine writes the same snapshot again"
+    );
     true
 }

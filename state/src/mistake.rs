@@ -15,11 +15,11 @@ pub enum Mistake {
     SkipSync,
     /// Committed records are cut off when a leader has different records.
     CutAgreed,
-    /// Records of another history are accepted if their terms and indexes match.
+    /// Records of a diverged log are accepted if their terms and indexes match those of the local log.
     TrustNumbers,
     /// A vote request is answered before the vote is durable, and the vote is never written.
     ForgetVote,
-    /// The high-water mark of the log is never saved.
+    /// The position of the newest durable record, called the log's high-water mark, is never saved.
     LoseHighWater,
     /// A leader answers before the command is committed.
     AnswerBeforeCommit,
@@ -31,7 +31,7 @@ pub enum Mistake {
     ReadWithoutQuorum,
     /// A retried request is applied again.
     ApplyRetryTwice,
-    /// A snapshot omits the answered requests.
+    /// A snapshot omits the list of answered requests, which is needed to recognize retries.
     ForgetRequests,
     /// A removed node's id may join again.
     ReuseNodeId,
@@ -43,13 +43,13 @@ pub enum Mistake {
     TakeStalePlan,
     /// A plan's changes are applied although their objects have changed.
     IgnoreVersion,
-    /// A slot that was filled after the plan's base is filled again.
+    /// A plan adds a task to a slot, although the slot got another task after the plan was made.
     FillSlotTwice,
     /// Plans that are unaware of each other overcommit a node's resources.
     PromiseTwice,
     /// A repeated report of a job's successful task is counted again, for another slot.
     CountTwice,
-    /// A due time that was handled is handled again.
+    /// A schedule starts a second run for the same due time.
     FireTwice,
     /// A node may report statuses of other nodes' tasks.
     TrustForeignStatus,
@@ -64,7 +64,7 @@ pub enum Mistake {
 }
 
 impl Mistake {
-    /// All mistakes with the names for `SWARM_MISTAKE`.
+    /// All mistakes, each with the name that selects it in the environment variable `SWARM_MISTAKE`.
     pub const ALL: [(&'static str, Self); 25] = [
         ("skip-sync", Self::SkipSync),
         ("cut-agreed", Self::CutAgreed),

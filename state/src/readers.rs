@@ -13,9 +13,9 @@ use swarm_model::view::View;
 /// stop at such a record.
 pub const SETTLED: Duration = Duration::from_secs(600);
 
-/// The reason why `value` must not be stored in `format`, if a member runs a program that cannot read the value.
-/// Members that are down are included, because they would stop at the record when they come back. This node,
-/// `own`, is excluded, because a node can read what it writes.
+/// Checks whether a member runs a program that cannot read `value`, which is encoded in `format`. If so, returns
+/// the reason for refusing the value. Members that are down are included, because they would stop at the record
+/// when they come back. This node, `own`, is excluded, because a node can read what it writes.
 pub fn unreadable<T: Serialize>(
     view: &View,
     own: NodeId,

@@ -32,7 +32,8 @@ impl DiskReserve {
         Self { reserve, written: 0, look_at: 0, files: 0 }
     }
 
-    /// The same as [`DiskReserve::new`], but without a check for the first `bytes` bytes and the first few files.
+    /// Like [`DiskReserve::new`], but does not check the free space until `bytes` bytes have been written or
+    /// `LOOK_EVERY_FILES` files have been created.
     pub fn beyond(bytes: u64, reserve: u64) -> Self {
         Self { reserve, written: 0, look_at: bytes, files: 1 }
     }

@@ -10,8 +10,8 @@ pub const MARK: char = '\u{feff}';
 pub struct Syntax {
     /// Whether a line is a comment. In a comment, bytes that are not UTF-8 are accepted and become U+FFFD.
     pub is_comment: fn(&str) -> bool,
-    /// Whether a carriage return within a line is data, as in a script. In a file without any line feed, a
-    /// carriage return always ends a line.
+    /// Whether a carriage return within a line is kept as data, as a script requires. In a file without any line
+    /// feed, a carriage return always ends a line.
     pub keeps_carriage_returns: bool,
 }
 

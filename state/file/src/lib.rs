@@ -38,7 +38,7 @@ pub type Bytes = Zeroizing<Vec<u8>>;
      it join the cluster again{hint}"
 )]
 pub struct Damaged {
-    /// How to keep a manual change. Empty for a binary file.
+    /// Advice on how to keep a change that was made to the file by hand. Empty for a binary file.
     hint: String,
 }
 
@@ -210,7 +210,7 @@ fn checked(path: &Path, mut stored: Bytes) -> io::Result<(Bytes, bool)> {
     Ok((log_correction(path, text, flipped), flipped.is_some()))
 }
 
-/// The checksum as a separate line: one white-space character per bit, where a tab is 1.
+/// The checksum as a separate line with one character per bit: a tab for 1, a space for 0.
 fn line(sum: u32) -> [u8; LINE] {
     let mut line = [b'\n'; LINE];
     for (bit, blank) in line[1..=BITS].iter_mut().enumerate() {

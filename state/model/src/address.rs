@@ -54,7 +54,7 @@ impl View {
         self.objects.values().filter_map(|it| Some((it.id, BalancerSpec::of(&it.spec)?)))
     }
 
-    /// The addresses of `holder`, by network.
+    /// The addresses of `holder` in `networks`, each with its network.
     pub fn addresses_of(
         &self,
         holder: Holder,

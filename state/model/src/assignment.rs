@@ -34,7 +34,7 @@ pub struct Assignment {
     pub service: ServiceId,
     /// The service's name.
     pub service_name: String,
-    /// The service's labels, for templates.
+    /// The service's labels, for placeholders in the task's template.
     pub service_labels: BTreeMap<String, String>,
     /// Its slot.
     pub slot: Slot,
@@ -42,7 +42,7 @@ pub struct Assignment {
     pub template: Arc<TaskTemplate>,
     /// The desired state.
     pub desired: DesiredState,
-    /// Labels of this node, for templates.
+    /// Labels of the task's node, for placeholders in the task's template.
     pub node_labels: BTreeMap<String, String>,
     /// Versions of the configs that the template names. The contents come from the node's own
     /// replica.

@@ -39,7 +39,7 @@ pub struct NewAuthority {
     pub certificate: Vec<u8>,
     /// The new CA's certificate (DER), signed by the CA that is replaced.
     pub bridge: Vec<u8>,
-    /// The nodes that may have the new CA's key.
+    /// The nodes that might have received the new CA's key.
     pub holders: Vec<NodeId>,
     /// The new join tokens. All earlier tokens become invalid.
     pub tokens: Vec<(TokenId, LimitedToken)>,

@@ -53,7 +53,7 @@ pub struct StatusReport {
     pub status: TaskStatus,
 }
 
-/// Maximum number of moves in one command.
+/// Maximum number of relocations in one command.
 pub const RELOCATIONS_MAX: usize = 100;
 
 /// A request to replace a running task by one on another node.
@@ -70,7 +70,7 @@ pub struct Relocation {
 /// The kinds of change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
-    /// Creates the cluster: its first command.
+    /// Creates the cluster. This is the first command of every cluster.
     InitCluster {
         /// Its id.
         id: ClusterId,
@@ -93,7 +93,7 @@ pub enum Op {
         /// The role.
         role: Role,
     },
-    /// Adds a limited join token.
+    /// Adds a join token that may expire or have a limited number of uses.
     CreateToken {
         /// Its id.
         id: TokenId,
@@ -128,7 +128,8 @@ pub enum Op {
     SetReachability {
         /// The node.
         id: NodeId,
-        /// The process that was observed. The command is ignored if a newer process has reported its description.
+        /// The daemon process that the leader observed. The command is ignored if a newer process of the node has
+        /// already reported with [`Op::DescribeNode`].
         incarnation: Incarnation,
         /// The new value.
         reachability: Reachability,
@@ -263,8 +264,8 @@ pub enum Op {
         version: Option<Version>,
         /// The new spec; the name cannot change.
         spec: Box<ObjectSpec>,
-        /// The same as for [`Op::CreateObject`]. A secret whose content is unchanged may stay encrypted with an
-        /// older key.
+        /// The key that encrypts a secret, as in [`Op::CreateObject`]. A secret whose content is unchanged may
+        /// stay encrypted with an older key.
         #[serde(default)]
         key: Option<SealingKeyId>,
     },
@@ -275,11 +276,11 @@ pub enum Op {
         /// The object.
         id: ObjectId,
     },
-    /// Sets the key with which secrets are sealed from now on.
+    /// Sets the key that encrypts secrets from now on.
     SetSealingKey {
         /// The key's id.
         id: SealingKeyId,
-        /// The nodes that may have the key.
+        /// The nodes that may possess the key.
         holders: Vec<NodeId>,
     },
     /// A node created or deleted data for a volume at a user's request, rather than for a task.
@@ -319,7 +320,8 @@ pub enum Op {
         /// The number of the present CA.
         ca: u64,
     },
-    /// A new leader adds a random mark to the cluster's history. See [`Lineage`].
+    /// A new leader adds a random mark to the state, so that copies of a cluster that run separately can be told
+    /// apart. See [`Lineage`].
     ///
     /// [`Lineage`]: crate::lineage::Lineage
     MarkLineage {

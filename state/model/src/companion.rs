@@ -3,6 +3,8 @@
 //! The mounts, configs and secrets of companions are in the same lists as the mounts, configs and secrets of the
 //! task's main program, so that the cluster tracks them in one place. An entry whose target path is below a
 //! companion's [`directory`] belongs to that companion alone.
+//!
+//! In this file, a template is a placeholder in a text, such as `{{.Task.Slot}}`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,14 +20,14 @@ use crate::template;
 
 /// Maximum number of companions of one task.
 pub const COMPANIONS_MAX: usize = 16;
-/// The prefix of the targets that belong to companions.
+/// The prefix of the target paths of all mounts, configs and secrets that belong to companions.
 pub const COMPANIONS: &str = "/.swarm/containers/";
 /// A config or secret with a target like `/.swarm/env/NAME` also sets the environment variable `NAME`. The
 /// variable's value replaces `$(NAME)` in the command and in the other variables. The node does this substitution
 /// when the container starts, so the value is never written to a disk.
 pub const VARIABLES: &str = "/.swarm/env/";
 
-/// The prefix of the targets that belong to the companion `name`, without a trailing slash.
+/// The prefix of the target paths that belong to the companion `name`, without a trailing slash.
 pub fn directory(name: &str) -> String {
     format!("{COMPANIONS}{name}")
 }

@@ -177,7 +177,8 @@ impl ContainerSpec {
             + counted.chain(dns.map(String::len)).sum::<usize>()
     }
 
-    /// Checks the rules that the types cannot express, including the rules for `program`.
+    /// Checks the rules that the types cannot express. For `program`, it checks only the rules that are specific
+    /// to containers.
     ///
     /// # Errors
     /// The first invalid field.

@@ -40,7 +40,8 @@ pub enum Edit {
         version: Version,
         /// The declaration.
         spec: Box<ObjectSpec>,
-        /// The same as for a new object. A secret whose content is unchanged may stay encrypted with an older key.
+        /// The key that encrypts the content of a secret. A secret whose content is unchanged may stay encrypted
+        /// with an older key.
         #[serde(default)]
         key: Option<SealingKeyId>,
     },

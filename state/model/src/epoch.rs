@@ -1,6 +1,9 @@
 //! Epochs: each recovery of a cluster begins a new epoch. Nodes of different epochs never communicate.
+//! This module has only the types and their order. The crate `node` performs the recovery, moves nodes into the
+//! new epoch, and shuts out the nodes that the recovery has excluded.
 //!
-//! This module has only the types and their order. Recovery, adoption and fencing are implemented elsewhere.
+//! An epoch's *founder* is the node on which the recovery ran. An epoch's *mark* is a value that distinguishes
+//! epochs with the same number.
 
 use std::collections::BTreeSet;
 use std::fmt;

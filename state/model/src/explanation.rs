@@ -69,7 +69,8 @@ pub struct NodeVerdict {
     pub score: Score,
 }
 
-/// The score of a node. Nodes are compared by preferences, then by `LastChoice`, then by their task counts.
+/// The score of a node. Nodes are compared by the service's placement preferences, then by recent failures
+/// (`LastChoice`), then by their task counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -82,10 +83,10 @@ pub struct Score {
     pub service_tasks: u32,
     /// Number of tasks of all services on the node.
     pub tasks: u32,
-    /// CPU that can still be reserved; only relevant for `binpack`.
+    /// CPU that can still be reserved; only relevant for the preference `binpack`.
     #[serde(rename = "FreeCPUMilli")]
     pub free_cpu: MilliCpu,
-    /// Memory that can still be reserved; only relevant for `binpack`.
+    /// Memory that can still be reserved; only relevant for the preference `binpack`.
     #[serde(rename = "FreeMemoryBytes")]
     pub free_memory: Bytes,
 }
@@ -98,7 +99,7 @@ pub struct PreferenceScore {
     /// For `spread`: the number of the service's tasks in this node's group. Nodes are in the same group if they
     /// have the same values for this preference and for all preceding preferences. Fewer is better.
     pub tasks: u32,
-    /// The preference, as it is written.
+    /// The preference, in the syntax that users write.
     #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub preference: Preference,
     /// For `spread`: the node's value, or empty if it has none. For an affinity: the weight if the node matches,

@@ -15,9 +15,11 @@ use crate::units::Timestamp;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Forecast {
-    /// The revision on which the forecast is based, for `if_revision`.
+    /// The revision on which the forecast is based. A client can pass it as `if_revision`, so that the change is
+    /// applied only if the forecast is still valid.
     pub revision: Revision,
-    /// Whether everything has settled by the end of the forecast. If not, the forecast stopped at a limit.
+    /// Whether everything has settled by the end of the forecast. If not, the forecast was cut short at one of its
+    /// limits.
     pub finished: bool,
     /// Time from the change to the last step, if tasks start at once.
     pub lasts_ms: u64,
@@ -30,8 +32,9 @@ pub struct Forecast {
 }
 
 impl Forecast {
-    /// Whether the outcome is good: no task is left waiting, no update of a named service ends early, no update is
-    /// rolled back automatically, and the new runs are complete. False if the forecast reached a limit.
+    /// Whether the outcome is good: no task is left waiting, no update is rolled back automatically, and the new
+    /// runs are complete. Also, no update may end early in a service that the change refers to directly. False if
+    /// the forecast was cut short.
     pub fn is_well(&self) -> bool {
         let is_well = |service: &ServiceForecast| {
             let ends = ["", "completed", "canary", "rollback_completed"]
@@ -117,7 +120,7 @@ pub struct ServiceForecast {
     pub reason: String,
     /// Whether the update is rolled back automatically.
     pub turns_back: bool,
-    /// The run of a job that begins with the change.
+    /// The run that the change starts, if the service is a job.
     pub run: Option<RunForecast>,
     /// The next due time, if the service is a scheduled job that the change refers to.
     pub next_run_at: Option<Timestamp>,
@@ -156,8 +159,8 @@ pub struct Move {
     pub from: NodeName,
     /// The node for the task's replacement.
     pub to: NodeName,
-    /// The size of the imbalance before the move.
+    /// How unevenly the tasks are placed before the move, by the criterion that the move improves.
     pub gain: u64,
-    /// A description of that imbalance.
+    /// A description of the uneven placement.
     pub reason: String,
 }

@@ -11,7 +11,8 @@ use crate::units::Timestamp;
 
 /// Maximum number of specs that are kept for one service.
 pub const HISTORY_MAX: usize = 10;
-/// Maximum total size of the strings in a service's kept specs, in bytes. The newest two specs are always kept.
+/// Maximum total size of the strings in a service's kept specs, in bytes. The limit never reduces a history to
+/// fewer than two specs.
 pub const HISTORY_BYTES_MAX: usize = 1 << 20;
 
 /// Why a spec became the service's current spec.
@@ -82,8 +83,8 @@ impl History {
         self.0.iter().find(|record| record.version == version)
     }
 
-    /// The newest record whose template has run in all slots and is not `current`. A failed update rolls back to
-    /// this record.
+    /// The newest record whose template has run in all slots and is not the current template. `current` is the
+    /// version of the current template. A failed update rolls back to this record.
     pub fn proven(&self, current: Version) -> Option<&SpecRecord> {
         self.0.iter().rev().find(|record| record.proven && record.template_version != current)
     }
@@ -97,7 +98,7 @@ impl History {
         if open && !self.0.iter().any(proven) { self.proven(current) } else { None }
     }
 
-    /// The target of a rollback that names no version.
+    /// The target of a rollback that names no version. `current` is the version of the service's current template.
     ///
     /// A template is proven once it has run in all slots. If any template is proven, only proven templates are
     /// candidates, so a version that failed is never the target. The target is the newest spec with a proven

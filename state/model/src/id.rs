@@ -128,7 +128,7 @@ ids! {
     ObjectId;
     /// A client's request to change something; a retry has the same id.
     RequestId;
-    /// A limited join token.
+    /// A join token with a limited lifetime or number of uses.
     TokenId;
     /// The key with which managers seal secrets. The id reveals nothing about the key.
     SealingKeyId;
@@ -137,8 +137,9 @@ ids! {
 }
 
 impl Incarnation {
-    /// The incarnation for a node's start number `boot`. Copies of one data directory have the same start number;
-    /// the random value `drawn` distinguishes their processes.
+    /// The incarnation of a node's process. `boot` is the *start number*, which increases each time the node
+    /// starts. Copies of one data directory have the same start number, so the random value `drawn` distinguishes
+    /// their processes.
     pub const fn of_boot(boot: u64, drawn: u64) -> Self {
         Self(((boot as u128) << 64) | drawn as u128)
     }

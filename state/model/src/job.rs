@@ -1,7 +1,7 @@
 //! Jobs: services whose tasks run to completion. A run is one execution of a job. The progress of a run is the set
 //! of slots that succeeded.
 //!
-//! Plain data and its validation; node/control decides which tasks a run needs.
+//! This module has only plain data and its validation; `node/control` decides which tasks a run needs.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ use crate::units::Timestamp;
 pub const KEEP_RUNS_MAX: u32 = 100;
 /// The longest deadline of a run.
 pub const JOB_DEADLINE_MAX_MS: u64 = 366 * 24 * 3600 * 1000;
-/// Size limit for the reason of a failed run in bytes.
+/// Size limit, in bytes, for the text that says why a run failed.
 pub const RUN_REASON_MAX: usize = 8192;
 
 /// Settings of a job other than its number of completions. The number of attempts and the back-off come from the
@@ -68,7 +68,7 @@ pub enum RunPhase {
     Active,
     /// Every slot succeeded.
     Complete,
-    /// It has failed.
+    /// The run has failed.
     Failed {
         /// The reason.
         #[serde(rename = "Reason")]
@@ -127,9 +127,9 @@ pub struct Run {
     pub template_version: Version,
     /// Number of slots that have to succeed.
     pub completions: u32,
-    /// For a global job: the nodes that were suitable when the run started, in order. Each node has one slot.
+    /// For a global job: the nodes that were suitable when the run started, sorted by id. Each node has one slot.
     pub nodes: Vec<NodeId>,
-    /// The numbers of the slots that succeeded, from 1.
+    /// The numbers of the slots that succeeded. Slots are numbered from 1.
     pub succeeded: Ranges,
     /// Number of failed tasks across all slots.
     pub failures: u32,

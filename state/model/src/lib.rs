@@ -1,8 +1,9 @@
 //! The data types of a cluster: ids, specs, states, commands, events and views.
 //!
 //! Pure: no I/O, no async, no clock, no randomness. ARCHITECTURE.md's glossary explains the types. The API uses
-//! their JSON form (serde, `PascalCase`). Their binary form is defined by [`encoding`], so no field may be
-//! flattened or internally tagged, and only the fields of declarations may be skipped.
+//! their JSON form (serde, `PascalCase`). Their binary form is defined by [`encoding`], which does not support
+//! serde's flattened fields or internally tagged enums. Fields may be skipped only in declarations, which are the
+//! types that users write, such as `ServiceSpec`.
 
 pub mod actor;
 pub mod address;

@@ -73,7 +73,7 @@ impl Hook {
     /// Checks the rules that the types cannot express.
     ///
     /// # Errors
-    /// The first invalid part; `field` is the API's name for this hook.
+    /// When the time limit, the image or the command is invalid. `field` is the API's name for this hook.
     pub(crate) fn validate(&self, field: &str) -> Result<(), SpecError> {
         if !(1..=HOOK_TIME_MAX_MS).contains(&self.timeout_ms) {
             let reason = "must be above 0 and at most 24h";

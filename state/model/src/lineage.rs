@@ -20,9 +20,10 @@ pub struct Lineage(Arc<Vec<(Revision, u64)>>);
 /// Two revisions between which two histories diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fork {
-    /// Both histories have the same mark here, or no older mark is available.
+    /// The last revision at which both histories have the same mark. If they have no such mark, this is the first
+    /// revision that can be compared.
     pub same: Revision,
-    /// Only one history has a mark here, or their marks differ.
+    /// The first revision at which only one history has a mark, or at which the marks differ.
     pub differ: Revision,
 }
 

@@ -41,9 +41,9 @@ impl ListenAddress {
 }
 
 impl TaskTemplate {
-    /// Removes the listen addresses of ports that are no longer published. A port that has only changed its mode
-    /// keeps its listen addresses, so that validation refuses the change. Dropping the addresses instead would
-    /// silently open the port on all addresses.
+    /// Removes the listen addresses of ports that are no longer published. A port that has only changed from host
+    /// mode to ingress mode keeps its listen addresses, so that validation refuses the change. Dropping the
+    /// addresses instead would silently open the port on all addresses.
     pub fn prune_listen_addresses(&mut self) {
         let ports = &self.ports;
         self.listen_addresses
@@ -53,7 +53,8 @@ impl TaskTemplate {
     /// Checks the listen addresses.
     ///
     /// # Errors
-    /// When a listen address would have no effect, which would leave its port open on all addresses.
+    /// When a listen address would have no effect. Accepting such an address could leave its port open on all
+    /// addresses.
     pub(crate) fn validate_listen_addresses(&self) -> Result<(), SpecError> {
         let can_bind = self
             .runtime

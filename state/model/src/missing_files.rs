@@ -1,5 +1,5 @@
-//! Finds paths like `{{.Configs}}/app.conf` in a service's texts that match none of the service's configs or
-//! secrets.
+//! Finds paths like `{{.Configs}}/app.conf` that match none of a service's configs or secrets. Such paths occur in
+//! the service's *texts*: the strings in which templates are expanded, such as the command.
 
 use std::collections::BTreeSet;
 

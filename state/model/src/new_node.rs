@@ -13,11 +13,11 @@ pub struct NewNode {
     pub id: NodeId,
     /// Role, availability, labels.
     pub spec: NodeSpec,
-    /// The node's own description.
+    /// What the node reports about itself.
     pub description: NodeDescription,
     /// Its listening address.
     pub addr: String,
-    /// The limited token that the node used to join.
+    /// The token that the node used to join, if that token has an expiry time or a maximum number of uses.
     pub token: Option<TokenId>,
     /// The key in the node's certificate. `None` while any member runs a program that does not know this field.
     #[serde(default)]

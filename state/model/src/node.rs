@@ -99,7 +99,7 @@ pub enum Reachability {
     Unknown,
     /// Reachable.
     Ready,
-    /// Unreachable for longer than the suspicion time: its tasks are replaced.
+    /// The node has not answered gossip for too long. Its tasks are replaced.
     Down,
 }
 
@@ -190,7 +190,7 @@ pub fn validate_addr(addr: &str) -> Result<(), SpecError> {
 pub struct NodeStatus {
     /// Whether the node is reachable.
     pub reachability: Reachability,
-    /// The reason; may be empty.
+    /// The reason for the node's reachability; may be empty.
     pub message: String,
     /// When `reachability` last changed.
     pub since: Timestamp,
@@ -218,7 +218,8 @@ pub struct Drain {
 #[serde(rename_all = "PascalCase")]
 pub struct CertificateRecord {
     /// The node's public key, which never changes. The other members refuse a certificate for this node that has a
-    /// different key. `None` until the node has shown its certificate to a leader that records keys.
+    /// different key. `None` until a leader has seen the node's certificate and recorded the key. Leaders that run
+    /// an old release do not record keys.
     pub public_key: Option<PublicKey>,
     /// The number of the CA that signed the node's certificate, starting at 0. See
     /// [`crate::authority::Authority`].
@@ -238,7 +239,7 @@ pub struct Node {
     pub meta: Meta,
     /// Its settings.
     pub spec: NodeSpec,
-    /// The node's own description.
+    /// What the node reports about itself.
     pub description: NodeDescription,
     /// The node's status according to the cluster.
     pub status: NodeStatus,

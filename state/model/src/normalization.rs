@@ -1,5 +1,5 @@
-//! Prepares a service spec before it is proposed: translates syntax that the stored form lacks, and runs stricter
-//! checks than replicas do.
+//! Prepares a service spec before it is proposed. This module converts newer template syntax into the older syntax
+//! in which specs are stored. It also runs stricter checks than replicas do.
 //!
 //! These checks are separate from [`ServiceSpec::validate`], because replicas of all versions run `validate` and
 //! must get the same result.
@@ -51,8 +51,8 @@ impl ServiceSpec {
     }
 }
 
-/// Fills in the missing file name and permission bits of a reference. A reference that already has an id is left
-/// as it is.
+/// Fills in the missing file name and permission bits of a reference to a config or secret. A reference that
+/// already has an id is left as it is.
 fn complete(reference: Reference<'_>) {
     if *reference.id != ObjectId::default() {
         return;

@@ -1,4 +1,5 @@
-//! Named objects: configs, secrets, volumes, networks and balancers. [`kind`](crate::kind) has their specs.
+//! Named objects: configs, secrets, volumes, networks and balancers. The module [`kind`](crate::kind) has their
+//! specs.
 
 use serde::{Deserialize, Serialize};
 

@@ -162,7 +162,7 @@ pub enum Rejection {
         /// The term of the plan.
         given: crate::meta::Term,
     },
-    /// The history has no such spec.
+    /// The service's history does not have the requested version.
     #[error("service {service} {}", no_such(*given, kept))]
     NoSuchVersion {
         /// The service's name.
@@ -177,7 +177,7 @@ pub enum Rejection {
     NoUpdate {
         /// The service's name.
         service: String,
-        /// `stop`, `go on` or `be promoted`.
+        /// The requested action: `stop` for pause, `go on` for resume, or `be promoted` for promote.
         verb: String,
         /// The state of the newest update.
         state: String,

@@ -213,7 +213,8 @@ pub struct Constraint {
 }
 
 impl Constraint {
-    /// Whether the first encoding format lacks this operator, or would interpret the rule differently.
+    /// Whether a program that knows only the first encoding format would fail to parse this rule, or would
+    /// interpret it differently.
     fn is_new_word(&self) -> bool {
         match self.comparison {
             Comparison::Equal | Comparison::NotEqual => {
@@ -249,9 +250,9 @@ impl Constraint {
         quotes.unwrap_or_default()
     }
 
-    /// The same as [`Self::allows_answer`], but quotes are part of the value. Version 0.1.0 does not support empty
-    /// values, and all replicas must get the same result as that version. Replicas therefore use this function for
-    /// their decisions.
+    /// The same as [`Self::allows_answer`], but `''` and `""` are ordinary text instead of the empty value. The
+    /// state machine uses this function, because all replicas must get the same result, and version 0.1.0 does not
+    /// support empty values.
     pub fn allows_literally(&self, answer: Option<&str>) -> bool {
         answer.map_or(self.comparison == Comparison::NotEqual, |actual| {
             self.comparison.holds(&self.attribute, actual, &self.value)
@@ -393,8 +394,8 @@ fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     }
 }
 
-/// The last address in a rule's value. A weight that follows this address could be mistaken for a part of the
-/// address.
+/// The last address in the value of a `node.ip` rule; `None` for other rules. A weight that follows this address
+/// could be mistaken for a part of the address.
 fn last_address(rule: &str) -> Option<String> {
     let rule: Constraint = rule.parse().ok()?;
     let address = rule.value.rsplit(',').next()?.to_owned();
@@ -413,7 +414,7 @@ impl fmt::Display for Affinity {
 }
 
 impl Preference {
-    /// Whether the first encoding format lacks this strategy.
+    /// Whether a program that knows only the first encoding format would fail to parse this preference.
     fn is_new_word(&self) -> bool {
         match self {
             Self::Spread(_) => false,

@@ -249,7 +249,8 @@ proptest::proptest! {
         ..Default::default()
     })]
 
-    /// The state stores this text, so all replicas must accept the same texts and write them in the same way.
+    /// The replicated state stores rules as text, so all replicas must accept the same texts and write them in the
+    /// same way.
     #[test]
     fn printed_rules_are_parsed_and_printed_the_same(text in text()) {
         if let Ok(constraint) = text.parse::<Constraint>() {

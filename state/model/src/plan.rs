@@ -15,15 +15,16 @@ use crate::task_state::DesiredState;
 use crate::units::Timestamp;
 use crate::update::UpdateStep;
 
-/// A task that is created from the current template of its service.
+/// A task that is created from the current template of its service. During an update, a task in a slot that the
+/// update has not reached yet may get the template from before the update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTask {
     /// Its id.
     pub id: TaskId,
     /// Its service.
     pub service: ServiceId,
-    /// The template version on which the decision was based. The task is refused if the service's template has
-    /// changed since.
+    /// The template version on which the decision was based. The task is refused if the service no longer uses
+    /// this version for new tasks.
     pub template_version: Version,
     /// Its slot.
     pub slot: Slot,
@@ -46,7 +47,7 @@ pub struct NewTask {
 /// One change of a plan. If its object has changed since the decision, only this change is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Creates a task. Refused if the service is gone, is being removed, or has another template.
+    /// Creates a task. Refused if the service is gone, is being removed, or no longer uses the task's template.
     CreateTask(Box<NewTask>),
     /// Assigns a waiting task to a node.
     Assign {
@@ -135,15 +136,18 @@ pub enum Change {
         /// Its final phase.
         phase: RunPhase,
     },
-    /// Decides which due times of a job start a run. Refused if due times have been handled since the decision.
+    /// Advances a job's schedule, and starts runs for the scheduled times that are due. Refused if the schedule's
+    /// cursor has moved since the decision.
     Fire {
         /// The job.
         service: ServiceId,
-        /// The schedule's position at the time of the decision.
+        /// The schedule's cursor at the time of the decision. All scheduled times up to the cursor have been
+        /// handled.
         cursor_was: Timestamp,
-        /// Its new position.
+        /// The new cursor.
         cursor: Timestamp,
-        /// The due times that start a run if the overlap rule allows it, in order.
+        /// The scheduled times that are due, in order. Each starts a run, if the job's rule for overlapping runs
+        /// allows it.
         due: Vec<Timestamp>,
     },
     /// Takes a service's autoscaling one step further.
@@ -165,7 +169,7 @@ pub struct Plan {
     /// For each service, when it must be reconciled again even without an event. This is the end of the service's
     /// earliest delay.
     pub later: BTreeMap<ServiceId, Timestamp>,
-    /// Services that did not fit into this plan. The next round follows at once, and handles these services
+    /// Services that did not fit into this plan. The next `reconcile` follows at once, and handles these services
     /// together with the objects that this plan changes.
     pub left: BTreeSet<ServiceId>,
 }

@@ -16,7 +16,7 @@ use crate::unknown_variant::UnknownVariant;
 /// Maximum number of ports of one task.
 pub const PORTS_MAX: usize = 64;
 
-/// The published port of a task whose node chooses a free port.
+/// The published port number that tells the task's node to choose a free port.
 pub const ANY: u16 = 0;
 
 /// The transport protocol of a port.

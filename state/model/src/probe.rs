@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec_error::SpecError;
 use crate::template;
 
-/// The longest duration in a probe, and the longest drain delay.
+/// Upper limit for each duration in a probe's settings. It also limits `drain_delay_ms` in a task template.
 pub const PROBE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 /// The shortest interval between two probes.
 pub const PROBE_INTERVAL_MIN_MS: u64 = 100;
@@ -61,7 +61,7 @@ pub struct Probe {
     /// Failures within this time after the start do not count.
     #[serde(default)]
     pub start_period_ms: u64,
-    /// The longest interval between two probes before the first success.
+    /// Until a probe succeeds for the first time, the interval between two probes is at most this long.
     #[serde(default = "default_start_interval")]
     pub start_interval_ms: u64,
 }

@@ -19,8 +19,8 @@ pub struct ConfigReference {
     pub config: ObjectId,
     /// The config's name when the service was created or updated; for display.
     pub name: String,
-    /// File name below the task's directory for configs. In a container, that directory is `/`, and the name may
-    /// begin with `/`.
+    /// The file's name, relative to the directory that holds the task's configs. In a container, that directory is
+    /// `/`, and the name may begin with `/`.
     #[serde(default)]
     pub target: String,
     /// Numeric id of the owner. When unset, the owner is the task's user, or root in a container.
@@ -46,7 +46,8 @@ pub struct SecretReference {
     pub secret: ObjectId,
     /// The secret's name when the service was created or updated; for display.
     pub name: String,
-    /// File name below the task's directory for secrets. In a container, the name may also be an absolute path.
+    /// The file's name, relative to the directory that holds the task's secrets. In a container, the name may also
+    /// be an absolute path.
     #[serde(default)]
     pub target: String,
     /// Numeric id of the owner. When unset, the owner is the task's user, or root in a container.

@@ -1,6 +1,6 @@
 //! Versions of the program.
 
-/// Major and minor number of a version. Programs of one release read the same data.
+/// A release: the major and minor number of a version. All versions of one release read the same data formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Release(pub u32, pub u32);
 

@@ -19,10 +19,13 @@ pub use crate::reference::{
 use crate::spec_error::SpecError;
 use crate::template;
 
-/// The program of a task, by runtime.
+/// The program of a task, with one variant for each runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[expect(clippy::large_enum_variant, reason = "a template has one, and templates are shared")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a template has only one such value, and tasks share their template"
+)]
 pub enum RuntimeSpec {
     /// A program of the host.
     Process(Program),
@@ -39,7 +42,7 @@ impl RuntimeSpec {
         }
     }
 
-    /// The same, mutable.
+    /// The same as [`Self::program`], but mutable.
     pub fn program_mut(&mut self) -> &mut Program {
         match self {
             Self::Process(program) => program,
@@ -152,7 +155,7 @@ impl RuntimeSpec {
         }
     }
 
-    /// The running program on one line: program and arguments, or an image and its arguments.
+    /// The command of the task as one line of text. For a container, the line begins with the image.
     pub fn command_line(&self) -> String {
         let command = self.program().command.join(" ");
         match self {
@@ -169,15 +172,17 @@ impl RuntimeSpec {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ProcessSpec))]
 #[serde(rename = "ProcessSpec", rename_all = "PascalCase", default)]
 pub struct Program {
-    /// Program and arguments. Templates are expanded.
+    /// Program and arguments. Templates such as `{{.Task.Slot}}` are expanded.
     pub command: Vec<String>,
     /// Environment, by name. Templates are expanded.
     pub env: BTreeMap<String, String>,
-    /// `user`, `uid`, `user:group` or `uid:gid`; the node's own user when unset.
+    /// `user`, `uid`, `user:group` or `uid:gid`. When unset, a program of the host runs as the node's own user,
+    /// and a container runs as its image's user.
     pub user: Option<String>,
     /// Extra groups, by name or number.
     pub groups: Vec<String>,
-    /// Working directory; the task's own run directory when unset.
+    /// Working directory. When unset, a program of the host runs in a directory that is created for the task, and
+    /// a container runs in its image's working directory.
     pub workdir: Option<String>,
     /// Host name seen by the program, in `HOSTNAME`. Templates are expanded.
     pub hostname: Option<String>,
@@ -252,7 +257,7 @@ impl FromStr for Namespace {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(value_type = String))]
 pub struct Signal(u8);
 
-/// Name and Linux number of every signal that may stop a task, except the realtime signals.
+/// Name and Linux number of every signal that is allowed as a task's stop signal, except the realtime signals.
 const SIGNALS: [(&str, u8); 14] = [
     ("SIGHUP", 1),
     ("SIGINT", 2),

@@ -326,7 +326,7 @@ pub struct Service {
     /// The state of the schedule; `None` if the service has no schedule.
     #[serde(default)]
     pub schedule: Option<ScheduleState>,
-    /// The state of autoscaling; `None` before the first step.
+    /// The state of autoscaling; `None` if there is no measurement or automatic change on record.
     #[serde(default)]
     pub scaling: Option<ScaleState>,
     /// The user who created the service; `None` if unknown.
@@ -357,7 +357,8 @@ impl Service {
         }
     }
 
-    /// The order in which a slot's task is replaced. `None` means that the order depends on the free resources.
+    /// Whether an update first stops a slot's old task, or first starts the new task. `None` means that the order
+    /// depends on the free resources.
     pub fn update_order(&self) -> Option<Order> {
         let writes = || self.template.runtime.program().written_volumes().next().is_some();
         self.update_policy().order.or_else(|| writes().then_some(Order::StopFirst))

@@ -15,7 +15,7 @@ use crate::spec_error::SpecError;
 pub enum Share {
     /// A number of tasks.
     Count(u32),
-    /// A percentage, rounded up.
+    /// A percentage of the tasks. The resulting number of tasks is rounded up.
     Percent(u8),
 }
 

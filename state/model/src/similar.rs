@@ -26,7 +26,8 @@ pub fn meant<'n>(given: &str, names: &[&'n str]) -> Option<&'n str> {
     (steps <= 1 + best.len() / 4).then_some(best)
 }
 
-/// Two edit distances: to the most similar part of the name, and to the whole name.
+/// Two edit distances from `given` to `name`. The first also considers parts of the name, and adds one edit if
+/// only a part is matched. The second is the distance to the whole name, and breaks ties.
 fn distance(given: &str, name: &str) -> (usize, usize) {
     let name = letters(name);
     let whole = strsim::levenshtein(given, &name);

@@ -46,12 +46,12 @@ impl Slot {
         }
     }
 
-    /// The slot number that programs see; 0 if slots are identified by their node.
+    /// The slot number that programs see; 0 for the slot of a node.
     pub fn number(self) -> u32 {
         self.ordinal().unwrap_or(0)
     }
 
-    /// The slot number; `None` if slots are identified by their node.
+    /// The slot number; `None` for the slot of a node.
     pub fn ordinal(self) -> Option<u32> {
         match self {
             Self::Replica(number) | Self::Job { index: number, .. } => Some(number),

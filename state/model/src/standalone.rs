@@ -25,9 +25,9 @@ pub struct StandaloneSpec {
     /// Annotations from the client that created the container. Only `swarm.options` has an effect: it holds
     /// settings for the container's node.
     pub annotations: BTreeMap<String, String>,
-    /// Whether the container always uses the volume directories on its own node. This applies even if a service
-    /// that mounts the same volumes keeps its data on other nodes. The node sets this field only if all members
-    /// can read the field.
+    /// Whether the container always uses the volume directories on its own node, even if a service that mounts the
+    /// same volumes keeps its data on other nodes. The node sets this field only if all members of the cluster run
+    /// a release that knows the field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub local_volumes: bool,
 }

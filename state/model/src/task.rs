@@ -78,7 +78,7 @@ impl TaskStatus {
     /// state.
     ///
     /// # Errors
-    /// The first text that is too long, or too many ports.
+    /// When there are too many ports, or a text is too long.
     pub fn validate(&self) -> Result<(), SpecError> {
         let count = self.ports.len();
         if count > PORTS_MAX {
@@ -184,15 +184,16 @@ pub struct Task {
     pub status: TaskStatus,
     /// The task is not started before this time.
     pub not_before: Option<Timestamp>,
-    /// The restart record of the task's slot.
+    /// The restart counters of the task's slot. Each task passes them on to its replacement.
     pub restart: RestartRecord,
     /// Set if the task must stop although it has not failed.
     pub eviction: Option<Eviction>,
-    /// The service's newest update at the time the task was created.
+    /// The id of the service's newest update at the time the task was created. Unset if there was no update, or if
+    /// the task was created from the previous template.
     #[serde(default)]
     pub update: Option<Revision>,
     /// When the leader recorded that the task was running. Only set if the task has a health probe, or if its
-    /// service has been updated.
+    /// `update` field is set.
     #[serde(default)]
     pub ran_at: Option<Timestamp>,
 }
@@ -233,7 +234,7 @@ impl Task {
             && self.status.health.as_ref().is_some_and(|it| it.status.is_passing())
     }
 
-    /// Whether the task occupies its slot: it has not been told to stop, or it may still have a process.
+    /// Whether the task occupies its slot: it is running or will run, or it may still have a process.
     pub fn takes_slot(&self) -> bool {
         self.is_active() || self.holds_node()
     }

@@ -33,7 +33,7 @@ pub enum ObservedState {
     Assigned,
     /// The node has stored the assignment durably.
     Accepted,
-    /// The node prepares the task's files and cgroup, and runs its checks.
+    /// The node prepares the task's files and cgroup, and checks that the task can run there.
     Preparing,
     /// Prepared.
     Ready,

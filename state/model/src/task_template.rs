@@ -70,7 +70,8 @@ pub struct TaskTemplate {
     /// SIGHUP.
     #[serde(default)]
     pub reload_signal: Option<Signal>,
-    /// The node addresses that ports in host mode are bound to. A port without an entry is bound to all addresses.
+    /// The addresses of the node on which ports in host mode listen. A port without an entry listens on all
+    /// addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listen_addresses: Vec<ListenAddress>,
     /// Whether a task only counts as running after the first success of its readiness probe, so that updates wait

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::id::{ServiceId, TaskId};
 use crate::slot::Slot;
 
-/// The syntax for two literal opening braces.
+/// What users write to get two literal opening braces.
 const BRACES: &str = r#"{{"{{"}}"#;
 /// The stored form of [`BRACES`]. Version 0.1.0 reads this form as a label. The form cannot clash with a real
 /// label, because no label key contains a space.
@@ -40,7 +40,7 @@ pub struct Context {
     pub task_id: String,
     /// `.Task.Name`: the service name, the slot and the task id, joined by dots.
     pub task_name: String,
-    /// `.Task.Slot`; `.Task.Index` is one less.
+    /// `.Task.Slot`. The field `.Task.Index` is this number minus one.
     pub task_slot: String,
     /// `.Task.Address`: the task's address in its first network.
     pub task_address: String,
@@ -130,7 +130,8 @@ pub enum Piece<'t> {
     Field(&'t str),
 }
 
-/// The parts of `text` in order, up to the first error. `close` finds the closing braces of a field.
+/// The parts of `text` in order, up to the first error. `close` receives the text after a field's opening braces,
+/// and returns the offset of the closing braces.
 pub fn pieces<'t>(
     text: &'t str,
     close: impl Fn(&str) -> Option<usize>,
@@ -185,7 +186,8 @@ pub(crate) fn expand_up_to(text: &str, context: &Context, limit: usize) -> Resul
     Ok(out)
 }
 
-/// The stored form of a user's template: `{{"{{"}}` and newer fields become fields that [`expand`] knows.
+/// Converts a user's template to the stored form, which [`expand`] reads. `{{"{{"}}` and the fields that version
+/// 0.1.0 does not know are rewritten to look like labels.
 pub fn stored(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

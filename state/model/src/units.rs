@@ -205,7 +205,7 @@ pub fn scaled(number: &str, unit: u64) -> Option<u64> {
     u64::try_from(product(number, unit.into())?).ok()
 }
 
-/// Like [`scaled`], but ignores decimals after the eighteenth instead of refusing them.
+/// Like [`scaled`], but accepts any number of decimals. Only the first eighteen are used.
 fn product(number: &str, unit: u128) -> Option<u128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let all_digits = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());

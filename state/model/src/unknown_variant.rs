@@ -1,4 +1,4 @@
-//! The error of parsing an enum from a text.
+//! The error for a text that cannot be parsed as a value of an enum.
 
 /// Why a text is not a value of an enum.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

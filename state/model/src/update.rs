@@ -16,9 +16,11 @@ use crate::unknown_variant::UnknownVariant;
 /// Upper limit for the delay, the monitor time and the start timeout.
 pub const UPDATE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 
-/// The reason of an update that a user has paused. Any other paused update has failed.
+/// The text of [`UpdateState::reason`] if a user has paused the update. An update that is paused with a different
+/// reason has failed.
 pub const PAUSED_BY_USER: &str = "a user asked for it";
-/// The end of the reason of a failed update that is paused because it has no version to roll back to.
+/// [`UpdateState::reason`] ends with this text if a failed update is paused because it has no version to roll back
+/// to.
 pub const NO_WAY_BACK: &str = "there is nothing to go back to: no version before it ever ran";
 
 /// What happens when too many slots fail during an update.
@@ -116,8 +118,8 @@ pub struct UpdatePolicy {
     pub canary: Option<Share>,
     /// Whether a successful canary is promoted automatically.
     pub auto_promote: bool,
-    /// Slots that keep their version while this field is set, even through later updates. Not available for
-    /// rollbacks.
+    /// The slots that keep their template version for as long as this field is set, even if further updates
+    /// follow. Not available for rollbacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
     /// Whether an update waits without a time limit while a new task has no node. Not available for rollbacks.

@@ -56,12 +56,14 @@ pub struct View {
     pub volume_data: OrdMap<ObjectId, Arc<VolumeData>>,
     /// The earlier specs of services, from their first update on.
     pub histories: OrdMap<ServiceId, Arc<History>>,
-    /// The revision of the last change that conflicts with an older `if_revision`, such as a change of a spec,
-    /// node or config. Zero until the first command with `if_revision`.
+    /// The revision of the last change that makes a client's view outdated, such as a change of a spec, node or
+    /// config. A command is refused if its `if_revision` is older than this revision. Zero until the first command
+    /// with `if_revision`.
     pub intent: Revision,
     /// The runs of jobs, by number.
     pub runs: OrdMap<(ServiceId, u64), Arc<Run>>,
-    /// The lineage marks of the most recent leaders.
+    /// The random marks that the most recent leaders added. They tell apart copies of a cluster that have run
+    /// separately.
     pub lineage: Lineage,
     /// The assigned addresses, by network and holder.
     pub addresses: OrdMap<(ObjectId, Holder), Ipv4Addr>,
@@ -114,8 +116,8 @@ impl View {
             .filter_map(|(_, _, task)| self.tasks.get(task))
     }
 
-    /// The template with the given version, shared with the tasks that use the template. If no task uses the
-    /// template, returns a copy of `same`, which must be equal to the template.
+    /// The template of `service` at `version`. The caller passes that template as `same`. If a task already uses
+    /// the template, returns the task's `Arc`, so that the memory is shared. Otherwise, returns a copy of `same`.
     pub fn shared_template(
         &self,
         service: ServiceId,
@@ -137,9 +139,9 @@ impl View {
         Some(Service { template, template_version, ..service.clone() })
     }
 
-    /// Whether the template of `service` is a rollback target, even if the history does not record that yet. A
-    /// template is a rollback target if a task runs it and no update is open. A job's template is a rollback
-    /// target if the job has no history yet and has completed a run.
+    /// Whether the current template of `service` has proved to work, so that a later rollback may return to it.
+    /// The service's history may not record that yet. A template is proven if a task runs it and no update is in
+    /// progress or paused. A job's template is proven if the job has no history yet and has completed a run.
     pub fn is_proven(&self, service: &Service) -> bool {
         if service.spec.mode.is_job() {
             // Once a job has a history, the history records each successful run when the run completes.
@@ -217,7 +219,8 @@ impl View {
         self.object_names.get(&(kind, name.clone())).and_then(|id| self.objects.get(id))
     }
 
-    /// The version of an object that a program uses, with its content; `None` if it does not exist.
+    /// The version and the content of the object to which a program's reference `it` points; `None` if that
+    /// version of the object does not exist.
     pub fn used(&self, it: &Use<'_>) -> Option<(Version, &ObjectSpec)> {
         let newest = self.objects.get(&it.id).map(|object| (object.meta.version, &object.spec));
         let found = match it.version {
@@ -257,8 +260,8 @@ impl View {
             Some((task.node?, &task.status.ports))
         }
         let (was, is) = (held(before), held(after));
-        // A task's node and template never change once they are set, but the node may choose the task's ports
-        // again.
+        // Comparing node and ports is enough. A task's node never changes once it is set, and a task gets another
+        // template only by being removed and added again. But the node may choose the task's ports again.
         if was != is {
             if let (Some((node, _)), Some(task)) = (was, before) {
                 let usage = self.usage.entry(node).or_default();

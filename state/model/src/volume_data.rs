@@ -13,7 +13,8 @@ pub struct VolumeData {
     /// For each node, the numbers of the slots whose tasks use the data on that node. Slots with the same number
     /// share the data, even if they belong to different services.
     pub nodes: BTreeMap<NodeId, BTreeSet<u32>>,
-    /// The volume's object, if a user has removed the volume. The nodes then delete the volume's data.
+    /// `None` until a user removes the volume. This field then holds the removed volume object, and the nodes
+    /// delete the volume's data.
     pub removed: Option<Object>,
 }
 

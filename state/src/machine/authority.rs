@@ -67,7 +67,8 @@ impl Change<'_> {
         })
     }
 
-    /// Records that `id` has a certificate of CA number `ca`.
+    /// Records that the node `id` has a certificate from the CA with the number `ca`. The cluster numbers its CAs
+    /// consecutively.
     pub(super) fn report_certificate(&mut self, id: NodeId, ca: u64) -> Outcome {
         let mut node = self.node(id)?;
         let newest = self.view.cluster.as_ref().map_or(0, |cluster| cluster.authority.number);

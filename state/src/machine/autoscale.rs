@@ -15,9 +15,9 @@ impl Change<'_> {
     /// Applies a step. Returns `None` if the service has changed since the decision, or if the new number of tasks
     /// is outside the service's limits or equals the current number.
     ///
-    /// The new number of tasks is stored in the spec. The history does not record the change, because no user made
-    /// it. A step that only records a measurement does not raise the service's version, so such a step never
-    /// conflicts with a user's change.
+    /// The new number of tasks is stored in the spec. The service's history of specs does not record the change,
+    /// because no user made it. A step that only records a measurement does not raise the service's version, so
+    /// such a step never conflicts with a user's change.
     pub(super) fn step_scaling(
         &mut self,
         id: ServiceId,

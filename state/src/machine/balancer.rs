@@ -33,8 +33,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Refuses `ports` if a balancer other than `own` has published one of these ports. `kind` is the kind of
-    /// object to name in the rejection.
+    /// Refuses `ports` if a balancer has already published one of them. The balancer with the id `own` is ignored.
+    /// `kind` is the kind of object to name in the rejection.
     pub(super) fn check_ports_of_balancers(
         &self,
         own: Option<ObjectId>,

@@ -152,9 +152,9 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Whether another log entry changed `service` or one of its tasks after the plan's base revision. Without
-    /// this check, two plans based on the same view could each use the update's full parallelism, and a plan could
-    /// continue an update that was just paused.
+    /// Whether another log entry changed `service` or one of its tasks after the revision that the plan is based
+    /// on. Without this check, two plans based on the same view could each use the update's full parallelism, and
+    /// a plan could continue an update that was just paused.
     fn moved_on(&self, plan: &mut PlanState, service: ServiceId) -> bool {
         let base = plan.base;
         *plan.changed.entry(service).or_insert_with(|| {
@@ -164,7 +164,8 @@ impl Change<'_> {
         })
     }
 
-    /// Whether the object with `meta` changed after `base` through another log entry.
+    /// Whether the object with `meta` changed after `base`. A change by the log entry that is being applied does
+    /// not count.
     pub(super) fn is_later(&self, meta: Meta, base: Revision) -> bool {
         meta.version > base.into() && meta.version != self.at.into()
     }
@@ -185,7 +186,8 @@ impl Change<'_> {
             let service = self.view.services.get(&task.service);
             service.map_or(Priority::default(), |service| service.spec.priority)
         };
-        // Without this check, two plans based on the same view would stop twice as many tasks as needed.
+        // Refuse if another plan has meanwhile stopped tasks for `by`. Otherwise, two plans based on the same view
+        // would stop twice as many tasks as needed.
         let moved_on = self.view.makers_of_room(by).any(|other| self.is_later(other.meta, base));
         let lesser = priority(&task) < priority(waiting);
         let bounded = self.view.services.get(&task.service);

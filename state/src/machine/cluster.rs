@@ -16,7 +16,8 @@ use swarm_model::secret::SecretSpec;
 
 use super::{Change, DONE};
 
-/// Invalid tokens are removed once the number of limited tokens reaches this threshold.
+/// A limited token is a join token that becomes invalid after some time or after a number of uses. Invalid tokens
+/// are removed once the number of limited tokens reaches this threshold.
 const LIMITED_TOKENS_KEPT: usize = 64;
 
 impl Change<'_> {
@@ -97,8 +98,9 @@ impl Change<'_> {
         })
     }
 
-    /// Records the key with which secrets are sealed. The key is marked as outdated immediately if one of its
-    /// holders was demoted or removed in the meantime.
+    /// Records the id of the key with which secrets are encrypted (sealed). `holders` are the managers that may
+    /// have received the key. The key is marked as outdated immediately if one of them has since been demoted or
+    /// removed.
     pub(super) fn set_sealing_key(&mut self, id: SealingKeyId, holders: &[NodeId]) -> Outcome {
         let is_manager = |node: &NodeId| {
             self.view.nodes.get(node).is_some_and(|node| node.spec.role == Role::Manager)

@@ -1,6 +1,7 @@
 //! Dependencies between services. A cycle is refused, because no service in the cycle could ever start.
 //!
-//! A dependency on a service that does not exist or run yet is accepted, because that service may appear later.
+//! A service may depend on a service that does not exist or does not run yet, because that service may start
+//! later.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,7 +34,7 @@ impl Change<'_> {
     }
 }
 
-/// Describes the cycle that begins with `first` and is closed by `last`.
+/// Describes the cycle that leads from `first` to `last`, which depends on `first` again.
 fn cycle(first: &Name, last: &Name, by_way_of: &BTreeMap<&Name, &Name>) -> SpecError {
     let mut names = vec![first.as_str(), last.as_str()];
     let mut at = last;

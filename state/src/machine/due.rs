@@ -1,7 +1,8 @@
 //! Due times of jobs: decides which due times start a run.
 //!
-//! The leader reports due times. This module ensures that each due time has at most one run, and applies the rule
-//! for overlaps.
+//! A *due time* is a time at which a job's schedule calls for a run. The leader reports due times. This module
+//! ensures that each due time has at most one run. It also applies the schedule's overlap rule, which says what
+//! happens if an earlier run is still active.
 
 use swarm_model::event::{Action, Subject};
 use swarm_model::id::ServiceId;
@@ -18,8 +19,8 @@ use crate::mistake::{Mistake, plant};
 pub(super) const ACTIVE_RUNS_MAX: usize = 100;
 
 impl Change<'_> {
-    /// The active run that prevents a new run of `service`, if the limit of concurrent runs is reached. If the
-    /// overlap rule is to replace runs, ends the active runs instead.
+    /// If `service` has reached its limit of concurrent runs, returns the number of the active run that prevents a
+    /// new run. With the overlap rule `Replace`, the function instead ends the active runs and returns `None`.
     pub(super) fn in_the_way(&mut self, service: &Service) -> Option<u64> {
         let most = match overlap(service) {
             Overlap::Skip => 1,
@@ -33,8 +34,11 @@ impl Change<'_> {
         active.map(|run| run.number).nth(most - 1)
     }
 
-    /// Starts or skips a run for each due time. Returns `None` if due times have been handled since the leader's
-    /// decision. The service keeps its version, so that a scheduled run never conflicts with a user's change.
+    /// Starts or skips a run for each time in `due`, and moves the schedule's cursor from `cursor_was` to
+    /// `cursor`. The cursor is the time up to which all due times have been handled.
+    ///
+    /// Changes nothing and returns `None` if the cursor has moved since the leader's decision. The service keeps
+    /// its version, so that a scheduled run never conflicts with a user's change.
     pub(super) fn fire(
         &mut self,
         id: ServiceId,
@@ -52,8 +56,8 @@ impl Change<'_> {
         }
         state.cursor = cursor;
         self.view.put_service(service.clone());
-        // After a wrong clock has advanced the cursor, the leader reports earlier due times again. Skip the due
-        // times that already have a run.
+        // If a wrong clock has advanced the cursor too far, the leader moves the cursor back and may report some
+        // due times again. Ignore the due times that already have a run.
         let undecided: Vec<Timestamp> =
             due.iter().copied().filter(|due| !self.has_run(id, *due)).collect();
         if undecided.is_empty() {

@@ -1,7 +1,7 @@
 //! Several changes to declared objects as one command: either all changes are applied, or none.
 //!
-//! Services that follow new versions of their configs are updated after all other changes. Each service is
-//! therefore updated only once, even if several of its configs change.
+//! A new version of a config can cause an update of the services that use the config. These services are updated
+//! after all other changes. Each service is therefore updated only once, even if several of its configs change.
 
 use std::collections::BTreeSet;
 

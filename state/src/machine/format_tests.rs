@@ -15,7 +15,8 @@ fn sampled() -> Machine {
         let request = Some(RequestId::from_raw(100 + u128::from(at)));
         match &mut op {
             Op::ApplyPlan { base, .. } => *base = Revision(at - 1),
-            // Both tasks must fit, so they cannot have the same port.
+            // The two sample tasks must fit on one node. Double the node's resources, and remove the ports of the
+            // tasks' service so that the tasks do not conflict.
             Op::DescribeNode { description, .. } => {
                 description.resources = description.resources.clone().plus(&description.resources);
             }

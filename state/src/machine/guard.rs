@@ -1,12 +1,14 @@
-//! `if_revision`: refuses a change that was decided on an outdated view.
+//! Refuses a command that was decided on an outdated view. The command's `if_revision` is the revision of that
+//! view.
 //!
 //! A view becomes outdated with any change to a spec (including by autoscaling), a node, a config or other object,
 //! or the cluster's settings. It also becomes outdated when an update is paused or rolled back, and when a user
 //! starts or stops a job run. Changes of tasks and scheduled runs do not count.
 //!
-//! The revision of the newest such change is tracked only from the first command that uses `if_revision`.
-//! Snapshots written by older programs do not contain that revision. If tracking began earlier, a replica restored
-//! from such a snapshot would decide differently from the other replicas.
+//! `View::intent` holds the revision of the newest change that makes views outdated. The field stays zero until
+//! the first command that uses `if_revision`, because snapshots written by older releases do not contain it. If
+//! the field were set from the start, a replica restored from such a snapshot would decide differently from the
+//! other replicas.
 
 use swarm_model::autoscale::ScaleStep;
 use swarm_model::command::{Command, Op};

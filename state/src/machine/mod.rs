@@ -87,7 +87,8 @@ impl Machine {
         let mut change = Change { view: &mut self.view, at, now, actor, events };
         let outcome = change.guarded(term, command);
         let events = change.events;
-        // This rejection is not remembered, because the node will repeat the same request with the new key.
+        // `KeyReplaced` means that a secret was encrypted with an outdated key. This rejection is not remembered,
+        // because the node will repeat the same request with the new key.
         let is_final = !matches!(outcome, Err(Rejection::KeyReplaced));
         if let Some(request) = command.request.filter(|_request| is_final) {
             self.requests.remember(request, command.at, at, outcome.clone());
@@ -101,8 +102,8 @@ impl Machine {
         command.request.and_then(|request| self.requests.revision(request))
     }
 
-    /// A machine with a copy of `view`, for dry runs of commands. The machine remembers no requests, so its
-    /// snapshot differs from the original machine's snapshot.
+    /// A machine with a copy of `view`, for dry runs of commands. The new machine starts without the stored
+    /// answers to earlier requests, so its snapshot differs from the original machine's snapshot.
     pub fn trial(view: View) -> Self {
         Self { view, requests: Requests::default() }
     }

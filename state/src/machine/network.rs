@@ -130,8 +130,8 @@ impl Change<'_> {
             return self.forget_task_addresses(task);
         }
         for joined in &task.template.runtime.program().networks {
-            // For a service, the chosen address is the virtual address, so its tasks get other addresses. Only the
-            // task of a standalone container gets the chosen address itself.
+            // `joined.address` is an address that the user has chosen. The task of a standalone container gets
+            // that address. For any other service it is the virtual address, so the tasks get other addresses.
             match joined.address.filter(|_| task.template.standalone().is_some()) {
                 Some(address) => self.give_chosen(task, joined.network, address),
                 None => self.give(joined.network, Holder::Task(task.id)),

@@ -143,9 +143,9 @@ impl Change<'_> {
         Ok(Done::Object(id, self.at.into()))
     }
 
-    /// Checks that all objects that a program uses exist.
+    /// Checks that `template` refers only to existing objects.
     pub(super) fn check_uses(&self, template: &TaskTemplate) -> Result<(), SpecError> {
-        // The cluster creates the network for ingress ports.
+        // The network for ingress ports need not exist yet, because the cluster creates that network itself.
         let mut uses = template.runtime.program().uses().filter(|it| it.id != INGRESS_ID);
         let Some(missing) = uses.find(|it| self.view.used(it).is_none()) else { return Ok(()) };
         let (kind, name) = (missing.kind, missing.name);
@@ -161,8 +161,9 @@ impl Change<'_> {
         Err(SpecError::new("TaskTemplate.Runtime.Process.Configs", reason))
     }
 
-    /// Replaces [`NEWEST`] by the current newest versions. All references to one object in a template get the same
-    /// version. With [`OnChange::Signal`], the template names no version, and always uses the newest version.
+    /// Replaces the placeholder [`NEWEST`] in `spec` with the current version of each object. All references to
+    /// one object in a template get the same version. With [`OnChange::Signal`], the template names no version,
+    /// and always uses the newest version.
     pub(super) fn settle_versions(&self, spec: &mut ServiceSpec) {
         if spec.task_template.on_change == OnChange::Signal {
             let program = spec.task_template.runtime.program_mut();
@@ -176,8 +177,8 @@ impl Change<'_> {
         }
     }
 
-    /// Drops the earlier versions of objects that are no longer used by any service, any spec in a service's
-    /// history, or any task that has not ended.
+    /// Drops each earlier version of an object once that version is unused. A version is in use if a service, a
+    /// spec in a service's history, or a task that has not ended refers to it.
     pub(super) fn forget_former_objects(&mut self) {
         if self.view.former_objects.is_empty() {
             return;

@@ -27,7 +27,8 @@ fn can_follow(old: &TaskTemplate, new: &TaskTemplate) -> bool {
 }
 
 impl Change<'_> {
-    /// Gives the task of a standalone container the networks of its service. Call it after the service is stored.
+    /// If the service `id` is a standalone container, moves its task to the networks in the service's template.
+    /// Call this method after the service is stored.
     pub(super) fn reconnect(&mut self, id: ServiceId) {
         let service = self.view.services.get(&id);
         let Some(service) = service.filter(|it| it.template.standalone().is_some()) else { return };

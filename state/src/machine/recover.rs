@@ -1,7 +1,8 @@
-//! The only change that is never proposed through Raft: a surviving node founds the next epoch of the cluster.
+//! Recovery: a surviving node founds the next epoch of the cluster. An epoch is the period between two recoveries.
 //!
-//! The change cannot be proposed because there is no majority. Instead, it is applied to the state of a stopped
-//! node, and the result becomes the first snapshot of the new epoch.
+//! A recovery is the only change that is never proposed through Raft. It cannot be proposed because there is no
+//! majority. Instead, it is applied to the state of a stopped node, and the result becomes the first snapshot of
+//! the new epoch.
 
 use swarm_model::actor::Actor;
 use swarm_model::epoch::{Encounter, Recovery};
@@ -14,7 +15,8 @@ use swarm_model::units::Timestamp;
 use super::{Change, DONE, Machine};
 
 impl Machine {
-    /// Begins the next epoch at `at`: the lost members are removed permanently, everything else stays.
+    /// Begins the next epoch at revision `at`. The lost members are removed permanently, and everything else
+    /// stays.
     ///
     /// # Errors
     /// When the state does not allow the recovery; nothing was changed.

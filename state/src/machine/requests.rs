@@ -17,7 +17,7 @@ use swarm_model::units::Timestamp;
 const KEPT_LEAST: usize = 32_768;
 /// Maximum number of answers, even if all are young: ten seconds' worth at 13,000 requests per second.
 const KEPT_MOST: usize = 131_072;
-/// How long an answer counts as young. This is longer than a node keeps retrying a client's request.
+/// How long an answer counts as young. A node stops retrying a client's request before this time has passed.
 const YOUNG: Duration = Duration::from_secs(30);
 /// Maximum number of answers that are evicted per request, so that no single command takes long.
 const DROPPED_MOST: usize = 2;

@@ -77,7 +77,7 @@ impl Change<'_> {
         self.start_run(service, None);
     }
 
-    /// Starts a run of `service`, a job.
+    /// Starts a run of the job `service`. `due` is the scheduled time, if the job's schedule starts the run.
     pub(super) fn start_run(&mut self, service: &Service, due: Option<Timestamp>) {
         let run = self.new_run(service, due);
         if run.completions == 0 {
@@ -119,8 +119,8 @@ impl Change<'_> {
         }
     }
 
-    /// Drops the oldest ended runs of `service` that exceed `keep_runs`. Skipped runs are counted separately. The
-    /// newest run is always kept, because it determines the next run's number.
+    /// Drops the oldest ended runs of `service`, so that at most `keep_runs` of them remain. Skipped runs are
+    /// counted separately. The newest run is always kept, because it determines the next run's number.
     pub(super) fn forget_runs(&mut self, service: &Service) {
         let id = service.id;
         let most = usize::try_from(service.spec.job.keep_runs).unwrap_or(usize::MAX);
@@ -260,8 +260,8 @@ impl Change<'_> {
     }
 }
 
-/// Does nothing unless a test has planted the mistake `CountTwice`. With that mistake, a repeated success is
-/// counted for another index.
+/// Does nothing unless a test has turned on the deliberate bug `CountTwice`. With that bug, a slot's repeated
+/// success is counted as the success of another slot.
 fn plant_count_twice(run: &mut Run, is_new: bool) {
     if !planted(Mistake::CountTwice) {
         return;

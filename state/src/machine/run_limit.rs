@@ -19,8 +19,8 @@ use super::Change;
 pub(super) struct Busy(BTreeMap<(ServiceId, u64), BTreeSet<Slot>>);
 
 impl Busy {
-    /// Occupies `slot` of `run` if fewer than `most` slots are occupied. A slot that is already occupied is always
-    /// admitted.
+    /// Whether `slot` of `run` may get a task: either the slot is already occupied, or fewer than `most` slots are
+    /// occupied. If the result is true, the slot counts as occupied from now on.
     fn admits(&mut self, view: &View, run: &Run, slot: Slot, most: u32) -> bool {
         let taken = self.0.entry((run.service, run.number)).or_insert_with(|| {
             let tasks = view.tasks_of(run.service).filter(|task| task.takes_slot());
@@ -40,7 +40,7 @@ impl Busy {
 
 impl Change<'_> {
     /// Whether a task may be created in the slot of `new`: the run is active, the slot has not succeeded yet, and
-    /// the job's limit of concurrent tasks is not reached.
+    /// the job's limit of concurrent tasks is not reached. Always true for a slot that belongs to no run.
     pub(super) fn run_takes(&self, busy: &mut Busy, new: &NewTask) -> bool {
         let Some(number) = new.slot.run() else { return true };
         let run = self.view.runs.get(&(new.service, number)).filter(|run| run.is_active());

@@ -37,7 +37,7 @@ impl Change<'_> {
         self.check_ports_of_balancers(None, Kind::Service, ports)
     }
 
-    /// Refuses ports that a service other than `own` needs on the same nodes.
+    /// Refuses `ports` if a service needs one of them on the same nodes. The service `own` is ignored.
     pub(super) fn check_ports_of_services(
         &self,
         own: Option<ServiceId>,

@@ -21,7 +21,7 @@ pub(super) fn event_attributes(template: &TaskTemplate) -> Attributes {
     vec![("container_on", standalone.node.to_string()), ("image", template.runtime.image())]
 }
 
-/// Whether a task is started again after a success.
+/// Whether the task of `service` is restarted even after it exits successfully.
 pub(super) fn always_restarts(service: &Service) -> bool {
     service.restart_policy().condition == RestartCondition::Any
 }
@@ -49,8 +49,8 @@ impl Change<'_> {
         }
     }
 
-    /// The event attributes for a task of a standalone container: start, exit code, and health. Call it before
-    /// `task` is stored.
+    /// The event attributes for a task of a standalone container: start, exit code, and health. Call this function
+    /// before `task` is stored, because it compares `task` with the stored task.
     pub(super) fn container_attributes(&self, task: &Task) -> Attributes {
         let mut attributes = event_attributes(&task.template);
         let Some(old) = self.view.tasks.get(&task.id).filter(|_old| !attributes.is_empty()) else {

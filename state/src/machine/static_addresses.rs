@@ -199,8 +199,8 @@ impl Change<'_> {
         }
     }
 
-    /// Releases the address of `holder` if another holder has the same address. A shared address must not become a
-    /// virtual address.
+    /// Releases the address of `holder` if another holder has the same address. Otherwise, a service that no
+    /// longer chooses the address would keep it as its virtual address, and a virtual address must not be shared.
     fn release_shared(&mut self, network: ObjectId, holder: Holder) {
         let address = self.view.addresses.get(&(network, holder));
         if address.is_some_and(|it| self.view.holders(network, *it).any(|other| other != holder)) {

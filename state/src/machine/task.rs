@@ -35,7 +35,7 @@ impl Change<'_> {
             if own && newer && report.status != task.status {
                 let mut task = Task::clone(task);
                 task.status = report.status.clone();
-                // Older programs cannot read a snapshot in which `ran_at` is set. The field is therefore set only
+                // Older releases cannot read a snapshot in which `ran_at` is set. The field is therefore set only
                 // for tasks that belong to an update or have a health probe.
                 let is_timed = task.update.is_some() || task.template.health.is_some();
                 if task.status.state == ObservedState::Running && is_timed {
@@ -55,8 +55,8 @@ impl Change<'_> {
         DONE
     }
 
-    /// Does nothing unless a test has planted the mistake `CountTwice`. With that mistake, an ignored report
-    /// counts a complete task again.
+    /// Does nothing unless a test has turned on the deliberate bug `CountTwice`. With that bug, a report that
+    /// should be ignored causes a complete task to be counted a second time.
     fn plant_count_twice(&mut self, id: TaskId) {
         if !planted(Mistake::CountTwice) {
             return;

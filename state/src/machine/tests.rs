@@ -47,7 +47,7 @@ mod volumes;
 
 const TERM: Term = Term(1);
 
-/// A machine with its log position.
+/// A state machine with its log position.
 #[derive(Default)]
 struct Log {
     machine: Machine,
@@ -281,7 +281,7 @@ fn two_plans_from_one_view_do_not_fill_a_slot_twice() {
     let plan = |changes| Op::ApplyPlan { term: TERM, base, changes };
     assert_eq!(log.apply(plan(vec![new_task(50, 10, version, None)])), APPLIED);
     assert_eq!(log.apply(plan(vec![new_task(51, 10, version, None)])), REFUSED);
-    // A plan from a newer view knows the task in the slot.
+    // This plan is applied, because it was made from a newer view that includes the slot's task.
     assert_eq!(log.plan(new_task(52, 10, version, None)), APPLIED);
 }
 
@@ -439,7 +439,7 @@ fn a_task_makes_room_only_for_one_that_waits() {
     let base = Revision(log.next);
     let done = log.apply(Op::ApplyPlan { term: TERM, base, changes });
     assert_eq!(done, Ok(Done::Plan { applied: 1, refused: 3 }));
-    // Another plan from the same view.
+    // Another plan from the same view is refused, because that view does not include the preemption above.
     let changes = vec![preempt(3, 2)];
     assert_eq!(log.apply(Op::ApplyPlan { term: TERM, base, changes }), REFUSED);
     let pair = (TaskId::from_raw(2), TaskId::from_raw(1));

@@ -32,8 +32,8 @@ impl Change<'_> {
         self.renew(service, Arc::new(spec.clone()), Cause::Updated);
     }
 
-    /// Resumes a paused update as a new update, so that earlier failures no longer count. Does nothing if no
-    /// update is paused.
+    /// Resumes a paused update. The update gets a new id and start time, so that earlier failures no longer count.
+    /// Does nothing if no update is paused.
     pub(super) fn resume(&mut self, mut service: Service) -> Done {
         match &mut service.update {
             Some(update) if update.phase == UpdatePhase::Paused => {
@@ -188,8 +188,9 @@ impl Change<'_> {
         self.renew(service, spec, Cause::RolledBack { to: record.version });
     }
 
-    /// Adjusts the spec of an automatic rollback. If the number of tasks was last changed separately from the
-    /// template, the rollback keeps the current number, because that number is unrelated to the failed version.
+    /// Adjusts the spec in `back`, which an automatic rollback is about to restore. If the number of tasks was
+    /// last changed separately from the template, the rollback keeps the current number, because that number is
+    /// unrelated to the failed version.
     fn keep_number(&self, id: ServiceId, back: &mut SpecRecord) {
         let records = self.view.histories.get(&id).map(|history| history.records());
         let since = records.unwrap_or_default().iter().filter(|it| it.version >= back.version);
@@ -220,8 +221,9 @@ impl Change<'_> {
         done
     }
 
-    /// Starts an update to another template, if the service has tasks. Jobs are not updated this way: a job's
-    /// tasks keep their template, and the job's runs are replaced instead.
+    /// Gives the service another template, whose version is `to`. If the service has tasks, also starts an update
+    /// that replaces them. A job gets no such update: its tasks keep their template, and its runs are replaced
+    /// instead.
     fn begin(
         &mut self,
         service: &mut Service,
@@ -272,8 +274,9 @@ impl Change<'_> {
         service.schedule = match (&service.spec.schedule, before) {
             (None, _) => None,
             (Some(now), Some(before)) if now.is_at(before) => service.schedule,
-            // A new schedule starts now, so that earlier times do not count as missed. If a wrong clock had moved
-            // the cursor into the future, the cursor stays where it is.
+            // A new schedule starts now, so that earlier times do not count as missed. The cursor is the time up
+            // to which the schedule has been handled. If a wrong clock has moved the cursor into the future, it
+            // stays there.
             (Some(_), _) => {
                 let before = service.schedule.map(|schedule| schedule.cursor);
                 Some(ScheduleState { cursor: before.map_or(self.now, |it| it.max(self.now)) })
@@ -291,7 +294,7 @@ impl Change<'_> {
     }
 
     /// Called before the spec changes. If the service has no history yet, starts the history with the current
-    /// spec. If the current template is running and no update is open, marks the template as a rollback target.
+    /// spec. If the current template has proved to work, marks the template as a target for automatic rollbacks.
     fn note_proven_template(&mut self, service: &Service) {
         let runs = self.view.is_proven(service);
         if !self.view.histories.contains_key(&service.id) {

@@ -1,8 +1,9 @@
 //! Volumes. A service that mounts a volume implicitly declares the volume. The state records which nodes hold the
 //! volume's data.
 //!
-//! Data is recorded when a task has run with the volume, not when the task was assigned. Nodes delete data only if
-//! the state says that a user removed the volume, and never because a volume is missing from the state.
+//! A node is recorded as holding data once a task has run with the volume on that node. Assigning the task to the
+//! node is not enough. Nodes delete data only if the state says that a user removed the volume, and never because
+//! a volume is missing from the state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -101,8 +102,9 @@ impl Change<'_> {
         done
     }
 
-    /// Forgets the data on `node`. With `slot`, forgets only that this slot has data on the node. The record stays
-    /// if a task has started to use the volume since the node deleted the data.
+    /// Removes the record of the data of `volume` on `node`, after the node has deleted that data. With `slot`,
+    /// removes only the record that this slot has data on the node. The record stays if a task has started to use
+    /// the volume since the node deleted the data.
     pub(super) fn forget_data(
         &mut self,
         node: NodeId,
@@ -167,7 +169,7 @@ impl Change<'_> {
         ids.into_iter().for_each(|id| self.drop_data(id, node));
     }
 
-    /// The names of the tasks that may still have a process and that use the object `id`, as they appear in
+    /// The names of the tasks that use the object `id` and may still have a process. The names are formatted for
     /// messages.
     pub(super) fn tasks_using(&self, id: ObjectId) -> Vec<String> {
         let uses = |task: &&Arc<Task>| {
@@ -178,14 +180,14 @@ impl Change<'_> {
     }
 }
 
-/// Binds each directory that no slot uses yet to the slot that would get the directory now. Without this binding,
-/// a standalone container could add a new directory, and the slot could then get that directory instead of the
-/// existing data.
+/// A volume has a directory on each node that holds its data. This function binds each directory that no slot uses
+/// yet to the slot that would get the directory now. Without this binding, a standalone container could add a
+/// directory on another node, and the slot could then get that directory instead of the existing data.
 fn bind_unused(data: &mut VolumeData) {
     let mut number = 0;
     while data.nodes.values().any(BTreeSet::is_empty) {
         number += 1;
-        let home = data.home(number).expect("each slot has a home while a directory is unused");
+        let home = data.home(number).expect("each slot gets a node while a directory is unused");
         data.nodes.entry(home).or_default().insert(number);
     }
 }

@@ -22,7 +22,7 @@ pub enum SecretWrite {
     Remove(SecretVersion),
 }
 
-/// The table; clones share it.
+/// The table of secrets. All clones of this value use the same table.
 #[derive(Debug, Clone)]
 pub struct SecretTable {
     kv: Kv,

@@ -1,6 +1,7 @@
 //! The envelope of every value in the small tables: kind, format, length, CRC32C.
 //!
-//! The journal has its own checksums. The envelope ties a value to its table and records the value's format.
+//! The journal file that stores a small table has its own checksums. In addition, the envelope ties a value to its
+//! table and records the value's format.
 
 use crc32c::{crc32c, crc32c_append};
 

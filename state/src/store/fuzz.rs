@@ -60,7 +60,7 @@ fn segment(count: u64) -> Vec<u8> {
 fn walk(bytes: &[u8]) -> usize {
     let (mut at, mut found) = (HEADER.min(bytes.len()), 0);
     while let Stored::Record(head) = record::decode(bytes, at, EPOCH) {
-        assert!(at + head.size() <= bytes.len(), "a record extends past the end of the file");
+        assert!(at + head.size() <= bytes.len(), "a record must end within the file");
         at += head.size();
         found += 1;
     }
@@ -73,8 +73,8 @@ fn records(bytes: &[u8]) -> bool {
     walk(bytes) > 0
 }
 
-/// One record of the input for [`SEALED`]: index, term, durable end, previous checksum, length of the payload,
-/// payload.
+/// Encodes one record of the input for [`SEALED`]. The fields are, in order: the index, the term, the index up to
+/// which the log is durable, the previous record's checksum, the length of the payload, and the payload.
 fn fields(index: u64, payload: &[u8]) -> Vec<u8> {
     let mut bytes = index.to_le_bytes().to_vec();
     bytes.extend([1, 0, 0, 0, 0, 0, 0, 0]);
@@ -98,7 +98,7 @@ fn sealed(bytes: &[u8]) -> bool {
         at += 29 + usize::from(*length);
         count += 1;
     }
-    assert_eq!(walk(&file), count, "a sealed record does not read back");
+    assert_eq!(walk(&file), count, "every record with a valid checksum must be readable");
     let disk = MemDisk::new(1);
     put(&disk, &Path::new(DIR).join("store/log/0000000000000001.seg"), &file);
     let _log_or_error = open(&disk);

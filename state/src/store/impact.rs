@@ -9,13 +9,14 @@ use std::fmt;
 pub enum Table {
     /// The Raft log.
     Log,
-    /// The vote and the positions of the log: one file.
+    /// The Raft vote, and markers for positions in the log, such as the newest durable record. They are stored
+    /// together.
     Votes,
     /// The snapshots.
     Snapshots,
     /// The agent's task records.
     Agent,
-    /// The names of images, which have a separate folder.
+    /// The names of images. This table is in a separate folder.
     Images,
 }
 
@@ -32,8 +33,8 @@ pub enum Impact {
     Disk,
     /// The disk is full: the operation may be retried when there is space.
     Full,
-    /// The node is not affected. The error is a caller's mistake, or concerns another owner, an unknown format, or
-    /// the names of images.
+    /// The node is not affected. For example, the caller made a mistake, the store belongs to another process,
+    /// node or cluster, the format is unknown, or only the names of images are lost.
     Nothing,
 }
 

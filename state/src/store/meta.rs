@@ -26,15 +26,15 @@ pub struct Identity {
     pub node: NodeId,
 }
 
-/// The table; clones share it.
+/// The table of metadata. All clones of this value use the same table.
 #[derive(Debug, Clone)]
 pub struct MetaTable {
     kv: Kv,
-    /// The newest committed record that was noted but may not be durable yet.
+    /// The latest note from `note_committed`, until that note is written durably.
     committed: Arc<Mutex<Option<Note>>>,
 }
 
-/// The newest committed record.
+/// A note in memory that says which log record is the newest committed one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Note {
     index: u64,
@@ -125,7 +125,7 @@ impl MetaTable {
         Ok(self.words(key)?.map(|bytes| Position::from_bytes(&bytes)))
     }
 
-    /// The newest log record that is known to be durable.
+    /// The high-water mark: the newest log record that is known to be durable.
     ///
     /// # Errors
     /// [`Error::Damaged`].
@@ -133,8 +133,8 @@ impl MetaTable {
         self.position(HIGH_WATER_KEY)
     }
 
-    /// Durably sets the high-water mark. The noted committed record is written at the same time, if the mark
-    /// covers that record.
+    /// Durably sets the high-water mark. The note about the newest committed record is written at the same time,
+    /// if that record is at or before the mark.
     pub(super) fn set_high_water(&self, mark: Option<Position>) -> Result<(), Error> {
         let mut writes = vec![match mark {
             Some(mark) => Self::put(HIGH_WATER_KEY, &mark.to_bytes()),
@@ -157,8 +157,8 @@ impl MetaTable {
         self.kv.apply(&writes.chain(self.new_hint(mark.index + 1)).collect::<Vec<_>>())
     }
 
-    /// Writes the noted committed record without a sync, if the record is below `durable_end` and was not written
-    /// yet.
+    /// Writes the note about the newest committed record, without a sync. Does nothing if the note was already
+    /// written, or if the record's index is not below `durable_end`.
     pub(super) fn hint_committed(&self, durable_end: u64) -> Result<(), Error> {
         self.kv.apply(&self.new_hint(durable_end).into_iter().collect::<Vec<_>>())
     }
@@ -166,7 +166,7 @@ impl MetaTable {
     fn new_hint(&self, durable_end: u64) -> Option<Write> {
         let mut noted = self.noted();
         let note = noted.as_mut().filter(|note| !note.hinted && note.index < durable_end)?;
-        // If this write fails, the record is written together with the next mark.
+        // If this write fails, the note is written with the next durable high-water mark.
         note.hinted = true;
         Some(note.write())
     }
@@ -180,7 +180,7 @@ impl MetaTable {
         self.committed.lock().expect("no holder of the note panics")
     }
 
-    /// Whether a committed record was noted but not written durably yet.
+    /// Whether a note about the newest committed record still has to be written durably.
     pub(super) fn has_note(&self) -> bool {
         self.noted().is_some()
     }
@@ -198,7 +198,8 @@ impl MetaTable {
         self.kv.apply_durably(&[Self::put(PURGED_KEY, &last.to_bytes())])
     }
 
-    /// The newest committed record that was noted. After a crash, this may be an older record.
+    /// The bytes that were last passed to [`Self::note_committed`]. After a crash, they may be those of an earlier
+    /// call.
     ///
     /// # Errors
     /// [`Error::Damaged`].

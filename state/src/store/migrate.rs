@@ -1,8 +1,8 @@
-//! Migrates a data directory from an older format to the current format. In a new directory, the format is written
-//! before anything else.
+//! Migrates a data directory from an older format to the current format. In a new directory, the format number is
+//! written before anything else.
 //!
-//! A program reads formats N and N-1. Each migration step rewrites one table and only then sets the format. If the
-//! node crashes in between, the step is repeated.
+//! Each version of the program reads its own format and the previous one. A migration step first rewrites one
+//! table, and then stores the new format number. If the node crashes in between, the step is repeated.
 
 use super::kv::{Kv, Write};
 use super::meta::{FORMAT, MetaTable};
@@ -26,7 +26,8 @@ pub(super) fn migrate(kv: &Kv, agent: &Kv, meta: &MetaTable) -> Result<(), Error
     }
 }
 
-/// Moves the agent's records from the replica's map, where format 1 kept them, to the agent's map.
+/// Moves the agent's records from `kv` to `agent`. Format 1 kept these records in the replica's key-value map,
+/// `kv`; the current format has a separate map for them.
 fn move_agent_records(kv: &Kv, agent: &Kv) -> Result<(), Error> {
     let records = kv.scan(&[agent_tasks::PREFIX]);
     let mut gone: Vec<_> = records.iter().map(|(key, _)| Write::Remove(key.clone())).collect();

@@ -1,8 +1,8 @@
 //! The tables on disk: Raft log, vote, metadata, snapshots, and the agent's tasks.
 //!
-//! Synchronous and blocking: callers provide threads. The tables report what is durable and refuse data that
-//! cannot be read back. They know nothing about Raft or the meaning of a payload. docs/design/storage.md has the
-//! formats and the reasons.
+//! All calls block, so callers must run them on suitable threads. The tables report what is durable and refuse
+//! data that cannot be read back. They know nothing about Raft or the meaning of a payload. docs/design/storage.md
+//! has the formats and the reasons.
 
 mod agent_secrets;
 mod agent_tasks;
@@ -54,7 +54,7 @@ pub struct Store {
     pub log: LogTable,
     /// The vote.
     pub vote: VoteTable,
-    /// The owner of the directory, and positions of the log.
+    /// The node and the cluster that the directory belongs to, and positions in the log.
     pub meta: MetaTable,
     /// Snapshots of the replicated state.
     pub snapshots: SnapshotTable,
@@ -121,7 +121,7 @@ impl Store {
     }
 
     /// A number that grows with every start and every vote in this data directory. The number keeps growing even
-    /// if some tables were set aside. An older copy of the directory has a lower number.
+    /// if [`Store::set_aside`] has moved some tables away. An older copy of the directory has a lower number.
     pub fn counter(&self) -> u64 {
         self.counter.current()
     }

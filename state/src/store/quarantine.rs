@@ -2,7 +2,7 @@
 //! damaged tables is kept.
 //!
 //! The caller decides when tables are set aside. The caller must first record the decision durably, because a
-//! replica that starts over has forgotten its votes.
+//! replica that starts over has forgotten its votes and must know that it may not vote yet.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,11 +21,11 @@ impl Store {
     /// count as lost with it ([`Table::impact`]). Any earlier copy in that folder is replaced. The store gets
     /// empty tables in place of the moved tables. The call can be repeated after a crash. Returns the folder.
     ///
-    /// A node without its replica must neither vote nor campaign before it is readmitted. Record this restriction
-    /// durably *before* this call.
+    /// A node that has lost its replica must neither vote nor campaign until the cluster has readmitted it. Record
+    /// this restriction durably *before* this call.
     ///
     /// # Errors
-    /// [`Error::InUse`], or errors of the disk. Repeat the call.
+    /// [`Error::InUse`], or errors of the disk. The call can be repeated after an error.
     pub fn set_aside(dir: &Path, lost: Table) -> Result<PathBuf, Error> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::locked(dir)?);
         Self::set_aside_on(&disk, dir, lost)
@@ -62,8 +62,10 @@ impl Store {
     }
 }
 
-/// Reads two values from the surviving map: the rollback counter, and the lost map's count of durable batches.
-/// Both values are 0 if both maps are lost.
+/// The store has two key-value maps, the replica's and the agent's. This function reads the map in `dir`, which is
+/// the one that is not being set aside. Returns two values that the new, empty map must continue from: the counter
+/// that detects restored old files, and the number of write batches that the lost map had made durable. Both
+/// values are 0 if the map in `dir` is lost too.
 fn known_to(disk: &Arc<dyn Disk>, dir: &Path, table: Table) -> Result<(u64, u64), Error> {
     if is_empty(&**disk, dir) {
         return Ok((0, 0));
@@ -80,7 +82,7 @@ fn is_empty(disk: &dyn Disk, dir: &Path) -> bool {
     disk.list(dir).is_ok_and(|names| names.is_empty())
 }
 
-/// Moves every file of `from` to `to`; removes the files in `to` first if `clear`.
+/// Moves every file of `from` to `to`; if `clear` is true, first removes the files in `to`.
 fn move_files(disk: &dyn Disk, from: &Path, to: &Path, clear: bool) -> Result<(), Error> {
     disk.create_dir(to).map_err(Error::io("make", to))?;
     if clear {

@@ -31,7 +31,8 @@ pub(crate) struct Header {
     pub(crate) magic: [u8; 8],
     /// The file's sequence number. It increases with each new file in a folder, and is never reused.
     pub(crate) epoch: u64,
-    /// Index of the file's first record. In older files, the records from this index on are invalid.
+    /// Index of the file's first record. If an earlier file has records from this index on, those records are
+    /// invalid.
     pub(crate) first: u64,
     /// Records below this index were durable when the file was created.
     pub(crate) durable_end: u64,
@@ -173,8 +174,8 @@ pub(crate) fn decode_head(bytes: &[u8], epoch: u64) -> Option<Head> {
 }
 
 /// Classifies the bytes at `at` in `file`. An incomplete write leaves zeros at the end of a record or of its head,
-/// or zeroed sectors within the record. Complete bytes with a wrong checksum are damage. etcd's log distinguishes
-/// the two cases in the same way.
+/// or zeroed sectors within the record. A record that has no such zeros but has a wrong checksum is damaged.
+/// etcd's log distinguishes the two cases in the same way.
 pub(crate) fn decode(file: &[u8], at: usize, epoch: u64) -> Stored {
     let bytes = file.get(at..).unwrap_or_default();
     if bytes.iter().take(HEAD).all(|&byte| byte == 0) {

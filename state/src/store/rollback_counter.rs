@@ -1,5 +1,7 @@
-//! A number that only grows, stored both in the replica's map and in the agent's map. If either map is an old copy
-//! or missing, the two numbers differ, which is detected when the maps are opened.
+//! A counter that detects whether files of the store were replaced with older copies. The counter only grows. It
+//! is stored in two key-value maps: the replica's map, which holds the Raft vote, and the agent's map, which holds
+//! the node's tasks. If either map is missing or is an old copy, the two numbers differ. The store compares the
+//! numbers when it opens the maps.
 //!
 //! The number grows with each start and each vote. The replica's map is written first, so its number may be one
 //! ahead after a crash. Any other difference means that a file is too old. If both maps are restored from the same
@@ -54,7 +56,7 @@ pub(super) fn check(votes: &ReadMap, agent: &ReadMap) -> Result<Now, Error> {
     })
 }
 
-/// A write of the number to a map of `table`.
+/// The write operation that stores `counter` in the map of `table`.
 pub(super) fn write(table: Table, counter: u64) -> Write {
     Write::Put(KEY.to_vec(), codec::seal(kind(table), &counter.to_le_bytes()))
 }

@@ -1,7 +1,8 @@
 //! One append-only file of records: creating the file, reading it, and determining after a crash whether it ends
 //! cleanly.
+//! The callers, which are the log and the key-value journal, decide how to handle an incomplete or damaged file.
 //!
-//! The log and the journal decide how to handle an incomplete or damaged file.
+//! A file's *epoch* is its sequence number within its directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use super::{Error, Table};
 /// How a file's records end.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// Only zeros follow, or the limit was reached.
+    /// Only zeros follow, or [`Found::walk`] has reached its `limit`.
     Clean,
     /// An incomplete write starts here.
     Torn(&'static str),
-    /// Completely written bytes are invalid.
+    /// A record was written completely, but is invalid.
     Damaged(&'static str),
 }
 
@@ -120,7 +121,8 @@ impl Found {
         Ok(Self { path, file, bytes, epoch, header })
     }
 
-    /// Walks the records below `limit`. Checks that each record is valid and follows the previous record.
+    /// Calls `each` for the records whose index is below `limit`. Checks that each record is valid and follows the
+    /// previous record.
     pub(crate) fn walk(
         &self,
         header: &Header,
@@ -169,16 +171,17 @@ impl Found {
         walk
     }
 
-    /// The highest `durable_end` in the file's header and in the records from offset `from` on. All records below
-    /// that index are proven to have been durable.
+    /// The index below which all records are proven to have been durable. The header and each record store such an
+    /// index as `durable_end`. The result is the highest value in the header and in the records from offset `from`
+    /// on.
     pub(crate) fn evidence(&self, from: usize) -> u64 {
         let header = self.header.map_or(0, |header| header.durable_end);
         header.max(record::evidence(&self.bytes, from, self.epoch))
     }
 }
 
-/// Writes `bytes` at `offset`. If the write reaches the end of the file, extends the file with zeros up to the
-/// next multiple of `step`.
+/// Writes `bytes` at `offset`. `zeroed` is the file's current length. If the write reaches the end of the file,
+/// extends the file with zeros up to the next multiple of `step`.
 ///
 /// Because of the zeros, later writes do not change the file's length, so a sync need not write the file system's
 /// journal. The zeros also make an incomplete write recognizable. Returns the file's new length.

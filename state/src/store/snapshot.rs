@@ -22,7 +22,7 @@ const MAX_META: usize = 1 << 20;
 /// Bytes per read while checking.
 const CHUNK: usize = 256 << 10;
 
-/// The snapshots of a node; clones share them.
+/// The snapshots of a node. Clones of this table share the same snapshots.
 #[derive(Debug, Clone)]
 pub struct SnapshotTable {
     disk: Arc<dyn Disk>,
@@ -81,7 +81,7 @@ impl SnapshotTable {
 
     /// Whether there is no snapshot.
     pub fn is_empty(&self) -> bool {
-        *self.newest.lock().expect("no holder of the number panics") == 0
+        *self.newest.lock().expect("no thread panics with this lock") == 0
     }
 
     /// Starts a snapshot with opaque `meta`. The snapshot takes effect only after [`SnapshotWriter::finish`].
@@ -117,7 +117,7 @@ impl SnapshotTable {
     /// # Errors
     /// [`Error::Damaged`] names the file.
     pub fn latest(&self) -> Result<Option<SnapshotReader>, Error> {
-        let newest = self.newest.lock().expect("no holder of the number panics");
+        let newest = self.newest.lock().expect("no thread panics with this lock");
         if *newest == 0 {
             return Ok(None);
         }
@@ -179,7 +179,7 @@ impl SnapshotWriter {
         self.file.write_at(0, &head).map_err(Error::io("write", &self.path))?;
         self.table.fault.watch(&self.path, self.file.sync())?;
         let table = self.table.clone();
-        let mut newest = table.newest.lock().expect("no holder of the number panics");
+        let mut newest = table.newest.lock().expect("no thread panics with this lock");
         let (old, number) = (*newest, *newest + 1);
         let path = table.path(number);
         table.disk.rename(&self.path, &path).map_err(Error::io("rename", &self.path))?;

@@ -154,7 +154,7 @@ fn each_flipped_byte_of_a_store_is_detected_or_has_no_effect() {
     fill(&mut open(&disk).expect("new"));
     let mut refused = 0;
     for (path, length) in disk.files() {
-        // The rest of the file is only space for later records.
+        // Flip only the first 1,500 bytes, because the rest of a file is empty space for later records.
         for offset in 0..length.min(1500) {
             let copy = disk.copy(1);
             copy.flip(&path, offset, 0x10);
@@ -225,7 +225,7 @@ fn impact_of_a_wrapped_error_is_known() {
 fn directory_of_the_previous_format_is_migrated_even_after_a_crash() {
     let old = MemDisk::new(1);
     {
-        // In format 1, one map has all records.
+        // In format 1, the vote and the agent's records are in the same key-value map.
         let disk: Arc<dyn Disk> = Arc::new(old.clone());
         let fault = DiskFault::default();
         let kv = Kv::open(disk, Path::new("/data/store/kv"), Table::Votes, fault).expect("new");

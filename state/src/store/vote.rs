@@ -1,4 +1,4 @@
-//! This node's vote. It is made durable before any other node sees it.
+//! This node's Raft vote. It is made durable before any other node sees it.
 //!
 //! The vote is opaque here: the Raft crate defines its bytes.
 
@@ -45,7 +45,7 @@ impl VoteTable {
     /// Saves a vote; durable when this returns. Blocks for one sync.
     ///
     /// # Errors
-    /// Errors of writing; after [`Error::Poisoned`] it is unknown which vote a restart finds.
+    /// Errors of writing; after [`Error::Poisoned`], a restart may find either the old vote or the new one.
     pub fn save(&self, vote: &[u8]) -> Result<(), Error> {
         if vote.len() > MAX_VALUE {
             return Err(Error::TooLarge { size: vote.len(), limit: MAX_VALUE });
@@ -53,9 +53,10 @@ impl VoteTable {
         self.counter.advance(&[Write::Put(KEY.to_vec(), codec::seal(Kind::Vote, vote))])
     }
 
-    /// Records in the agent's map that there is a newer vote, so that an old copy of this table is detected. Call
-    /// this function soon after [`VoteTable::save`], off the critical path. If the call is omitted, the next
-    /// `save` does the recording. Blocks for one sync if there is anything to record.
+    /// Records in a second table, the agent's, that there is a newer vote. The store can then detect if this table
+    /// is replaced with an old copy. Call this function soon after [`VoteTable::save`], off the critical path. If
+    /// the call is omitted, the next `save` does the recording. Blocks for one sync if there is anything to
+    /// record.
     ///
     /// # Errors
     /// Errors of writing.

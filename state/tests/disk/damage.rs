@@ -1,5 +1,5 @@
-//! Damages individual files on a real file system. Each start either fails with an error that names the damaged
-//! file, or is not affected. Intact tables are kept, and nothing changes silently.
+//! Damages individual files on a real file system. Each start of the store then either fails with an error that
+//! names the damaged file, or is not affected. Intact tables are kept, and nothing changes silently.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -100,17 +100,18 @@ fn damage(random: &mut Random, bytes: &[u8]) -> (String, Option<Vec<u8>>) {
     (what, Some(bytes))
 }
 
-/// Whether the damage was refused with the right error. Damage that is not refused must have no effect.
+/// Starts the damaged store twice, and returns whether it refused to start. A refusal must have the right error.
+/// If the store starts, its content must equal `original`.
 fn is_refused(dir: &Path, original: &Content, table: Table, folder: &str, what: &str) -> bool {
     let mut refused = false;
     for start_again in 0..2 {
         match start(dir).and_then(|store| Content::read(&store)) {
             Ok(found) => {
-                assert!(!refused, "{what}: refused only at the first start");
-                assert!(&found == original, "{what}: changed silently");
+                assert!(!refused, "{what}: the second start must fail like the first");
+                assert!(&found == original, "{what}: the content must be unchanged");
             }
             Err(error) => {
-                assert!(refused || start_again == 0, "{what}: refused only at the second start");
+                assert!(refused || start_again == 0, "{what}: the second start must succeed too");
                 refused = true;
                 assert_eq!(error.impact(), table.impact(), "{what}: {error}");
                 let text = error.to_string();
@@ -123,7 +124,8 @@ fn is_refused(dir: &Path, original: &Content, table: Table, folder: &str, what: 
     refused
 }
 
-/// The store starts again without the lost tables, and keeps all the others.
+/// Sets the damaged `table` aside, and checks that the store then starts and keeps its other data. Raft's tables
+/// are lost together if one of them is damaged.
 fn check_rest(dir: &Path, original: &Content, table: Table, what: &str) {
     let disk: Arc<dyn swarm_state::store::disk::Disk> = Arc::new(RealDisk::new());
     Store::set_aside_on(&disk, dir, table).unwrap_or_else(|error| panic!("{what}: {error}"));
@@ -133,7 +135,7 @@ fn check_rest(dir: &Path, original: &Content, table: Table, what: &str) {
         Impact::Replica => Content { agent: original.agent.clone(), ..Content::default() },
         _agent => Content { agent: Content::default().agent, ..original.clone() },
     };
-    assert!(found == expected, "{what}: the rest of the store differs");
+    assert!(found == expected, "{what}: the rest of the store must be unchanged");
 }
 
 #[test]

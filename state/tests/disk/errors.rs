@@ -56,8 +56,8 @@ fn check(seed: u64, kind: FaultKind, after: u32) {
     let mut ledger = Ledger::new(seed);
     disk.inject(Fault { kind, after });
     live(&disk, &mut ledger, &when);
-    // In some runs, only the process is killed at first. The bytes that the kernel then returns may never have
-    // reached the disk.
+    // In half of the runs, the first of the three crashes kills only the process, not the machine. The restarted
+    // store may then read bytes from the kernel's cache that have never reached the disk.
     for machine in [after.is_multiple_of(2), true, true] {
         if machine {
             disk.crash()
@@ -72,9 +72,9 @@ fn check(seed: u64, kind: FaultKind, after: u32) {
     }
 }
 
-/// Seeds 28 and 266, which need `SWARM_DISK_SEEDS`, cover the case that a sync of the vote's table fails. The next
-/// start must not rely on the bytes that the kernel still returns from its cache. A later power cut would remove
-/// those bytes, and the table would then be refused.
+/// With seeds 28 and 266, a sync of the vote's table fails. These seeds run only if `SWARM_DISK_SEEDS` is high
+/// enough. After such a failure, the next start must not rely on the bytes that the kernel still returns from its
+/// cache. A later power cut would remove those bytes, and the table would then be refused.
 #[test]
 fn failed_sync_is_followed_by_neither_a_promise_nor_a_loss() {
     for seed in seeds(2) {
@@ -104,7 +104,8 @@ fn full_disk_is_named_and_the_store_continues_when_there_is_space() {
     }
 }
 
-/// Runs a script with `free` bytes of space. More space is added after the first failed call.
+/// Runs a random sequence of store calls on a disk with `free` bytes of space. More space is added after the first
+/// failed call.
 fn fill(seed: u64, free: u64, crash: bool) {
     let when = format!("seed {seed}, {free} bytes free");
     let disk = MemDisk::new(seed);

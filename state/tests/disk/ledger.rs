@@ -59,7 +59,7 @@ impl Content {
     }
 }
 
-/// One call of a store.
+/// One call to a store.
 #[derive(Debug, Clone)]
 pub(crate) enum Op {
     Vote(u64),
@@ -145,8 +145,8 @@ impl Ledger {
         Op::Append((0..count).map(record).collect())
     }
 
-    /// Makes a snapshot that covers records of this log. Sometimes the snapshot covers a position beyond the log's
-    /// end, as a snapshot from another node does.
+    /// Returns a call that writes a snapshot of records in this log. Sometimes the snapshot covers a position
+    /// beyond the log's end, as a snapshot from another node does.
     fn snapshot(&mut self) -> Op {
         let body = self.random.bytes(5000);
         let beyond = self.random.below(4) == 0;
@@ -226,7 +226,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Runs the next `count` calls of the script until one fails, and returns the failed call.
+    /// Runs the next `count` calls of the script. Stops at the first call that fails, and returns that call.
     pub(crate) fn go(&mut self, store: &mut Store, count: usize) -> Result<(), Box<(Op, Error)>> {
         for _ in 0..count {
             let op = self.next_op();

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use swarm_state::store::disk::Disk;
 use swarm_state::store::{Error, LogOptions, Store};
 
-/// Small sizes, so that a short script fills many segments.
+/// Small sizes, so that a short sequence of writes fills many segments of the log.
 const OPTIONS: LogOptions = LogOptions { segment_bytes: 4096, zero_step: 1024, cache_bytes: 2048 };
 
 fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Store, Error> {

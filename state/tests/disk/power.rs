@@ -1,5 +1,6 @@
-//! Cuts the power, or kills the process, at each write, sync, creation, rename and removal in a script. No
-//! acknowledged data may be lost, and the store must open again.
+//! Cuts the power, or kills the process, at each write, sync, creation, rename and removal that a script causes. A
+//! script is a random sequence of calls to the store. No acknowledged data may be lost, and the store must open
+//! again.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,10 +13,10 @@ use crate::{open, seeds};
 const DIR: &str = "/data";
 /// The number of calls in a script. Together they make about 300 changes to the disk.
 const CALLS: usize = 100;
-/// Maximum number of cut points per script.
+/// Maximum number of points in a script at which the power is cut.
 const POINTS: u64 = 300;
 
-/// The first run, which lasts until the script ends or the disk stops working.
+/// Opens the store for the first time, and runs the script until it ends or the disk stops working.
 fn live(disk: &MemDisk, ledger: &mut Ledger) {
     if let Ok(mut store) = open(Arc::new(disk.clone()), Path::new(DIR)) {
         let _ended = ledger.go(&mut store, CALLS);

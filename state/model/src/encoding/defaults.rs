@@ -59,7 +59,8 @@ static ENCODED: LazyLock<BTreeMap<(&str, &str), Vec<u8>>> = LazyLock::new(|| {
     DEFAULTS.into_iter().map(|(name, field, value)| ((name, field), encoded(value))).collect()
 });
 
-/// The encoded default of a field of `owner`, used when the field was omitted.
+/// The encoded default of `field`, used when the field was omitted. The first argument names the type that has the
+/// field and, for an enum, the variant.
 pub(super) fn encoded((name, variant): Owner, field: &'static str) -> &'static [u8] {
     let found = if variant.is_empty() { ENCODED.get(&(name, field)) } else { None };
     found.map_or(&[0], Vec::as_slice)

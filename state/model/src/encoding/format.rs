@@ -1,4 +1,4 @@
-//! The formats, and which of them each version of the program can read.
+//! The binary formats of commands, snapshots and messages, and which formats each version of the program can read.
 
 use crate::release::Release;
 
@@ -55,7 +55,8 @@ impl Format {
         Self::ALL.into_iter().find(|format| format.version(first) == version)
     }
 
-    /// The newest format that a program of this version can read. A program without a known version counts as old.
+    /// The newest format that a program of this version can read. If `version` is empty or invalid, the result is
+    /// [`Self::Second`], as for the oldest releases.
     pub fn of_program(version: &str) -> Self {
         let release = Release::of(version);
         let newest = SINCE.into_iter().find(|(since, _)| release >= *since);

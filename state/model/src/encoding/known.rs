@@ -1,9 +1,10 @@
 //! The names of fields and variants in the older formats. The names are frozen in `known.txt`.
 //!
-//! Each line lists the variants of an enum (`Op::`), or the fields of a struct or of a variant (`Op::StopRun`).
-//! Vertical bars divide the line. The names after the first bar were added in the second format, the names after
-//! the second bar in the third format, and so on. An unlisted type belongs to the same format as the field or
-//! variant that contains the type.
+//! Each line of that file begins with an owner. After an enum, written like `Op::`, the line lists the enum's
+//! variants. After a struct or a variant, written like `Command` or `Op::StopRun`, it lists the fields. Vertical
+//! bars divide the line. The names after the first bar were added in the second format, the names after the second
+//! bar in the third format, and so on. An unlisted type belongs to the same format as the field or variant that
+//! contains the type.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -66,8 +67,8 @@ mod tests {
         assert_eq!(since(("TaskTemplate", ""), "OnChange"), Some(Format::Fourth));
         assert_eq!(since(("TaskTemplate", ""), "ReloadSignal"), Some(Format::Fifth));
         assert_eq!(since(("ServiceSpec", ""), "EndpointSpec"), Some(Format::Sixth));
-        // Types with the same name share a line. The types below are the `Head` of gossip and the `Hello` of
-        // networks.
+        // Types with the same name share a line. The fields below belong to the type `Head` in gossip and to the
+        // type `Hello` in the code for networks.
         assert_eq!(since(("Head", ""), "life"), Some(Format::Sixth));
         assert_eq!(since(("Hello", ""), "ticket"), Some(Format::Sixth));
         assert_eq!(since(("Command", ""), "colour"), Some(Format::NEWEST));

@@ -11,12 +11,12 @@
 //! byte, and larger numbers are preceded by a byte that gives their width. Texts, lists and maps begin with their
 //! length.
 //!
-//! `known.txt` lists the names that the older formats know. A new field or variant is not listed, so it
-//! automatically belongs to the newest format. A value is written in the oldest format that can express it. The
+//! `known.txt` lists the fields and variants that the older formats know. A new field or variant is not listed, so
+//! it automatically belongs to the newest format. A value is written in the oldest format that can express it. The
 //! previous version of the program can therefore read all values until a new feature is used.
 //!
-//! The format is a runtime value, so each type is compiled once for all formats. The caller writes the version
-//! byte.
+//! The format is a runtime value, so each type is compiled once for all formats. A version byte before the value
+//! identifies the format. [`encode`] writes this byte, but the caller of [`decode`] has to read it.
 //!
 //! [`TaskTemplate`]: crate::task_template::TaskTemplate
 
@@ -38,8 +38,9 @@ pub use error::Error;
 pub use format::Format;
 pub(crate) use type_names::NEW_WORD;
 
-/// Writes `value` in the oldest format that can express it and is not older than `oldest`. The version byte is
-/// written first. `first` is the version byte of the first format.
+/// Writes `value` in the oldest format that can express it and is not older than `oldest`. The output begins with
+/// the format's version byte. Commands, snapshots and messages number their formats separately, so the caller
+/// passes the version byte of [`Format::First`] as `first`.
 ///
 /// # Errors
 /// When a list or map has an unknown length. This never happens with plain data.

@@ -1,4 +1,5 @@
-//! Numbers of variable width: one byte below 251, otherwise a byte for the width, then the number, little-endian.
+//! Numbers of variable width. A number below 251 takes one byte. A larger number is written as a byte that gives
+//! its width, followed by the number in little-endian order.
 
 use super::Error;
 
@@ -26,7 +27,7 @@ pub(super) fn put(to: &mut Vec<u8>, value: u128) {
     }
 }
 
-/// Appends a signed number: numbers near zero are short.
+/// Appends a signed number in zigzag encoding, so that numbers near zero take few bytes.
 pub(super) fn put_signed(to: &mut Vec<u8>, value: i128) {
     let twice = value.unsigned_abs().wrapping_mul(2);
     put(to, if value < 0 { twice.wrapping_sub(1) } else { twice });

@@ -29,7 +29,8 @@ pub(super) fn read<T: DeserializeOwned>(format: Format, bytes: &[u8]) -> Result<
 struct Reader<'de> {
     bytes: &'de [u8],
     format: Format,
-    /// Whether the reader is inside a declaration, where fields are written by name.
+    /// Whether the reader is inside a declaration, which is a `TaskTemplate` or a struct whose name ends with
+    /// `Spec`. There, fields and variants are written by name instead of by position.
     named: bool,
     /// How many more structs without any written field are accepted.
     empty: usize,
@@ -304,7 +305,7 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
 enum Known {
     /// The fields that exist in the format being read; `None` means all fields.
     Listed(Option<&'static Names>),
-    /// The first fields, up to this number.
+    /// Only the struct's first fields. The value says how many.
     First(usize),
 }
 
@@ -408,7 +409,8 @@ struct Chosen<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
     at: usize,
-    /// Whether the variant's name was omitted. Such a variant has no content.
+    /// Whether the variant was written with an empty name. An empty name stands for the enum's first variant, and
+    /// is only valid if that variant has no content.
     bare: bool,
 }
 

@@ -1,4 +1,6 @@
-//! Changes that later versions may make to a type, and the bytes of a value in each format.
+//! Tests which changes to a type keep its encoded values readable, and which bytes each format writes.
+//!
+//! A declaration is a type that users write, such as `ServiceSpec`. The third format stores its fields by name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +28,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     Ok(value)
 }
 
-/// A declaration in two versions of the program.
+/// A declaration as an old version of the program defines it. The module `two` has the newer definition.
 mod one {
     use super::*;
 

@@ -1,11 +1,13 @@
 //! Names of types with a special encoding.
 
-/// The name of a transparent newtype. The newtype wraps texts that were added in the second format, such as new
-/// constraint operators. Programs that know only the first format cannot parse these texts. Texts that a later
-/// format adds need another name here, and a line in `write.rs`.
+/// The name of a newtype that marks a text as requiring the second format, such as a constraint with a new
+/// operator. Programs that know only the first format cannot parse such a text, so `write.rs` refuses to write it
+/// in that format. The newtype itself adds no bytes. Texts that a later format adds need another name here, and
+/// another check in `write.rs`.
 pub(crate) const NEW_WORD: &str = "NewWord";
 
-/// Whether a struct of that name is a declaration, whose fields are written by name.
+/// Whether the struct `name` is a declaration: a type that users write. Formats after the second store the fields
+/// of a declaration with their names.
 pub(super) fn is_declaration(name: &str) -> bool {
     name.ends_with("Spec") || name == "TaskTemplate"
 }

@@ -1,4 +1,4 @@
-//! Writes values in any format.
+//! Writes values in the binary format of any release.
 
 use serde::ser::{
     SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
@@ -26,7 +26,8 @@ pub(super) fn write<T: Serialize + ?Sized>(
 struct Writer {
     bytes: Vec<u8>,
     format: Format,
-    /// Whether the writer is inside a declaration, where fields are written by name.
+    /// Whether the writer is inside a declaration, where fields are written by name. A declaration is a type that
+    /// users write: `TaskTemplate`, or a struct whose name ends with `Spec`.
     named: bool,
 }
 
@@ -50,8 +51,9 @@ impl Writer {
         self.bytes.extend(text.as_bytes());
     }
 
-    /// Writes a variant: its name inside a declaration, otherwise its number. The first variant of an enum gets an
-    /// empty name if it has no fields (`is_bare`), so that it can serve as a default.
+    /// Writes a variant: its name inside a declaration, otherwise its number. `is_bare` says that the variant has
+    /// no fields. If the first variant of an enum is bare, it gets an empty name. It is then encoded as a single
+    /// zero, like other default values.
     fn variant(
         &mut self,
         name: &'static str,
@@ -315,7 +317,7 @@ impl SerializeMap for Elements<'_> {
 struct Fields<'w> {
     writer: &'w mut Writer,
     owner: Owner,
-    /// The oldest format that knows each field; `None` if all formats know all fields.
+    /// For each field, the oldest format that knows it; `None` if all formats know all fields.
     known: Option<&'static Names>,
     layout: Layout,
     /// Whether the enclosing value is written by name.
@@ -336,7 +338,8 @@ impl Fields<'_> {
         match self.layout {
             Layout::Positions => value.serialize(writer),
             Layout::Counted(at) => {
-                // One byte is enough: no struct has 251 fields.
+                // The count fits into one byte, because numbers below 251 are encoded as one byte and no struct
+                // has that many fields.
                 writer.bytes[at] += 1;
                 value.serialize(writer)
             }

@@ -1,4 +1,4 @@
-//! Values with all fields set, as samples for many decoders.
+//! Sample values with most fields set. They are the valid inputs from which many decoders are fuzzed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -430,7 +430,7 @@ pub fn ops() -> Vec<Op> {
     ops
 }
 
-/// Newer operations: jobs and canaries.
+/// The operations on jobs and canaries, which come last in [`ops`].
 fn later_ops() -> [Op; 5] {
     [
         Op::CreateService { id: JOB, spec: Box::new(job()) },

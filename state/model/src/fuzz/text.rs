@@ -1,4 +1,4 @@
-//! The parsers of this crate, for text that people write.
+//! Fuzz targets for this crate's parsers of text that people write.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,7 +14,7 @@ use crate::runtime::Signal;
 use crate::template::{self, Context};
 use crate::units::{Bytes, MilliCpu, Timestamp};
 
-/// The decoders of this crate.
+/// The fuzz targets, each with its name, its check and its sample inputs.
 pub const TARGETS: &[Target] = &[
     Target::new("model.id", same::<NodeId>, || texts(&["0000000000000000000000001", ID])),
     Target::new("model.name", same::<Name>, || texts(&["web", "web-1.a_b"])),

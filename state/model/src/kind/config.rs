@@ -20,8 +20,8 @@ use crate::template::{self, Context};
 /// Maximum size of one config in bytes.
 pub const CONFIG_BYTES_MAX: usize = 1000 * 1024;
 
-/// The label that makes the content of a config a template. A label is used instead of a field, so that members of
-/// version 0.5.0 can store such a config.
+/// The label that makes the content of a config a template. A label is used instead of a field, so that nodes that
+/// run version 0.5.0 can store such a config.
 pub const TEMPLATE_LABEL: &str = "swarm.template-driver";
 /// The only value of [`TEMPLATE_LABEL`], as in Docker.
 pub const TEMPLATE_DRIVER: &str = "golang";

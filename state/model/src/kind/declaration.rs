@@ -1,11 +1,12 @@
-//! The specs of named objects as types, for code that is the same for all kinds.
+//! Traits for code that is generic over the kinds of named objects, such as configs and secrets. Each kind has its
+//! own spec type.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Kind, Named, ObjectSpec};
 
-/// The spec of a named object of one kind. The table of kinds generates the implementations.
+/// The spec of a named object of one kind. A macro in `table.rs` generates the implementations.
 pub trait Declaration:
     Named + Clone + Serialize + DeserializeOwned + Into<ObjectSpec> + Send + Sync + 'static
 {

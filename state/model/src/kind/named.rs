@@ -8,14 +8,15 @@ use crate::spec_error::SpecError;
 
 /// The spec of a named object.
 pub trait Named {
-    /// A description for help texts, where it follows "Manage configs: ". It may have further paragraphs.
+    /// A description of the kind for help texts. It follows a prefix such as "Manage configs: ", and may have
+    /// several paragraphs.
     const ABOUT: &'static str;
 
     /// The valid sizes of an object's content in bytes. Users provide the content as a file, and the spec stores
     /// it in `Data`. Kinds without content keep the default.
     const CONTENT_BYTES: RangeInclusive<usize> = 0..=0;
 
-    /// Unique among the objects of its kind. It never changes.
+    /// The object's name. It is unique among the objects of the same kind, and never changes.
     fn name(&self) -> &Name;
 
     /// Labels, for information and for filtering.

@@ -11,9 +11,9 @@ use crate::name::Name;
 use crate::spec_error::SpecError;
 use crate::subnet::Subnet;
 
-/// The only driver: packets between nodes are encrypted.
+/// The name of the only network driver. It encrypts the packets between nodes.
 pub const OVERLAY: &str = "overlay";
-/// The prefix length of the subnets that the cluster chooses: 4,094 addresses.
+/// The prefix length of the subnets that the cluster chooses. Such a subnet has 4,094 usable addresses.
 pub const PREFIX: u8 = 20;
 /// The cluster chooses subnets in this range.
 pub const POOL: Subnet = Subnet::new(Ipv4Addr::new(10, 128, 0, 0), 9);

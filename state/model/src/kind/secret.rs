@@ -16,7 +16,7 @@ pub const SECRET_BYTES_MAX: usize = 500 * 1024;
 /// The label for registry settings. A secret with this label is the login for a registry. A config with this label
 /// lists the registry's mirrors. The label's value is the registry's host, including the port if there is one.
 pub const REGISTRY_LABEL: &str = "swarm.registry";
-/// Maximum number of bytes that sealing adds to a secret.
+/// Maximum number of bytes that sealing (encryption) adds to a secret.
 const SEALED_MORE: usize = 1024;
 
 /// The spec of a secret.

@@ -13,7 +13,8 @@ macro_rules! kinds {
         impl Kind {
             /// All kinds.
             pub const ALL: [Self; [$($word),*].len()] = [$(Self::$kind),*];
-            /// The kinds of named objects.
+            /// The kinds of named objects, such as configs, secrets and volumes. Only these kinds have an
+            /// [`ObjectSpec`].
             pub const NAMED: &'static [Self] = &[$($($spec::KIND,)?)*];
 
             /// A hint for an object that was not found. It is worded to end a sentence.
@@ -21,8 +22,8 @@ macro_rules! kinds {
                 match self { $(Self::$kind => concat!(": see `", $command, "`"),)* }
             }
 
-            /// Calls a function with the type of this kind's spec; `None` if objects of this kind are not named
-            /// objects.
+            /// Calls `visitor` with this kind's spec type as the type parameter. Returns `None` if this kind is
+            /// not in [`Self::NAMED`].
             pub fn visit<V: SpecVisitor>(self, visitor: V) -> Option<V::Output> {
                 $($(if self == Self::$kind {
                     return Some(visitor.visit::<$spec>());

@@ -149,7 +149,7 @@ impl Cron {
 
     /// Whether the expression matches any day at all.
     pub fn is_ever_due(&self) -> bool {
-        // Weekdays need not be checked, because each day of a month falls on each weekday in some year.
+        // Any weekday may be combined with any date, because each date falls on each weekday in some year.
         const LENGTHS: [u8; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
         (1..=12).zip(LENGTHS).any(|(month, length)| {
             (1..=length).any(|day| (0..7).any(|weekday| self.has_day(month, day, weekday)))

@@ -1,6 +1,6 @@
 //! One field of a cron expression: lists, ranges, steps, names, and error messages.
 //!
-//! This module knows the valid values of each field; the expression combines the fields.
+//! This module knows the valid values of each field. It does not combine the fields into an expression.
 
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];

@@ -24,7 +24,7 @@ pub enum Overlap {
     /// The new run is skipped.
     #[default]
     Skip,
-    /// Both run.
+    /// The new run starts, and the active run continues.
     Allow,
     /// The active run is stopped.
     Replace,
@@ -72,7 +72,8 @@ words! {
     CatchUp: "last, none, all", Last "last" None "none" All "all";
 }
 
-/// Maximum number of due times in one decision. This is also the maximum number of missed runs that are caught up.
+/// Maximum number of due times that the leader handles at once for a job. This is also the maximum number of
+/// missed runs that are caught up.
 pub const DUE_MAX: usize = 100;
 
 /// The schedule of a job.

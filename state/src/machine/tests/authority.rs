@@ -1,4 +1,5 @@
-//! The replacement of the CA: which CAs are trusted meanwhile, and which nodes may have the key.
+//! The replacement of the CA: which CAs are trusted during the replacement, and which nodes may have the new CA's
+//! key.
 
 use swarm_model::authority::{Authority, FormerAuthority, NewAuthority};
 use swarm_model::cluster::{Cluster, LimitedToken};

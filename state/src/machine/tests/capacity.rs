@@ -11,7 +11,8 @@ fn offer() -> Resources {
     Resources { generic, ..Resources::new(MilliCpu(1000), Bytes(100)) }
 }
 
-/// A cluster of node 1 with the service `web`, whose tasks use a part of the node's resources.
+/// A cluster with node 1 and the service `web`. `change` edits the service's task template, to set what each task
+/// needs on the node.
 fn world(change: impl FnOnce(&mut TaskTemplate)) -> Log {
     let mut log = Log::with_cluster();
     let description = NodeDescription { resources: offer(), ..Default::default() };

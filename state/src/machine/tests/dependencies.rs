@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A service of that name that depends on others.
+/// The spec of the service `name`, which depends on the services `others`.
 fn waiting(name: &str, others: &[&str]) -> Box<ServiceSpec> {
     let mut spec = spec(name, 1);
     spec.depends_on = others.iter().map(|name| name.parse().expect("a valid name")).collect();

@@ -1,4 +1,5 @@
-//! Moves that users request, and which tasks record such a request.
+//! Tests of users' requests to move a task to another node: which requests are recorded on the task, and which are
+//! refused.
 
 use swarm_model::command::{RELOCATIONS_MAX, Relocation};
 use swarm_model::task::Eviction;

@@ -1,4 +1,5 @@
-//! `if_revision`: which changes make a view outdated, and whether all replicas agree.
+//! A guarded command has an `if_revision`, and is refused if the cluster has changed since that revision. These
+//! tests check which changes count, and that all replicas agree.
 
 use std::time::Duration;
 
@@ -112,7 +113,7 @@ fn each_change_of_specs_nodes_and_configs_counts() {
     }
 }
 
-/// Creates a scheduled job, and returns the decision for its next due time.
+/// Creates a scheduled job, and returns a decision that starts one scheduled run of the job.
 fn scheduled(log: &mut Log, id: ServiceId) -> Decision {
     let mut batch = spec("batch", 1);
     batch.mode = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 };

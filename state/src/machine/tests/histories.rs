@@ -31,7 +31,7 @@ fn object(kind: usize, name: usize, content: u8) -> (ObjectId, ObjectSpec) {
     (id, spec)
 }
 
-/// Service `a` with the newest version of a config or a secret.
+/// Service `a`, which uses the newest version of a config (if `kind` is 0) or of a secret.
 fn user(kind: usize) -> Box<ServiceSpec> {
     let mut user = spec("a", 1);
     user.task_template.on_change = OnChange::Restart;
@@ -65,8 +65,8 @@ fn user(kind: usize) -> Box<ServiceSpec> {
 }
 
 fn any_object_op() -> impl Strategy<Value = Op> {
-    // Use one name for each kind, so that updates hit the objects that services use, and the services keep earlier
-    // versions.
+    // Use only one name for each kind, so that updates hit the objects that services use. The state then also has
+    // to keep earlier versions of these objects for the services.
     (0usize..3, any::<u8>(), 0u8..5).prop_map(|(kind, content, what)| {
         let (id, spec) = object(kind, 0, content);
         match what {

@@ -1,4 +1,4 @@
-//! Runs of jobs, command by command.
+//! Tests how commands start, advance and end the runs of jobs.
 
 use swarm_model::job::{Run, RunPhase};
 
@@ -140,7 +140,7 @@ fn a_new_template_replaces_the_run_and_nothing_is_rolled_out() {
     assert_eq!(log.machine.view().services[&JOB].update, None);
     spec.mode = ServiceMode::ReplicatedJob { completions: 5, max_concurrent: 1 };
     log.apply(update(spec)).expect("is valid");
-    assert_eq!(phases(&log).len(), 2, "the new numbers apply from the next run on");
+    assert_eq!(phases(&log).len(), 2, "a change of completions or concurrency starts no new run");
     log.apply(Op::RollbackService { id: JOB, version: None, to: None }).expect("has a history");
     assert_eq!(phases(&log), [RunPhase::Replaced, RunPhase::Replaced, RunPhase::Active]);
     assert_eq!(run(&log).template_version, Version(2));

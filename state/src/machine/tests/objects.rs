@@ -16,7 +16,8 @@ fn config(content: &[u8]) -> ConfigSpec {
     ConfigSpec { name, labels: BTreeMap::new(), data: content.to_vec().into() }
 }
 
-/// `web` with the config `app`, in the newest version if `version` is `None`.
+/// The spec of the service `web`, which uses `version` of the config `app`. With `None`, it always uses the newest
+/// version.
 fn web(version: Option<Version>, force: u64, on_change: OnChange) -> Box<ServiceSpec> {
     let mut spec = spec("web", 1);
     (spec.task_template.force_update, spec.task_template.on_change) = (force, on_change);
@@ -48,7 +49,7 @@ fn change(log: &mut Log, content: &[u8]) {
     log.apply(Op::UpdateConfig { id: APP, version: None, spec: config(content) }).expect("valid");
 }
 
-/// The content that new tasks of `web` read.
+/// The content of the config as new tasks of `web` read it.
 fn content(log: &Log) -> Vec<u8> {
     let view = log.machine.view();
     let uses: Vec<Use<'_>> = view.services[&WEB].template.runtime.program().uses().collect();
@@ -139,7 +140,11 @@ fn a_service_whose_tasks_get_new_versions_always_uses_the_newest_one() {
     let service = |log: &Log| log.machine.view().services[&WEB].clone();
     let before = service(&log);
     change(&mut log, b"better");
-    assert_eq!((service(&log), content(&log)), (before.clone(), b"better".to_vec()), "no update");
+    assert_eq!(
+        (service(&log), content(&log)),
+        (before.clone(), b"better".to_vec()),
+        "the service gets the new content without an update"
+    );
 
     // An earlier content is never used again, even if a client names its version or the service is rolled back.
     let mut spec = web(Some(Version(2)), 0, OnChange::Signal);

@@ -1,4 +1,4 @@
-//! The runs that are kept, and the due times that start a run.
+//! Tests of which runs of a job are kept, and which due times of its schedule start a run.
 
 use swarm_model::job::RunPhase;
 use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
@@ -7,7 +7,8 @@ use super::jobs::{JOB, created, end, in_slot, job, run};
 use super::*;
 use crate::machine::due::ACTIVE_RUNS_MAX;
 
-/// A job with a schedule (version 2) and `runs` runs, which are a minute apart.
+/// A log with a scheduled job at version 2. `runs` is the number of due times that are handled, one for each
+/// minute.
 fn scheduled(overlap: Overlap, keep_runs: u32, runs: u64) -> Log {
     let mut log = Log::with_cluster();
     let mut spec = job(1, 0);
@@ -132,7 +133,7 @@ fn changed_schedule_never_returns_to_times_that_were_handled() {
         ..schedule
     });
     // The command's time is only a few seconds after the epoch, but the due times up to minute 3 have been
-    // handled.
+    // handled, so the cursor must stay at minute 3.
     log.apply(Op::UpdateService { id: JOB, version: None, spec, steered: true }).expect("valid");
     assert_eq!(cursor(&log), at(3));
 }

@@ -1,4 +1,5 @@
-//! Autoscaling, command by command: steps, and the number of tasks after updates and rollbacks.
+//! Tests how the state machine applies the autoscaler's decisions, and how many tasks a service has after updates
+//! and rollbacks.
 
 use swarm_model::autoscale::{Autoscale, ScaleState, ScaleStep};
 use swarm_model::service::Service;

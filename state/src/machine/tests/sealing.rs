@@ -1,5 +1,5 @@
-//! The key that managers use to seal secrets. The state records the key's id, and marks the key as outdated when a
-//! node that is not a manager knows the key.
+//! The key that managers use to seal (encrypt) secrets. The state records the key's id, and marks the key as
+//! outdated when a node that is not a manager knows the key.
 
 use swarm_model::cluster::SealingKey;
 use swarm_model::id::{ObjectId, RequestId, SealingKeyId};
@@ -47,7 +47,8 @@ fn key_is_outdated_when_a_node_that_knows_it_is_demoted() {
     let restored = Machine::restore(&log.machine.snapshot().expect("small")).expect("valid");
     assert_eq!(restored.view(), log.machine.view());
 
-    // The node was demoted while the next key was distributed.
+    // Node 2 was demoted while a new key was being distributed. Node 2 knows that key too, so the key is outdated
+    // at once.
     set(&mut log, &[1, 2]);
     assert_eq!(outdated(&log), Some(true));
     set(&mut log, &[1]);
@@ -80,7 +81,8 @@ fn a_secret_is_refused_if_its_key_was_replaced_until_it_is_sealed_again() {
     let update =
         |data, label, key| Op::UpdateObject { id, version, spec: secret(data, label), key };
     demote(&mut log, 2);
-    // The answer is not remembered: the node repeats its request with another key.
+    // The state machine does not remember this rejection, because the node repeats the request with the same
+    // request id and another key.
     let request = Some(RequestId::from_raw(9));
     let refused = log.command(request, create(b"old", key));
     assert_eq!(refused, Err(Rejection::KeyReplaced));
@@ -89,7 +91,8 @@ fn a_secret_is_refused_if_its_key_was_replaced_until_it_is_sealed_again() {
     assert_eq!(log.apply(create(b"old", key)), Err(Rejection::KeyReplaced));
     log.command(request, create(b"new", Some(next))).expect("the current key");
     assert_eq!(log.apply(update(b"old", "a", key)), Err(Rejection::KeyReplaced));
-    // Members that run older versions name no key, and unchanged content keeps its key.
+    // The key is not checked in two cases: the op names no key, as in older releases, or the secret's content is
+    // unchanged.
     log.apply(update(b"older", "a", None)).expect("not checked");
     log.apply(update(b"older", "b", key)).expect("the same content");
 }

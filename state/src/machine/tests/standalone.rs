@@ -1,4 +1,4 @@
-//! Standalone containers, command by command.
+//! Tests how the state machine applies the commands that concern standalone containers.
 
 use swarm_model::container::ContainerSpec;
 use swarm_model::restart::RestartCondition;
@@ -112,7 +112,11 @@ fn a_running_container_joins_and_leaves_networks_as_the_same_task() {
     let [kept, second] = join(&mut log, &[&a, &b]);
     assert!(first.is_some() && none.is_none() && kept == first && second.is_some());
     assert_eq!(join(&mut log, &[&b]), [None, second]);
-    assert_eq!(join(&mut log, &[]), [None, second], "the host network needs a restart");
+    assert_eq!(
+        join(&mut log, &[]),
+        [None, second],
+        "the task keeps its last address, because moving to the host's network needs a restart"
+    );
     end(&mut log, 50, ObservedState::Complete);
     assert_eq!(join(&mut log, &[&a, &b]), [None, None]);
 }

@@ -1,4 +1,4 @@
-//! Addresses that users choose.
+//! Tests the network addresses that users choose for services and standalone containers.
 
 use swarm_model::address::Holder;
 use swarm_model::container::ContainerSpec;
@@ -23,7 +23,7 @@ fn with_network() -> Log {
     log
 }
 
-/// A service in that network, which may choose an address.
+/// A service in the network `shop`. `address` is the address that the user chose for the service, if any.
 fn member(id: u128, address: Option<&str>) -> (ServiceId, Box<ServiceSpec>) {
     let mut spec = spec(&format!("s{id}"), 1);
     let (name, address) = ("shop".to_owned(), address.map(|it| it.parse().unwrap()));
@@ -112,12 +112,13 @@ fn a_chosen_address_is_never_assigned_even_after_its_task_has_ended() {
 #[test]
 fn containers_share_a_chosen_address_but_only_one_of_them_runs() {
     let mut log = with_network();
-    // A standalone container does not use its virtual address, so it gives up that address when another container
-    // chooses the address.
+    // Container 19 is assigned 172.30.0.1 as its service's virtual address. A standalone container does not use
+    // that address, so container 20 can still choose it.
     add(&mut log, container(19, None)).expect("is valid");
     add(&mut log, container(20, Some("172.30.0.1"))).expect("is free");
     assert_eq!(start(&mut log, 20, 50), Ok(Some(1)));
-    add(&mut log, container(21, Some("172.30.0.1"))).expect("shared while stopped");
+    add(&mut log, container(21, Some("172.30.0.1")))
+        .expect("a stopped container may share the address");
     assert!(start(&mut log, 21, 60).is_err_and(|it| it.contains("in use by s20")));
     assert_eq!(start(&mut log, 20, 51), Ok(Some(1)), "a restart keeps the address");
     end(&mut log, 50, ObservedState::Shutdown);

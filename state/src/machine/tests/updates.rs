@@ -61,7 +61,7 @@ fn new_template_starts_an_update_and_both_specs_are_kept() {
     let kept: Vec<_> = history.records().iter().map(|it| (it.version, it.proven)).collect();
     assert_eq!(kept, [(Version(2), true), (Version(5), false)]);
     assert_eq!(history.records()[1].cause, Cause::Updated);
-    // Other fields do not affect the tasks, so the update continues.
+    // A change outside the template replaces no task, so the running update continues.
     let mut scaled = forced(1);
     scaled.mode = ServiceMode::Replicated { replicas: 3 };
     log.apply(Op::UpdateService { id: WEB, version: None, spec: scaled, steered: true })
@@ -271,7 +271,7 @@ fn a_canary_is_tried_waits_and_is_promoted_once() {
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Promoted), "updating"));
     assert!(
         matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })),
-        "the update is rolling"
+        "the canary is promoted already"
     );
     log.apply(rollback(None)).expect("there is an earlier version");
     assert_eq!(state(&log).canary, None, "a rollback has no canary");
@@ -362,7 +362,7 @@ fn voluntary_changes_are_refused_when_anything_of_the_service_changed_since() {
     };
     let old = Decision::Yield { task: TaskId::from_raw(50), version: Version(4) };
     let base = Revision(log.next);
-    // Two plans from one view: the first uses the whole parallelism, the second is refused.
+    // Both plans are based on the same view. The first plan changes the service's tasks, so the second is refused.
     let plan = |changes| Op::ApplyPlan { term: TERM, base, changes };
     let both = plan(vec![voluntary(51, 2), voluntary(52, 3)]);
     assert_eq!(log.apply(both), Ok(Done::Plan { applied: 2, refused: 0 }));

@@ -102,8 +102,8 @@ fn deleted_data_are_forgotten_unless_a_task_runs_with_them() {
     assert!(log.machine.view().objects.contains_key(&volume));
 }
 
-/// The slots that have data on nodes 1 and 2, after data was imported on node 2 and a standalone container ran on
-/// node 1.
+/// Imports data into a volume on node 2, then runs a standalone container with that volume on node 1. Returns, for
+/// each of the two nodes, the slots that use the node's data.
 fn slots_after_a_container(local_volumes: bool) -> Vec<Vec<u32>> {
     let mut log = Log::default();
     let [node, other] = [1, 2].map(|id| new_node(id, Role::Manager));

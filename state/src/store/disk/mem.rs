@@ -70,9 +70,9 @@ impl MemDisk {
         self.platter().begin_life();
     }
 
-    /// Lets `changes` more writes, syncs, creations, renames and removals succeed, and interrupts the next such
-    /// operation. From then on every call fails until [`MemDisk::crash`] (a power cut) or [`MemDisk::kill`] (only
-    /// the process exits).
+    /// Interrupts a later operation that changes the disk: a write, sync, creation, rename or removal. `changes`
+    /// is the number of such operations that succeed first. After the interruption, every call fails until
+    /// [`MemDisk::crash`] (a power cut) or [`MemDisk::kill`] (only the process exits).
     pub fn cut_power_at(&self, changes: u64) {
         self.platter().cut_after = Some(changes);
     }
@@ -107,7 +107,7 @@ impl MemDisk {
         self.platter().free = bytes;
     }
 
-    /// Flips the bits in `mask` of one byte, durably. Returns whether the byte exists.
+    /// Durably flips bits of the byte at `offset`. `mask` selects the bits. Returns whether the byte exists.
     pub fn flip(&self, path: &Path, offset: usize, mask: u8) -> bool {
         let mut platter = self.platter();
         let Some(&inode) = platter.names.get(path) else { return false };

@@ -1,4 +1,4 @@
-//! An overlay over a disk that is not writable: tables are read from the disk, and changed only in memory.
+//! An overlay over a disk that is not writable: files are read from the disk, and changed only in memory.
 //!
 //! The overlay is meant for a node that only has to answer reads. All changes are lost when the node's process
 //! exits.

@@ -96,7 +96,8 @@ impl Disk for RealDisk {
             return Ok(());
         }
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        // Sync the parent folders, because they store the new names. A store is at most two levels deep.
+        // Sync the parent folders, because they store the new names. Two parents are enough, because a store is at
+        // most two levels deep.
         for parent in dir.ancestors().skip(1).take(2).filter(|parent| parent.is_dir()) {
             self.sync_dir(parent)?;
         }

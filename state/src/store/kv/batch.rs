@@ -1,4 +1,4 @@
-//! Encodes a batch of writes as the payload of one record. Pure.
+//! Encodes a batch of writes to a key-value map as the payload of one journal record. Pure.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ impl Write {
     }
 }
 
-/// The size of a pair in a journal.
+/// The number of bytes that a key and its value take in a journal.
 pub(super) fn weight(key: &[u8], value: &[u8]) -> u64 {
     u64::try_from(OVERHEAD + key.len() + value.len()).expect("usize fits u64")
 }
@@ -64,8 +64,8 @@ pub(in crate::store) fn encode(writes: &[Write]) -> Vec<u8> {
     bytes
 }
 
-/// The map as a list of record payloads. Each payload is at most 1 MiB, unless it consists of a single larger
-/// pair.
+/// The map as a list of record payloads. Each payload is at most 1 MiB, unless it consists of a single key-value
+/// pair that is larger.
 pub(super) fn image(map: &BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Vec<u8>> {
     let mut parts = vec![Vec::new()];
     for (key, value) in map {

@@ -1,5 +1,5 @@
-//! Counts the durable batches of a map. The count is recorded both in the map itself and in the store's other map.
-//! This module does no I/O.
+//! Counts the batches of writes that a key-value map has made durable. The store has two such maps, and each map's
+//! count is recorded in both of them. This module does no I/O.
 //!
 //! After each durable batch, the count is written to the other map without a sync. The count in the other map is
 //! therefore never too high. It survives a killed process, but a power cut may revert it to a lower value. The

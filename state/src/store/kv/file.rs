@@ -10,7 +10,8 @@ use crate::store::record::{self, HEADER, Header};
 use crate::store::segment::{self, End, Found, write_zeroed};
 use crate::store::{DiskFault, Error, Table};
 
-/// Space that is filled with zeros in advance.
+/// The file grows in steps of this many bytes. The new space is filled with zeros before records are written to
+/// it.
 const STEP: u64 = 16 << 10;
 
 /// A journal as read from disk.
@@ -174,17 +175,17 @@ impl Journal {
         self.durable_end >= self.batches_end
     }
 
-    /// Records that everything below `end` is durable. If no other write follows, also appends a mark: an empty
-    /// record that proves the preceding batches durable. Without the mark, damage to the last batch could look
-    /// like an incomplete write.
+    /// Records that everything below `end` is durable. If nothing has been written after `end`, also appends a
+    /// mark. A mark is an empty record, and proves that the preceding batches are durable. Without the mark,
+    /// damage to the last batch could look like an incomplete write.
     ///
     /// The mark itself needs no sync. It can only be lost in a power cut. It is never wrong, because it is written
     /// only after the batches are durable.
     pub(super) fn synced(&mut self, end: u64) {
         self.durable_end = end;
         let room = self.offset + u64::try_from(record::OVERHEAD).expect("a small constant");
-        // The mark must not make the file longer: the next sync would then have to write the file system's
-        // journal.
+        // The mark must not make the file longer, because the next sync would then also have to write file system
+        // metadata.
         if self.next == end && room < self.zeroed && !self.dirty_tail {
             // If the mark fails half-way, the next batch starts a new file.
             if let Err(error) = self.write_record(&[]) {

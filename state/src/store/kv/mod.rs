@@ -30,7 +30,7 @@ const COMPACT_FLOOR: u64 = 64 << 10;
 /// A journal is rewritten when it has grown to this many times the size of the map's content.
 const COMPACT_FACTOR: u64 = 4;
 
-/// The map; clones share it. All calls block.
+/// The map. All clones of this value use the same map. All calls block.
 #[derive(Debug, Clone)]
 pub struct Kv(Arc<Shared>);
 
@@ -39,12 +39,13 @@ struct Shared {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     table: Table,
-    /// Locked before `inner` for a sync, so that one sync serves all waiting callers.
+    /// Held during a sync, so that one sync serves all waiting callers. This mutex is always locked before
+    /// `inner`.
     syncing: Mutex<()>,
     inner: Mutex<Inner>,
     fault: DiskFault,
     fresh: bool,
-    /// The store's other map. It records how many batches of this map are durable.
+    /// A store has two maps, and this is the other one. It records how many batches of this map are durable.
     partner: OnceLock<Weak<Shared>>,
 }
 
@@ -163,8 +164,9 @@ impl Kv {
     /// crash, unless it is larger than one record (4 MiB).
     ///
     /// # Errors
-    /// [`Error::TooLarge`], [`Error::DiskFull`], [`Error::Io`]: nothing changed, and the call may be retried.
-    /// After a restart, the failed batch may turn out to be applied, unless a later batch succeeded.
+    /// After [`Error::TooLarge`], [`Error::DiskFull`] or [`Error::Io`], the call may be retried. The map in memory
+    /// is unchanged, except that a batch of several records may be partly applied. The failed batch may still have
+    /// reached the disk, so it may appear after a restart, unless a later batch succeeded.
     pub fn apply(&self, writes: &[Write]) -> Result<(), Error> {
         self.write(|_map| writes.to_vec())
     }
@@ -210,7 +212,7 @@ impl Kv {
         Ok(())
     }
 
-    /// Makes durable all batches that were applied before the call.
+    /// Makes all previously applied batches durable.
     ///
     /// # Errors
     /// [`Error::Poisoned`] if the disk fails. All later calls then return the same error.

@@ -1,5 +1,5 @@
-//! A map that has been read but not yet opened for writing. Callers use it to decide first whether the map can be
-//! used.
+//! A key-value map that has been read from disk but not yet opened for writing. Callers can therefore check the
+//! map before any of its files change.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -22,7 +22,7 @@ pub(in crate::store) struct ReadMap {
 }
 
 impl ReadMap {
-    /// Reads the newest journal.
+    /// Reads the map from the newest journal file in `dir`.
     pub(super) fn read(disk: Arc<dyn Disk>, dir: &Path, table: Table) -> Result<Self, Error> {
         disk.create_dir(dir).map_err(Error::io("make", dir))?;
         let found = file::read(&*disk, dir, table)?;
@@ -56,7 +56,9 @@ impl ReadMap {
     }
 }
 
-/// Refuses a map that has fewer batches than the count that the other map has recorded.
+/// Checks that neither of the store's two maps has lost a write. Each map counts its own durable batches of
+/// writes, and also records the other map's count. A map is refused if its own count is lower than the other map's
+/// record of it.
 pub(in crate::store) fn check_counts(one: &ReadMap, two: &ReadMap) -> Result<(), Error> {
     for (map, other) in [(one, two), (two, one)] {
         let (found, expected) = (own(&map.map), partner_of(&other.map));

@@ -1,4 +1,5 @@
-//! The guarantees of the map, by example and against a model with crashes.
+//! Tests the guarantees of the key-value map: with examples, and by comparing the map with a model under random
+//! writes and crashes.
 
 use std::collections::BTreeMap;
 

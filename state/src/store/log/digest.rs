@@ -36,7 +36,7 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// For an empty log in which everything up to `purged` was purged.
+    /// Creates the digests of an empty log. `purged` is the position of the last purged record.
     pub(super) fn new(purged: Option<Position>) -> Self {
         let start = purged.map_or(0, |last| last.index + 1);
         Self { start, before: 0, sums: VecDeque::new(), terms: purged.into_iter().collect() }

@@ -27,7 +27,8 @@ impl Record {
 pub struct LogOptions {
     /// Length at which a new segment begins.
     pub segment_bytes: u64,
-    /// Space that is filled with zeros in advance.
+    /// A segment file grows in steps of this many bytes. The new space is filled with zeros before records are
+    /// written to it.
     pub zero_step: u64,
     /// Memory for the newest records.
     pub cache_bytes: usize,

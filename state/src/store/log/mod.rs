@@ -38,7 +38,8 @@ pub struct LogTable {
 }
 
 impl LogTable {
-    /// Opens the log in `dir`, or creates an empty log. `meta` holds the log's recorded positions.
+    /// Opens the log in `dir`, or creates an empty log. `meta` stores how far the log is durable and how far it
+    /// was purged.
     ///
     /// # Errors
     /// [`Error::Damaged`] and [`Error::RolledBack`] if durable records cannot be read back. Incomplete records
@@ -107,7 +108,7 @@ impl LogTable {
     ///
     /// # Errors
     /// [`Error::NotNext`] or [`Error::TooLarge`] for mistakes of the caller, [`Error::DiskFull`] and [`Error::Io`]
-    /// from the disk: nothing was appended, and the call may be repeated.
+    /// from the disk. After an error, nothing was appended, and the call may be repeated.
     pub fn append(&mut self, records: &[Record]) -> Result<(), Error> {
         self.shared.fault.check()?;
         let (Some(newest), mut expected) = (records.last(), self.shared.state().end) else {
@@ -172,8 +173,8 @@ impl LogTable {
     /// Cuts off every record after `last_kept` (all, for `None`), durably.
     ///
     /// # Errors
-    /// [`Error::Absent`] if `last_kept` was purged or never written; otherwise errors of the disk: nothing was cut
-    /// off.
+    /// [`Error::Absent`] if `last_kept` was purged or never written; otherwise errors of the disk. After an error,
+    /// nothing was cut off.
     pub fn truncate_after(&mut self, last_kept: Option<u64>) -> Result<(), Error> {
         let end = last_kept.map_or(0, |index| index + 1);
         let handle = self.sync_handle();
@@ -199,7 +200,7 @@ impl LogTable {
     /// log's end. Only whole files are removed, so disk space is freed in steps.
     ///
     /// # Errors
-    /// Errors of the disk: either all of the records were purged, or none.
+    /// Errors of the disk. After an error, either all of the records were purged, or none.
     pub fn purge_upto(&mut self, last: Position) -> Result<(), Error> {
         let handle = self.sync_handle();
         let mut mark = handle.pause()?;

@@ -57,7 +57,7 @@ impl LogReader {
         Self { shared }
     }
 
-    /// The index of the first record, or of the next one if the log is empty.
+    /// The index of the first record. If the log is empty, this is the index that the next record will get.
     pub fn first_index(&self) -> u64 {
         self.shared.state().start
     }
@@ -72,8 +72,9 @@ impl LogReader {
         self.shared.state().purged
     }
 
-    /// Returns a digest for each index in `ends` and for the log's start and end, sorted by index.
-    /// Positions that are not available are left out. All digests are from the same moment.
+    /// Returns digests of the log's content up to each index in `ends`, and up to the log's start and end. The
+    /// digests are sorted by index. An index is left out if no digest is available for it. All digests are from
+    /// the same moment.
     pub fn digests(&self, ends: &[u64]) -> Vec<Digest> {
         let state = self.shared.state();
         let mut ends = [ends, &[state.start, state.end]].concat();

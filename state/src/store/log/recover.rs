@@ -1,10 +1,14 @@
 //! Reads the log after a restart, and determines whether the log ends cleanly.
 //!
-//! A new segment invalidates all records in older segments from its own first index on. Creating one new file is
-//! therefore enough to truncate the log. If the records end too early, there are three possible causes: an
-//! incomplete write, damage, or an old copy. An incomplete write whose sync never finished is cut off with a
-//! warning; damage and old copies are refused. Three kinds of evidence distinguish the causes: the high-water
-//! mark, the durable position that later records contain, and the zeros that an incomplete write leaves.
+//! The log consists of files called segments. If a new segment starts at index N, all records from index N on in
+//! older segments are invalid. Creating one new file is therefore enough to truncate the log. If the records end
+//! too early, there are three possible causes: an incomplete write, damage, or an old copy. An incomplete write
+//! whose sync never finished is cut off with a warning; damage and old copies are refused. Three kinds of evidence
+//! distinguish the causes:
+//!
+//! - The high-water mark is the stored position of the newest record that is known to be durable.
+//! - Each record states how much of the log was durable when the record was written.
+//! - An incomplete write leaves zeros.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -161,8 +165,8 @@ impl Recovery<'_> {
         Ok(end)
     }
 
-    /// Rewrites records that are not known to be durable: after a failed sync and a restart, the kernel may return
-    /// cached bytes that it will never write to disk.
+    /// Rewrites records that are not known to be durable. This is necessary because, after a failed sync and a
+    /// restart, the kernel may return cached bytes that it will never write to disk.
     fn rewrite_unsure(&self, found: &Found) -> Result<(), Error> {
         let segment = self.segments.back().expect("`walk` has added the segment");
         let sure = self.mark.map_or(0, |mark| mark.index + 1);

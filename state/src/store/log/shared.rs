@@ -32,7 +32,8 @@ pub(super) struct Shared {
     pub(super) written: AtomicU64,
 }
 
-/// The high-water mark as it was last written.
+/// The high-water mark as it was last written. The mark is the position of the newest record that is known to be
+/// durable.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Mark {
     pub(super) at: Option<Position>,
@@ -42,7 +43,8 @@ pub(super) struct Mark {
 
 #[derive(Debug)]
 pub(super) struct State {
-    /// The segments, ordered by their file epochs; never empty.
+    /// The log's files (segments), ordered by epoch, a number that grows with each new file. The list is never
+    /// empty.
     pub(super) segments: VecDeque<Segment>,
     pub(super) cache: Cache,
     pub(super) digests: Digests,
@@ -79,7 +81,8 @@ impl Segment {
         self.first + to_u64(self.offsets.len())
     }
 
-    /// The offset of record `index`, or the offset that it would have.
+    /// The offset of record `index`, or the offset at which the records end if `index` lies beyond the last
+    /// record.
     pub(super) fn offset(&self, index: u64) -> u64 {
         let at = usize::try_from(index - self.first).unwrap_or(usize::MAX);
         self.offsets.get(at).map_or(self.end, |&offset| offset.into())
@@ -218,8 +221,9 @@ impl Shared {
     }
 
     /// Begins a new segment. Without `cut`, the segment starts at the log's end and becomes durable with the next
-    /// sync. With `cut`, the segment starts at that index and is durable immediately. A segment with `cut` either
-    /// truncates the records of older segments from that index on, or skips a gap.
+    /// sync. With `cut`, the segment starts at that index and is durable immediately. A `cut` before the log's end
+    /// drops the records from that index on. A `cut` is also used to continue the log after a failed write, or
+    /// after a purge beyond the log's end.
     pub(super) fn begin_segment(&self, cut: Option<u64>) -> Result<(), Error> {
         let (end, start, epoch, last, prev) = {
             let state = self.state();
@@ -271,8 +275,8 @@ impl Shared {
         self.remove(&gone);
     }
 
-    /// Removes the files of segments whose records no longer count. A file that cannot be removed only costs
-    /// space, and the next start tries again.
+    /// Removes the files of segments whose records were all purged or truncated. A file that cannot be removed
+    /// only costs space, and the next start tries again.
     fn remove(&self, gone: &[Segment]) {
         for segment in gone {
             if let Err(error) = self.disk.remove(&segment.path) {
@@ -282,7 +286,7 @@ impl Shared {
     }
 }
 
-/// Creates the file of a segment; not durable yet.
+/// Creates the file of a segment, without making the file durable.
 pub(super) fn make(
     disk: &dyn Disk,
     dir: &Path,

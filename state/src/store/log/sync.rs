@@ -1,8 +1,8 @@
 //! Makes the log durable, from any thread. Also maintains the high-water mark, which is the stored position of the
 //! newest record that is known to be durable.
 //!
-//! One sync covers every record that was appended before the sync began. The mark is saved rarely, because saving
-//! it costs an additional sync.
+//! One sync covers every record that was appended before the sync began. The mark is rarely saved durably, because
+//! that costs an additional sync.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -22,7 +22,7 @@ impl SyncHandle {
         Self { shared }
     }
 
-    /// Waits for a running sync to finish, and prevents new syncs from starting.
+    /// Waits for a running sync to finish. No new sync starts until the returned guard is dropped.
     pub(super) fn pause(&self) -> Result<MutexGuard<'_, Mark>, Error> {
         let guard = self.shared.syncing.lock().expect("no holder of the sync lock panics");
         self.shared.fault.check()?;
@@ -40,7 +40,7 @@ impl SyncHandle {
         self.sync_paused(&mut saved)
     }
 
-    /// [`SyncHandle::sync`] for a caller that holds the guard.
+    /// [`SyncHandle::sync`] for a caller that holds the guard from [`SyncHandle::pause`].
     pub(super) fn sync_paused(&self, saved: &mut Mark) -> Result<Option<Position>, Error> {
         let shared = &*self.shared;
         let (files, dir_dirty, end, last) = {
@@ -110,9 +110,9 @@ impl SyncHandle {
     }
 
     /// Writes the mark without a sync. If the process is killed, the mark lets the next start recognize a broken
-    /// end of the log as damage. The mark is written only if `last` is still the newest record. A later record
-    /// stores how far the log was durable when that record was written, so it serves as evidence instead of the
-    /// mark.
+    /// end of the log as damage. The mark is written only if `last` is still the newest record. Otherwise the next
+    /// start relies on the newer record, because each record stores how far the log was durable when the record
+    /// was written.
     fn hint(&self, saved: &mut Mark, last: Option<Position>) -> Result<(), Error> {
         let Some(last) = last.filter(|last| Some(*last) != saved.at) else { return Ok(()) };
         if planted(Mistake::LoseHighWater) {

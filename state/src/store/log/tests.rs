@@ -1,5 +1,5 @@
-//! Example-based tests of the log's guarantees. `model` tests the log against a model with crashes, and `damage`
-//! tests it against flipped bits.
+//! Example-based tests of the log's guarantees. The module `model` compares the log with a model across crashes,
+//! and the module `damage` flips bits in the log's files.
 
 mod damage;
 mod model;
@@ -231,7 +231,8 @@ fn failed_sync_is_never_followed_by_success() {
     assert!(matches!(log.append(&records(3..4, 1)), Err(Error::Poisoned { .. })));
     assert_eq!(log.sync_handle().durable_end(), 0);
     drop(log);
-    // The kernel still returns the lost bytes from its cache, so the next start must write those bytes again.
+    // The failed sync left bytes unwritten, but the kernel still returns them from its cache. The next start must
+    // therefore write those bytes again.
     disk.kill();
     assert_eq!(all(&open(&disk)), records(0..3, 1));
     disk.crash();

@@ -38,7 +38,10 @@ fn replica_starts_again_empty_and_the_agents_table_stays() {
     let store = open(&disk).expect("empty");
     assert_eq!((store.vote.read().expect("readable"), store.log.last()), (None, None));
     assert_eq!(store.agent_tasks.scan().expect("readable").len(), 1);
-    assert!(store.counter() > counter, "the counter keeps growing");
+    assert!(
+        store.counter() > counter,
+        "the store's counter does not restart when the replica is lost"
+    );
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn dropped_or_failed_snapshot_leaves_the_older_one() {
             assert_eq!(
                 refuses,
                 failed && fault == FaultKind::Sync,
-                "only a failed sync stops the table"
+                "the table refuses new snapshots only after a failed sync"
             );
             disk.forgive();
         }

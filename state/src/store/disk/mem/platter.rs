@@ -100,8 +100,8 @@ pub(super) fn put(into: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
 }
 
 impl Platter {
-    /// A random number below `below`, from splitmix64 (Steele, Lea, Flood 2014). That is good enough for choosing
-    /// what survives a crash.
+    /// A random number that is less than `below`. The generator is splitmix64 (Steele, Lea, Flood 2014), which is
+    /// good enough for choosing what survives a crash.
     pub(super) fn draw(&mut self, below: usize) -> usize {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.random;

@@ -1,8 +1,10 @@
-//! One flipped bit, one lost sector or an old copy is either detected or has no effect.
+//! Damage to the log is either detected or has no effect: a flipped bit, a lost sector, or files that were
+//! replaced by an old copy.
 
 use super::*;
 
-/// A log with three segments, all durable. `save_mark` says whether the high-water mark is saved.
+/// A log with three segments, all durable. `save_mark` says whether to save the high-water mark, which records
+/// where the durable log ends.
 fn small_log(save_mark: bool) -> (MemDisk, Vec<Record>) {
     let disk = MemDisk::new(9);
     let mut log = open(&disk);

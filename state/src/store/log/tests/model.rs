@@ -64,7 +64,8 @@ impl Model {
     }
 
     /// After a restart, the log must have every acknowledged record. It may have some unacknowledged records, but
-    /// nothing else.
+    /// nothing else. With `all_stay`, the records of all successful appends must exist, even if they were not
+    /// synced.
     fn check_restarted(&mut self, log: &LogTable, all_stay: bool) {
         let end = log.last().map_or(log.first_index(), |last| last.index + 1);
         assert_eq!(log.first_index(), self.start);
