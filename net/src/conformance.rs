@@ -1,7 +1,10 @@
 //! The test suite that every transport must pass: `conformance!(start_paused, make_pair)`.
 //!
 //! `make_pair` is an async function that returns a [`Pair`] of fresh nodes. Features of a single transport
-//! (restarts, certificates, simulated faults) are tested beside that transport.
+//! (restarts, certificates, simulated faults) are tested in that transport's module.
+//!
+//! Some tests use epochs. Each recovery of a cluster begins a new epoch, and nodes of different epochs do not
+//! communicate.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -101,8 +104,8 @@ impl Members for List {
     }
 }
 
-/// A handler that echoes requests, with three exceptions: `role` returns the caller's role, `refuse` returns a
-/// refusal, and `hang` never returns.
+/// A handler that echoes requests, except for three request bodies: `role` gets the caller's role, `refuse` gets a
+/// refusal, and `hang` gets no response.
 pub(crate) struct Echo(pub(crate) mpsc::Sender<(Peer, Bytes)>);
 
 impl Handler for Echo {
@@ -176,7 +179,7 @@ pub(crate) async fn answers(pair: Pair) {
     assert_eq!(pair.call(Method::RaftVote, b"").await.as_deref(), Ok(&b""[..]));
     let large = Bytes::from(vec![7; Method::Propose.longest_request()]);
     let answer = pair.caller.call(pair.callee_id, Method::Propose, large.clone(), LONG).await;
-    assert!(answer == Ok(large), "a message of the maximum size was not echoed");
+    assert!(answer == Ok(large), "a message of the maximum size is echoed");
     assert!(pair.caller.round_trip(pair.callee_id).is_some());
 }
 
@@ -291,7 +294,7 @@ pub(crate) async fn removal(pair: Pair) {
         other => panic!("{other:?}"),
     }
     let callee = pair.callee.call(pair.caller_id, Method::Propose, Bytes::new(), LONG).await;
-    // In the opposite direction, the error must not suggest that `pair.callee` itself was removed.
+    // When `pair.callee` calls the removed node, the error must not suggest that `pair.callee` itself was removed.
     assert!(matches!(
         callee,
         Err(CallError::PeerRemoved { .. } | CallError::UnknownAddress { .. })
@@ -306,7 +309,7 @@ pub(crate) async fn epochs(pair: Pair) {
     silent(pair.call(Method::Propose, b"x").await);
     let met = pair.caller_members.foreign().await;
     assert_eq!((met.node, met.epoch, met.left_out), (pair.callee_id, newer, false));
-    // When the call goes in the other direction, the node with the older epoch also learns the newer epoch.
+    // The node with the older epoch also learns the newer epoch if that node is the callee.
     let last = newer.next(8);
     pair.caller_members.set_epoch(last);
     pair.members.set(pair.caller_id, Membership::Unknown);
@@ -367,7 +370,7 @@ pub(crate) async fn removed_founder(pair: Pair) {
 
 pub(crate) async fn datagrams(mut pair: Pair) {
     let payload = Bytes::from_static(b"ping");
-    pair.caller.datagram(pair.callee_id, payload.clone()).expect("tried");
+    pair.caller.datagram(pair.callee_id, payload.clone()).expect("the datagram is sent");
     let (from, got) = timeout(LONG, pair.datagrams.recv()).await.expect("in time").expect("open");
     assert_eq!((from.node_id, got), (pair.caller_id, payload));
     let large = Bytes::from(vec![0; 70_000]);
@@ -383,7 +386,7 @@ pub(crate) async fn unknown_nodes(pair: Pair) {
     assert_eq!(pair.caller.datagram(node, Bytes::new()), Err(expected));
 }
 
-/// Generates one test per requirement, for the transport whose pairs `$make` returns.
+/// Generates one test per requirement. `$make` returns a [`Pair`] that uses the transport under test.
 macro_rules! conformance {
     ($paused:tt, $make:expr) => {
         $crate::conformance::conformance! { $paused, $make,

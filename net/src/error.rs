@@ -1,6 +1,7 @@
-//! Errors outside of calls: binding, identities, tokens, joining.
+//! The errors of this crate other than failed calls to other nodes. They concern binding a port, identities,
+//! tokens and joining.
 //!
-//! Failed calls are `transport::CallError`, bad frames `frame::FrameError`.
+//! A failed call returns `transport::CallError`, and an invalid frame causes `frame::FrameError`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -95,7 +96,7 @@ pub enum Error {
         /// The address.
         addr: SocketAddr,
     },
-    /// A member other than the called member answered, because the addresses have changed.
+    /// A call to one member was answered by another member, for example because their addresses have changed.
     #[error("another node answers at {addr}")]
     OtherNode {
         /// The address.

@@ -1,8 +1,8 @@
 //! The network between nodes: identities (`ca`), the QUIC mesh (`quic`), calls and streams over the mesh (`rpc`,
 //! `transport`), and gossip.
 //!
-//! This crate knows only a method's name, its allowed callers and its shape (unary or stream). The node's handlers
-//! decide what a message means. The crate exposes no types of quinn, rustls or foca.
+//! For each remote method, this crate knows only its name, its allowed callers and whether it is a single call or
+//! a stream. The node's handlers decide what a message means. The crate exposes no types of quinn, rustls or foca.
 
 mod address_book;
 pub mod ca;

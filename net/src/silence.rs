@@ -11,8 +11,8 @@ use tokio::time::sleep;
 /// process is not mistaken for silence of the peer.
 const CHECKS: u32 = 8;
 
-/// Waits until the number of received `packets` has not changed for `limit`. The counter is first read after an
-/// eighth of `limit`, so that a short wait costs nothing.
+/// Waits until no packet has arrived for the duration `limit`. `packets` returns the number of received packets.
+/// It is first called after an eighth of `limit`, so that a wait that is cancelled earlier costs nothing.
 pub(crate) async fn lasting(limit: Duration, packets: impl Fn() -> u64) {
     sleep(limit / CHECKS).await;
     let (mut known, mut quiet) = (packets(), 1);

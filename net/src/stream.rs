@@ -127,8 +127,8 @@ impl MessageSender {
             Sending::Channel(Some(channel)) => {
                 let channel = channel.downgrade();
                 async move {
-                    // The strong reference is held only for this check: the receiver must still notice when the
-                    // sender is dropped.
+                    // Hold a strong reference only during each check. A lasting reference would keep the channel
+                    // open, so the receiver would not notice when the sender is dropped.
                     while channel.upgrade().is_some_and(|channel| !channel.is_closed()) {
                         tokio::time::sleep(LOOK_AGAIN).await;
                     }
@@ -161,7 +161,8 @@ impl MessageReceiver {
 
     /// The next message; `None` after the peer has finished.
     ///
-    /// The bytes may share a packet's memory: copy a small message before you keep it for long.
+    /// The bytes may share the buffer of a whole packet and keep that buffer allocated. So copy a small message if
+    /// you keep it for long.
     ///
     /// # Errors
     /// When the stream or connection broke, or the peer broke the protocol.

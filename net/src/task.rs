@@ -37,7 +37,7 @@ impl TaskGroup {
         Self::default()
     }
 
-    /// Starts `future` as a task called `name` (for messages about tasks that do not end).
+    /// Starts `future` as a task. `name` appears in messages about tasks that do not end.
     ///
     /// The future should watch [`TaskGroup::token`]. A future that is spawned after [`TaskGroup::shutdown`] does
     /// not run.
@@ -146,6 +146,6 @@ mod tests {
         group.shutdown(Duration::from_secs(1)).await;
         let (tell, told) = tokio::sync::oneshot::channel();
         group.spawn("late", async move { tell.send(()).expect("someone listens") });
-        assert!(told.await.is_err(), "the late task ran");
+        assert!(told.await.is_err(), "a task that is spawned after the shutdown must not run");
     }
 }

@@ -58,12 +58,12 @@ pub enum Membership {
     /// The node was removed from the cluster and can never return.
     Removed,
     /// The local replica lists other members, but not the peer. The peer may have joined a moment ago, or may
-    /// never have joined. The peer may only take part in consensus. That right is needed so that a local replica
-    /// that was offline can catch up from members that joined meanwhile.
+    /// never have joined. The peer may take part in consensus, but has no other rights. It needs this right
+    /// because a local node that was offline may have to catch up from members that joined meanwhile.
     Unlisted,
-    /// The same as `Unlisted`, but the local node was offline, and a majority of the managers has not accepted its
-    /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen
-    /// key. The caller has no rights.
+    /// The local replica does not list the peer, as with `Unlisted`. In addition, the local node was offline, and
+    /// a majority of the managers has not accepted the local node's certificate yet. The cluster's CA may have
+    /// been replaced meanwhile, so the caller may be using a stolen key. The caller has no rights.
     Unconfirmed,
     /// The local replica is still empty. The role in the peer's certificate applies, but the peer may not call
     /// methods that are only for managers.
@@ -91,14 +91,15 @@ pub trait Members: Send + Sync + 'static {
         tracing::warn!(peer = %node, "the peer's certificate does not have the recorded key");
     }
 
-    /// The epoch that this node belongs to; `None` if it does not know its epoch. Nodes with different epochs
-    /// never exchange a call, a stream or a datagram.
+    /// The epoch that this node belongs to; `None` if it does not know its epoch. An epoch is the period of a
+    /// cluster between two recoveries. Nodes with different epochs never exchange a call, a stream or a datagram.
     fn epoch(&self) -> Option<Epoch> {
         None
     }
 
-    /// Reports a node of a newer or rival epoch. Also reports a node of the same or an older epoch, if that node
-    /// considers the local node removed. The implementation decides whether to believe the report.
+    /// Reports a node of a newer or rival epoch. Rival epochs result from two separate recoveries of one cluster.
+    /// Also reports a node of the same or an older epoch, if that node considers the local node removed. The
+    /// implementation decides whether to believe the report.
     fn met(&self, other: Foreign) {
         tracing::debug!(peer = %other.node, epoch = %other.epoch, "met another epoch");
     }
@@ -137,7 +138,7 @@ pub struct Foreign {
     pub certificate: Vec<u8>,
     /// Its epoch.
     pub epoch: Epoch,
-    /// Whether the foreign node considers the local node removed or left out.
+    /// Whether the foreign node regards the local node as removed from the cluster, for example by a recovery.
     pub left_out: bool,
 }
 
@@ -161,7 +162,7 @@ pub trait Handler: Send + Sync + 'static {
         stream: MessageStream,
     ) -> BoxFuture<'static, ()>;
 
-    /// Handles one datagram from the gossip lane. It must return at once.
+    /// Handles one gossip datagram. It must return at once.
     fn datagram(&self, from: Peer, payload: Bytes);
 }
 
@@ -209,7 +210,7 @@ pub trait Transport: Send + Sync + Debug + 'static {
         deadline: Duration,
     ) -> BoxFuture<'static, Result<MessageStream, CallError>>;
 
-    /// Sends a datagram on the gossip lane. Never waits. The datagram may be lost, so `Ok` does not guarantee
+    /// Sends a gossip datagram. Never waits. The datagram may be lost, so `Ok` does not guarantee
     /// delivery.
     ///
     /// # Errors
@@ -230,8 +231,8 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// retransmit lost packets. A transport that does not measure round trips has nothing to do.
     fn reconnect(&self) {}
 
-    /// Calls `node` once at `addr` to send this node's epoch. This is meant for excluded nodes, which get no other
-    /// calls. Does not wait.
+    /// Calls `node` once at `addr` to send this node's epoch. This is meant for nodes that a recovery has
+    /// excluded, because they get no other calls. Does not wait.
     fn tell_epoch(&self, node: NodeId, addr: SocketAddr);
 
     /// Announces this node's address to `targets`, so that members dial this node. The targets may be broadcast
@@ -240,8 +241,9 @@ pub trait Transport: Send + Sync + Debug + 'static {
         let _nobody_to_tell = targets;
     }
 
-    /// Calls the manager `to` on the join lane, without a client certificate. A node uses this when its
-    /// certificate has expired. Only this manager can answer. Transports without certificates do not support this.
+    /// Calls the manager `to` without a client certificate, as a joining node does. A node uses this when its
+    /// certificate has expired. No node other than `to` can answer. Transports without certificates do not support
+    /// this.
     ///
     /// # Errors
     /// The reason why the manager was not reached, or its refusal.

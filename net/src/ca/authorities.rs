@@ -14,7 +14,7 @@ const TRUSTED: &str = "CERTIFICATE";
 const BRIDGE: &str = "CROSS CERTIFICATE";
 const REPLACED: &str = "REPLACED CERTIFICATE";
 
-/// The CAs of a cluster whose first CA was replaced, as certificates (DER).
+/// The certificates (DER) of a cluster's CAs. All fields are empty until the cluster's first CA is replaced.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorities {
     /// The current CA, followed by the earlier CAs that are still trusted. An earlier CA stays trusted while some

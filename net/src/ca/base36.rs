@@ -10,7 +10,8 @@ pub(crate) fn encode(bytes: &[u8], width: usize) -> String {
         let mut rest: u32 = 0;
         for byte in &mut number {
             let value = rest * 256 + u32::from(*byte);
-            *byte = u8::try_from(value / 36).expect("the remainder is below 36");
+            *byte =
+                u8::try_from(value / 36).expect("`rest` is below 36, so the quotient is below 256");
             rest = value % 36;
         }
         *digit = DIGITS[usize::try_from(rest).expect("it is below 36")];

@@ -52,7 +52,7 @@ pub(super) fn length(der: &[u8]) -> Result<usize, Error> {
     Ok(der.len() - rest.len())
 }
 
-/// Whether `issuer` has signed `certificate`, both DER.
+/// Whether `issuer` has signed `certificate`. Both are certificates in DER encoding.
 pub fn is_signed_by(certificate: &[u8], issuer: &[u8]) -> bool {
     let (Ok(certificate), Ok(issuer)) = (parse(certificate), parse(issuer)) else { return false };
     certificate.verify_signature(Some(issuer.public_key())).is_ok()
@@ -109,7 +109,8 @@ fn created(ca: &[u8]) -> Result<Timestamp, Error> {
     Ok(issued_at(&parse(ca)?))
 }
 
-/// Whether the CA `ca` was created before the CA `than`. Both are DER certificates of the same cluster.
+/// Whether the first CA (`ca`) was created before the second (`than`). Both are DER certificates of the same
+/// cluster.
 pub fn is_older(ca: &[u8], than: &[u8]) -> bool {
     matches!((created(ca), created(than)), (Ok(ca), Ok(than)) if ca < than)
 }

@@ -96,8 +96,9 @@ impl Identity {
     }
 
     /// The certificate chain (DER) that this node presents. The chain consists of the node's own certificate, the
-    /// CA's certificate, and the cross-certificates from earlier CAs to the current CA. The CA's certificate is
-    /// included for joining nodes, which know only the CA's digest.
+    /// CA's certificate, the cross-certificates from earlier CAs to the current CA, and the previous CA's
+    /// certificate, if any. The certificates of the two CAs are included for joining nodes, which know only the
+    /// digest of a CA.
     pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
         let Authorities { bridges, replaced, .. } = &self.authorities;
         let own = [&self.certificate, &self.ca].into_iter();
@@ -240,7 +241,7 @@ mod tests {
         assert_eq!(
             lengths.len(),
             1,
-            "lengths vary, which breaks replays of simulations: {lengths:?}"
+            "the lengths must be constant, so that simulations can be replayed: {lengths:?}"
         );
     }
 

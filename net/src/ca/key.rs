@@ -40,8 +40,8 @@ impl NodeKey {
         key.pair().map(|_usable| key)
     }
 
-    /// A certificate request (DER). The request only proves possession of the key. The issuer decides the node's
-    /// id and role.
+    /// A certificate request (DER). The request only proves possession of the key. It names no node, because the
+    /// issuer decides the node's id and role.
     ///
     /// # Errors
     /// When the key cannot sign.
@@ -54,7 +54,7 @@ impl NodeKey {
         Ok(request.der().to_vec())
     }
 
-    /// The key as PKCS #8, for TLS and for the file.
+    /// The key as PKCS #8, for TLS and for the file that stores the key.
     pub(crate) fn pkcs8(&self) -> &[u8] {
         &self.pkcs8
     }
@@ -67,7 +67,8 @@ impl NodeKey {
         certificate::ed25519(self.pair()?.der_bytes())
     }
 
-    /// Derives a secret for one `purpose`; it is the same after each restart.
+    /// Derives a secret for one `purpose` from the private key. The secret therefore stays the same across
+    /// restarts.
     pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.pkcs8);
         let tag = hmac::sign(&key, purpose.as_bytes());

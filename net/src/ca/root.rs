@@ -1,6 +1,6 @@
 //! The cluster's certificate authority: created at `swarm init`, held by managers only.
 //!
-//! The CA signs every valid request; the caller decides which node may get which certificate.
+//! The CA signs every well-formed certificate request. The caller decides which node may get which certificate.
 
 use std::fmt;
 use std::path::Path;
@@ -149,7 +149,7 @@ impl Root {
         &self.certificate
     }
 
-    /// A secret that only holders of the CA's key can derive.
+    /// The secret for join tokens. Only holders of the CA's key can derive it.
     pub fn token_secret(&self) -> ClusterSecret {
         ClusterSecret::from_bytes(self.key.derive("join tokens"))
     }

@@ -1,9 +1,10 @@
 //! Encryption of small values that are stored where other nodes can read them.
 //!
-//! A sealed value is `format u8, salt 16, ciphertext and tag of ChaCha20-Poly1305`. Each value has its own
-//! encryption key, derived from the sealing key and the salt. The salt is an HMAC of the context and the data, so
-//! sealing needs no random numbers or counters. Two sealed values are equal only if both their data and their
-//! context are equal.
+//! A sealed (encrypted) value consists of a format byte, a salt of 16 bytes, and the ciphertext and tag of
+//! ChaCha20-Poly1305. A value is bound to a context, which is a text that names the value's purpose. Each value
+//! has its own encryption key, derived from the sealing key and the salt. The salt is an HMAC of the context and
+//! the data, so sealing needs no random numbers or counters. Two sealed values are equal only if both their data
+//! and their context are equal.
 
 use std::fmt;
 
@@ -43,7 +44,7 @@ impl SealKey {
         Self(Zeroizing::new(bytes))
     }
 
-    /// Derives a key for `purpose` from a node's private key. It is the same after each restart.
+    /// Derives a key for `purpose` from a node's private key. The derived key is the same after each restart.
     pub fn of_node(node: &NodeKey, purpose: &str) -> Self {
         Self::from_bytes(node.derive(purpose))
     }

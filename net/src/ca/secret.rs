@@ -39,14 +39,15 @@ impl ClusterSecret {
         &self.0
     }
 
-    /// The secret part of the token for `role`. The result differs for each `rotation`. Anyone who has the cluster
-    /// secret can derive the token secret for any rotation. [`ClusterSecret::drawn_secret`] does not have this
-    /// weakness.
+    /// The secret part of the token for `role`. `rotation` counts how often the token has been replaced, and each
+    /// value gives another secret. Anyone who has the cluster secret can derive the token secret for any rotation.
+    /// [`ClusterSecret::drawn_secret`] does not have this weakness.
     pub fn token_secret(&self, role: Role, rotation: u64) -> [u8; 16] {
         self.derive(&[b"join token 1\0", role_word(role).as_bytes(), &rotation.to_be_bytes()])
     }
 
-    /// The secret part of a token for `role`. Deriving it also requires the token's random `id`.
+    /// Like [`ClusterSecret::token_secret`], but the result also depends on the token's random `id`. So the
+    /// cluster secret alone is not enough to derive the result.
     pub fn drawn_secret(&self, role: Role, rotation: u64, id: TokenId) -> [u8; 16] {
         let (rotation, id) = (rotation.to_be_bytes(), id.raw().to_be_bytes());
         self.derive(&[b"join token 2\0", role_word(role).as_bytes(), &rotation, &id])

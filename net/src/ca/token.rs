@@ -23,7 +23,7 @@ pub struct JoinToken {
 }
 
 impl JoinToken {
-    /// A token of the cluster with this CA.
+    /// Creates a token for the cluster whose CA certificate has the digest `ca_digest`.
     pub fn new(ca_digest: [u8; 32], secret: [u8; 16]) -> Self {
         Self { ca_digest, secret }
     }

@@ -1,4 +1,5 @@
-//! Fuzz targets for the headers of requests, responses and stream messages, and for hellos and refusals.
+//! Fuzz targets for the headers of requests, responses and stream messages, for refusals, and for the first and
+//! last messages on a connection.
 
 use std::net::SocketAddr;
 use std::time::Duration;

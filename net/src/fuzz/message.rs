@@ -1,4 +1,4 @@
-//! The fuzz target for any message that is one frame.
+//! A generic fuzz target for the types of messages that are sent as a single frame.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

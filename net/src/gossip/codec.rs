@@ -1,8 +1,13 @@
 //! The binary form of foca's headers and members. Fixed layout, big endian; every length is checked.
 //!
-//! header: kind u8, refutations u16, probe u8, source, target, and for indirect kinds the third party. identity:
-//! node u128, incarnation u128, bump u32, address (4 or 6, octets, port u16). member: identity, refutations u16,
-//! state u8.
+//! - A header has kind u8, refutations u16, probe number u8, and the identities of source and target. The messages
+//!   of an indirect probe add the identity of the third node involved.
+//! - An identity has node u128, incarnation u128, bump u32, IP version u8 (4 or 6), the address's octets, and port
+//!   u16. The bump is a counter that orders the identities of one node.
+//! - A member has an identity, refutations u16, and state u8.
+//!
+//! The field "refutations" counts how often a node has refuted the suspicion that it is down. foca calls this
+//! count the incarnation.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -72,7 +77,7 @@ fn take_identity(buf: &mut impl Buf) -> Result<Identity, CodecError> {
     Ok(Identity { node, incarnation, bump, addr: SocketAddr::new(ip, buf.get_u16()) })
 }
 
-/// The kind, the probe number and the third party of a message.
+/// The kind and the probe number of a message, and the third node if the message is part of an indirect probe.
 fn parts(message: &Message<Identity>) -> (u8, u8, Option<&Identity>) {
     match message {
         Message::Ping(probe) => (1, *probe, None),

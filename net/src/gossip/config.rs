@@ -1,6 +1,7 @@
 //! Timings of gossip: how often it probes, and how long it waits before it declares a node down.
 //!
-//! The defaults suit a LAN. Timings that depend on the links are scaled by the measured round-trip times.
+//! The defaults suit a LAN. Timings that depend on the network's latency are scaled by the measured round-trip
+//! times.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ pub struct GossipConfig {
     /// Interval between probes; each goes to one random peer.
     pub probe_interval: Duration,
     /// If the answer to a probe takes longer than this, other nodes are asked to probe the same peer. The timeout
-    /// is at least three round trips.
+    /// is raised to three round trips if that is longer.
     pub probe_timeout: Duration,
     /// The time that a suspected node has to refute the suspicion before it is declared down.
     pub suspicion: Duration,
@@ -19,7 +20,8 @@ pub struct GossipConfig {
     pub sync_interval: Duration,
     /// The longest wait between two attempts to reach a known peer that is not alive.
     pub announce_interval: Duration,
-    /// Maximum delay before a published value is sent. The delay lets several values be sent together.
+    /// Maximum delay before a change of this node's status is sent. The delay lets several changes be sent
+    /// together.
     pub batch: Duration,
 }
 

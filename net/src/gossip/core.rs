@@ -1,5 +1,6 @@
 //! The gossip state machine for membership and status maps. It does no I/O. Its inputs are datagrams, responses
-//! and the time. Its outputs are datagrams, sync requests and deadlines.
+//! and the time. Its outputs are datagrams, sync requests and deadlines. A sync, or *push/pull*, is an exchange in
+//! which two nodes send each other their members and the statuses that the other node lacks.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,7 +36,7 @@ const SUSPENSION: Duration = Duration::from_secs(3);
 /// Maximum number of members accepted from one message. The same limit applies to heads (versions of status maps).
 const MAX_RECORDS: usize = 8192;
 
-/// Work for the driver.
+/// Work for the driver, which is the code that does the I/O for this state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Output {
     Datagram(NodeId, Bytes),
@@ -242,7 +243,7 @@ impl Core {
         self.collect(now);
     }
 
-    /// Converts the outputs of the membership protocol.
+    /// Moves the pending packets and address changes of the membership protocol to `outputs`.
     fn collect(&mut self, now: Instant) {
         for (to, mail) in self.swim.take_mail() {
             let packet = match mail {

@@ -1,4 +1,5 @@
-//! Runs gossip: the handle for the node, the timer task, and the task for push/pulls.
+//! Runs gossip: the handle for the node, the timer task, and the task for push/pulls. A *push/pull*, or sync, is
+//! an exchange of the gossip state with one peer.
 //!
 //! [`super::core`] makes all decisions while holding one lock for a short time. The core's outputs are sent after
 //! the lock is released.
@@ -44,12 +45,13 @@ struct Shared {
     transport: Arc<dyn Transport>,
     members: watch::Sender<MemberView>,
     revision: watch::Sender<u64>,
-    /// Notified when something is due earlier than the task expects.
+    /// Notified when something is due earlier than the timer task expects.
     wake: Notify,
     syncs: mpsc::Sender<NodeId>,
 }
 
-/// A reader of the status maps: each call returns the changes since the previous call.
+/// A reader of the status maps. Each node publishes one *status map*, which has keys and values that describe that
+/// node. Each call returns the maps that have changed since the previous call.
 #[derive(Debug)]
 pub struct Statuses {
     gossip: Gossip,
@@ -96,7 +98,7 @@ impl Gossip {
     }
 
     /// Sets the other nodes of the cluster from the member list; call this again when the list changes. If a peer
-    /// is down, this node keeps sending announcements until that peer is alive again.
+    /// is down, this node keeps announcing itself to that peer until the peer is alive again.
     pub fn seed_peers(&self, peers: Vec<(NodeId, SocketAddr)>) {
         for (node, addr) in &peers {
             if self.shared.transport.address(*node).is_none() {
@@ -116,7 +118,7 @@ impl Gossip {
         self.shared.with(|core, now| core.forget(now, node));
     }
 
-    /// Handles a datagram from the gossip lane.
+    /// Handles a datagram that arrived on a gossip connection.
     pub fn handle_datagram(&self, from: Peer, payload: &[u8]) {
         self.shared.with(|core, now| core.handle_datagram(now, from.node_id, payload));
     }
@@ -174,7 +176,7 @@ impl Statuses {
                 return changed;
             }
             if self.revision.changed().await.is_err() {
-                // The sender cannot have been dropped while this handle exists.
+                // This does not happen, because `self.gossip` keeps the sender alive.
                 std::future::pending::<()>().await;
             }
         }

@@ -20,11 +20,12 @@ use crate::fuzz::message;
 pub(crate) const PACKET: Target = Target::new("net.gossip-packet", message::<Packet>, || {
     talk().into_iter().filter(|(way, _)| *way == 0).map(|(_, bytes)| bytes).collect()
 });
-/// One direction of a push/pull.
+/// The request or the answer of a push/pull, in which two nodes exchange their statuses directly.
 pub(crate) const EXCHANGE: Target = Target::new("net.gossip-exchange", message::<Exchange>, || {
     talk().into_iter().filter(|(way, _)| *way != 0).map(|(_, bytes)| bytes).collect()
 });
-/// A node that receives datagrams, push/pulls and answers. Each is encoded as `way, length (u16), bytes`.
+/// A node that receives a series of messages. Each message is encoded as `way, length (u16), bytes`. The byte
+/// `way` is 0 for a datagram, 1 for a push/pull request, and 2 for the answer to such a request.
 pub(crate) const CORE: Target = Target::new("net.gossip-node", hear, || {
     let talk = talk();
     let framed = |(way, bytes): &(u8, Vec<u8>)| {
@@ -49,7 +50,8 @@ fn core(raw: u128) -> Core {
     Core::new(GossipConfig::default(), life, 7, Box::new(|_| None))
 }
 
-/// The messages from node 2 to node 1 while the two discover each other.
+/// The messages from node 2 to node 1 while the two discover each other, and node 1's answers to push/pull
+/// requests. Each message is paired with its `way`; see [`CORE`].
 fn talk() -> Vec<(u8, Vec<u8>)> {
     let (mut one, mut two) = (core(1), core(2));
     let mut now = Instant::now();

@@ -1,4 +1,4 @@
-//! This node's confidence in its own judgement: Lifeguard's local health.
+//! Local health: how far this node trusts its own failure detection, as in the Lifeguard paper.
 //!
 //! A CPU-starved or isolated node receives no answers and would suspect all other nodes. Signs of a fault on this
 //! node therefore raise a score. A higher score lengthens this node's own probe and suspicion timeouts, but never

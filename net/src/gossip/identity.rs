@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 
 use swarm_model::id::{Incarnation, NodeId};
 
-/// One process of one node. If two identities belong to the same node, the identity with the higher bump is the
-/// later process.
+/// One process of one node. If two identities belong to the same node, the identity with the higher `bump` counter
+/// is the later process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) node: NodeId,
@@ -28,7 +28,8 @@ impl Identity {
         Self { node, incarnation: Incarnation::default(), bump: 0, addr }
     }
 
-    /// The same node, process and address with a bump above `bump`; `None` if the number would overflow.
+    /// A copy of this identity whose counter is higher than both its current value and the argument `bump`. `None`
+    /// if the counter would overflow.
     pub(crate) fn above(&self, bump: u32) -> Option<Self> {
         Some(Self { bump: self.bump.max(bump).checked_add(1)?, ..*self })
     }

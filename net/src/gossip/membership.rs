@@ -1,10 +1,11 @@
-//! Failure detection with SWIM, as implemented by foca, plus Lifeguard's local health. The module does no I/O: it
-//! takes packets (`inbox`) and the time, and returns packets and deadlines (`outputs`).
+//! Failure detection with SWIM, as implemented by foca, plus the "local health" extension from the Lifeguard
+//! paper. The module does no I/O: it takes packets and the time, and returns packets and deadlines. The submodule
+//! `inbox` handles the input, and `outputs` the output.
 //!
 //! This module adds the following to foca. Timeouts grow when this node is unhealthy ([`super::health`]) and pause
-//! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. A restarted node
-//! learns at once which earlier identity it must supersede. A node that has lost all its peers forgets the states
-//! of those peers.
+//! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. Each process of a
+//! node has its own identity, and a restarted node learns at once which earlier identity it must supersede. A node
+//! that has lost all its peers forgets the states of those peers.
 
 mod announce;
 mod exchange;
@@ -51,7 +52,8 @@ pub(crate) type RoundTrips = Box<dyn Fn(NodeId) -> Option<Duration> + Send>;
 pub(crate) enum Mail {
     /// A foca packet.
     Swim(Bytes),
-    /// An earlier process of the receiving node used this bump. The receiver must choose a higher bump.
+    /// An earlier process of the receiving node used this `bump`, the number that orders a node's identities. The
+    /// receiver must choose a higher number.
     Superseded { bump: u32 },
     /// Confirms that the sender has received the request to help with this probe.
     Heard { probe: u8 },

@@ -1,6 +1,9 @@
-//! The wire format of gossip: datagrams, and the two messages of a push/pull.
+//! The wire format of gossip: datagrams, and the two messages of a push/pull. In a push/pull, two nodes compare
+//! their versions, and each sends the data that the other lacks. A status map holds the values that one node
+//! publishes about itself.
 //!
-//! Append-only: a variant's position is its wire encoding. Other modules handle the messages.
+//! Add new variants only at the end, because a variant is encoded as its position. Other modules handle the
+//! messages.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::membership::Record;
 use super::status::{Delta, Head, Life};
 
-/// Maximum number of status bytes in one datagram, so that the frame stays below the size of QUIC's first
-/// datagrams.
+/// Maximum number of status bytes in one datagram, so that the encoded packet fits in a QUIC datagram even on a
+/// new connection, where datagrams are smallest.
 pub(crate) const PIECE: usize = 1000;
 
 /// One datagram.
@@ -17,11 +20,12 @@ pub(crate) const PIECE: usize = 1000;
 pub(crate) enum Packet {
     /// A packet of the membership protocol, and the version of the sender's own status map.
     Swim { news: News, body: Bytes },
-    /// An earlier process of the receiving node used this bump. The receiver must choose a higher bump.
+    /// An earlier process of the receiving node used this bump, so the receiver must choose a higher one. The bump
+    /// is a counter that orders the identities of one node in the membership protocol.
     Superseded { bump: u32 },
-    /// Confirms that the sender has received the request to help with a probe.
+    /// Confirms that the sender has received the request to probe a third node on the receiver's behalf.
     Heard { probe: u8 },
-    /// The sender suspects the receiver.
+    /// The sender suspects that the receiver is down.
     Suspected { refutations: u16 },
     /// Pieces of status maps.
     Status { deltas: Vec<Delta> },

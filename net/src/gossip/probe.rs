@@ -1,7 +1,7 @@
 //! The probe that is under way, and the suspicions that follow from failed probes.
 //!
-//! foca runs the protocol. This module only watches foca's packets, in order to judge this node's own health and
-//! to give a suspected node enough time to refute the suspicion.
+//! The library foca runs the failure detection protocol. This module only watches foca's packets, in order to
+//! judge this node's own health and to give a suspected node enough time to refute the suspicion.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ impl Probe {
         self.asked += 1;
     }
 
-    /// A helper confirms that it received the request.
+    /// Counts a helper's confirmation that it received the request for probe `number`.
     pub(crate) fn heard(&mut self, number: u8) {
         if number == self.number {
             self.heard = (self.heard + 1).min(self.asked);

@@ -27,7 +27,8 @@ pub(crate) const MAX_NODES: usize = 4096;
 pub(crate) const MAX_ALL_BYTES: usize = 32 << 20;
 /// The number of removed nodes that are remembered, so that a late copy does not bring them back.
 const MAX_FORGOTTEN: usize = 4096;
-/// The epoch increases by one per restart, so an epoch above this limit cannot be genuine.
+/// The highest accepted epoch of a [`Life`]. The epoch increases by at most one per restart of a node, so a higher
+/// epoch cannot be genuine.
 const MAX_EPOCH: u64 = 1 << 40;
 
 /// The subject of a published value. Append-only: a variant's position is its wire encoding.
@@ -59,8 +60,9 @@ pub enum StatusError {
     },
 }
 
-/// One process of the node that writes a map. A later process always has a higher epoch. The incarnation
-/// distinguishes two processes that do not know of each other yet.
+/// One process of the node that writes a map. Of two copies of a map, the copy with the higher `Life` wins. A
+/// process starts with epoch 0, and raises its epoch if it learns that a copy from an earlier process would win.
+/// The incarnation distinguishes two processes with the same epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Life {
     pub(crate) epoch: u64,
@@ -138,7 +140,7 @@ impl StatusMap {
 
     /// Compares with a peer's head; true if the peer has a newer copy of that node's map.
     ///
-    /// If the head describes this node's own map but was not written by this process, it comes from an earlier
+    /// If the head describes this node's own map and looks newer than that map, the head comes from an earlier
     /// process. This node then raises its own epoch above the head's epoch, so that peers prefer the current map.
     pub(crate) fn observe(&mut self, head: Head) -> bool {
         if head.life.epoch > MAX_EPOCH || self.forgotten.contains(&head.node) {

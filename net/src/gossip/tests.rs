@@ -236,11 +236,11 @@ fn a_reported_death_only_makes_a_node_suspected() {
     mourning.run(8 * SECOND);
     assert_eq!(mourning.liveness(0, 2), Some(Liveness::Down));
     let hearsay = frame::encode(&mourning.core(0).sync_request());
-    // A second cluster with the same seed gives node 2 the same incarnation. In this cluster, node 2 keeps
-    // running.
+    // `hearsay` says that node 2 is down. It is delivered to a second cluster, in which node 2 keeps running. Both
+    // clusters have the same seed, so node 2 has the same incarnation in both.
     let mut world = up(4, 1);
     let heard = world.step(node(1), |core, now| core.handle_sync(now, node(0), &hearsay));
-    heard.expect("is well-formed");
+    heard.expect("the sync request is well-formed");
     assert_eq!(world.liveness(1, 2), Some(Liveness::Suspect));
     world.run(5 * SECOND);
     assert!(world.all_alive());
@@ -338,7 +338,7 @@ fn publish(world: &mut World, by: usize, task: u128, value: &'static [u8]) {
     let key = StatusKey::Task(TaskId::from_raw(task));
     world
         .step(node(by), |core, now| core.write(now, key, Some(Bytes::from_static(value))))
-        .expect("small");
+        .expect("the status is within the size limit");
 }
 
 fn knows(world: &mut World, reader: usize, writer: usize, task: u128) -> Option<Bytes> {

@@ -1,6 +1,6 @@
 //! Timers of gossip. If the process itself was stalled, all timers are postponed.
 //!
-//! This module does not sleep: the driver asks for the next deadline.
+//! This module does not sleep. The caller asks for the next deadline and waits for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,7 +50,8 @@ impl<T> Timers<T> {
     }
 
     /// If the first timer is so overdue that this process must have been stalled, postpones all timers and returns
-    /// the delay. Silence during a stall proves nothing about peers.
+    /// the delay. The timers are postponed because this process could not hear its peers during the stall, so
+    /// their silence proves nothing.
     pub(crate) fn skip_stall(&mut self, now: Instant) -> Option<Duration> {
         let late = now.checked_duration_since(self.next()?)?;
         if late < STALL {

@@ -1,4 +1,5 @@
-//! Checks the lane and the certificate of an accepted connection before the peer may send calls.
+//! Checks the lane and the certificate of an accepted connection before the peer may send calls. The lane is the
+//! class of traffic that the connection carries.
 //!
 //! `rpc::admission` checks each call again, since roles can change while a connection is open.
 
@@ -39,7 +40,7 @@ pub(crate) enum Guest {
 pub(crate) struct Rejection {
     pub(crate) code: VarInt,
     pub(crate) reason: String,
-    /// The closing message for a removed node, sent instead of the reason.
+    /// For a peer that was removed from the cluster: the message that is sent instead of `reason`.
     pub(crate) closing_message: Option<Vec<u8>>,
 }
 

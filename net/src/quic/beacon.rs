@@ -1,7 +1,8 @@
 //! Beacons: a node that does not hear from a leader broadcasts its address on its network segment. This lets nodes
 //! find each other even if all their addresses have changed at once. Beacons are sent to the mesh's own port.
 //!
-//! The content of a beacon is not trusted: `beacon_reply` dials the sender, whose certificate proves its identity.
+//! The content of a beacon is not trusted: the module `beacon_reply` dials the sender, and the sender's
+//! certificate proves its identity.
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -124,7 +125,7 @@ impl AsyncUdpSocket for BeaconSocket {
     }
 }
 
-/// A beacon, which anybody on the network segment may send.
+/// The fuzz target for beacons, which anybody on the network segment can send.
 pub(crate) const BEACON: Target = Target::new(
     "net.beacon",
     |bytes| {

@@ -1,4 +1,5 @@
-//! Dials the senders of beacons, so that these nodes can find the cluster again.
+//! Dials the senders of beacons, so that these nodes can find the cluster again. A beacon is a broadcast from a
+//! node that does not hear from a leader.
 //!
 //! A node with an expired certificate learns nothing from such a dial, because the handshake fails. A manager
 //! therefore replies with its own beacon. The node then dials the manager, and so learns where to renew its

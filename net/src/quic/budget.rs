@@ -10,13 +10,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::limits;
 
-/// Limits the received bytes that are being processed, for one member on one lane or for one unauthenticated
-/// caller.
+/// Limits the received bytes that are being processed. A member has one budget for each lane (class of traffic).
+/// An unauthenticated caller also has a budget.
 #[derive(Debug, Clone)]
 pub(crate) struct Budget {
     kib: Arc<Semaphore>,
-    /// A permit for each additional stream that may enlarge its connection's receive window. The permits are
-    /// shared by all connections that use this budget.
+    /// Limits how many streams may enlarge the receive window of their connection: each such stream needs one
+    /// permit. All connections that use this budget share the permits.
     room: Arc<Semaphore>,
 }
 
@@ -70,9 +70,12 @@ mod tests {
     fn messages_beyond_the_budget_wait_and_small_ones_never_do() {
         let budget = Budget::new(limits::MEMBER_BYTES);
         let held: Vec<_> = (0..limits::MEMBER_BYTES / MAX_FRAME)
-            .map(|_| budget.take(MAX_FRAME).now_or_never().expect("fits").expect("counts"))
+            .map(|_| budget.take(MAX_FRAME).now_or_never().expect("fits").expect("is counted"))
             .collect();
-        assert!(budget.take(limits::FREE_BYTES + 1).now_or_never().is_none(), "over budget");
+        assert!(
+            budget.take(limits::FREE_BYTES + 1).now_or_never().is_none(),
+            "a message over the budget waits"
+        );
         assert!(budget.take(limits::FREE_BYTES).now_or_never().is_some_and(|free| free.is_none()));
         drop(held);
         assert!(budget.take(MAX_FRAME).now_or_never().is_some());

@@ -1,4 +1,5 @@
-//! The calling side: one stream per call on the peer's connection, within the caller's deadline.
+//! Makes calls to other nodes. Each call uses its own stream on the connection to the peer, and must end within
+//! the caller's deadline.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +74,8 @@ impl Call {
         let (mut again, mut was_sent) = (true, false);
         loop {
             let connection = match self.connection(&link, shared).await {
-                // The error of a dial would tell the caller that the peer cannot have acted on the request.
+                // The first attempt sent the request, so the peer may have acted on it. The error from connecting
+                // again would tell the caller the opposite, so return `Closed` instead.
                 Err(error) if was_sent && !error.may_have_executed() => {
                     return Err(CallError::Closed);
                 }

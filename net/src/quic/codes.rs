@@ -1,6 +1,7 @@
 //! The error codes for closing connections and streams, and what each code means for a caller.
 //!
-//! A code is only a hint. A refusal that has a reason is sent as the response to a call instead (`rpc::Refusal`).
+//! A code is only a hint. To refuse a call and give a reason, a node does not use a code, but responds with an
+//! `rpc::Refusal`.
 
 use quinn::{ConnectionError, TransportErrorCode, VarInt};
 
@@ -17,18 +18,18 @@ pub(crate) const SUSPENDED: &[u8] = b"the node was suspended";
 pub(crate) const SHUTDOWN: VarInt = VarInt::from_u32(1);
 /// The peer was removed from the cluster.
 pub(crate) const REMOVED: VarInt = VarInt::from_u32(2);
-/// The peer's certificate does not allow the lane, or belongs to another cluster.
+/// The peer is not admitted, for example because its certificate is missing or belongs to another cluster.
 pub(crate) const NOT_ADMITTED: VarInt = VarInt::from_u32(3);
 /// Too many connections from the peer.
 pub(crate) const TOO_MANY: VarInt = VarInt::from_u32(4);
 /// A stream was abandoned in the middle of a frame.
 pub(crate) const CANCELLED: VarInt = VarInt::from_u32(5);
 
-/// The key in the peer's certificate differs from the recorded key.
+/// The key in the peer's certificate differs from the key that the cluster has recorded for that node.
 pub(crate) const OTHER_KEY: VarInt = VarInt::from_u32(8);
 /// The peer's certificate has expired.
 pub(crate) const EXPIRED: VarInt = VarInt::from_u32(7);
-/// The peer belongs to another epoch of the cluster.
+/// The peer belongs to another epoch of the cluster. Each recovery or restore starts a new epoch.
 pub(crate) const OTHER_EPOCH: VarInt = VarInt::from_u32(6);
 
 /// The TLS alert `certificate_expired` (RFC 8446, 6.2).

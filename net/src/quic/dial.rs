@@ -1,4 +1,5 @@
-//! Dials a link's connection when a caller needs it, and monitors the connection until it is lost.
+//! Dials the connection of a [`Link`] when a caller needs it, and monitors the connection until it is lost. A link
+//! holds this node's connection to one peer for one class of traffic (lane).
 //!
 //! At most one dial runs at a time, in its own task. Callers wait for the dial with their own deadlines, and the
 //! dial continues if a caller gives up. The back-off between failed dials grows.

@@ -25,7 +25,7 @@ const LOOK: Duration = Duration::from_millis(1);
 /// A weak reference to the port's socket. The socket is dropped together with its last user.
 pub(crate) type Port = Weak<dyn AsyncUdpSocket>;
 
-/// The beacons that arrive at the port.
+/// The beacons that arrive at the port. A beacon is a broadcast in which a node announces its address.
 pub(crate) type Beacons = mpsc::Receiver<(IpAddr, Beacon)>;
 
 /// Opens the port at `addr`.

@@ -1,5 +1,6 @@
-//! Keeps nodes of different epochs apart. Each connection begins with a comparison of epochs, before any request.
-//! The node with the older epoch learns the newer epoch.
+//! Keeps nodes of different epochs apart. Each recovery of a cluster begins a new epoch, and two separate
+//! recoveries create rival epochs. Each connection begins with a comparison of epochs, before any request. The
+//! node with the older epoch learns the newer epoch.
 //!
 //! How a node reacts to a newer epoch is decided elsewhere.
 
@@ -90,7 +91,8 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
         // belongs to a rival epoch or to a newer epoch.
         let turned_away = |error: &ConnectionError| {
             if codes::says_expired(error) {
-                // The handshake has proven the peer's identity. This node needs the address for its renewal.
+                // The handshake has proven the peer's identity. This node records the peer's address, because it
+                // needs the address to renew its own expired certificate.
                 shared.seen(node, addr);
             }
             heed(shared, node, &connection, error);
@@ -126,8 +128,9 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
 
 /// Sends this manager's epoch to `node`, whose certificate has expired, if `node` is in an older epoch.
 ///
-/// The manager of a restored backup is a new node. A worker only renews its certificate there after it has adopted
-/// the manager's epoch. The connection carries no calls, and this node records nothing that `node` says.
+/// This is needed after a backup was restored. The restored manager is a new node, and a worker renews its
+/// certificate with that manager only after the worker has adopted the manager's epoch. The connection to `node`
+/// carries no calls, and this node records nothing that `node` says.
 pub(super) async fn tell_expired(shared: &Shared, node: NodeId, addr: SocketAddr) {
     let Some(ours) = shared.members.epoch().filter(|ours| *ours != Epoch::FIRST) else { return };
     if shared.members.membership(shared.me) != Membership::Member(Role::Manager) {

@@ -33,10 +33,11 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 /// Checks every connection once, dialed or accepted.
 ///
-/// A connection with a certificate from a retired CA stays open only if the certificate names a member and
-/// contains that member's recorded key. Such a connection is safe, because only the member has the private key,
-/// and closing the connection would disturb consensus. The check is repeated periodically, because a handshake
-/// that began before the CA was retired may complete afterwards.
+/// A retired CA is a CA that was replaced and is no longer trusted. A connection with a certificate from a retired
+/// CA stays open only if the certificate names a member and contains that member's recorded key. Such a connection
+/// is safe, because only the member has the private key. It is kept because closing it would disturb consensus.
+/// The check is repeated periodically, because a handshake that began before the CA was retired may complete
+/// afterwards.
 pub(crate) fn sweep(shared: &Shared) {
     let (now, roots) = (shared.clock.0.now(), shared.roots());
     for connection in shared.inbound.all().into_iter().chain(shared.pool.all()) {

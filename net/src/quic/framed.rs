@@ -20,9 +20,11 @@ use crate::frame::FrameError;
 use crate::rpc::wire::{self, ANSWER_HEAD, MESSAGE_HEAD, REQUEST_HEAD, RequestHead, Status};
 use crate::transport::CallError;
 
-/// Up to this size, copying is cheaper than sending one more segment.
+/// A body up to this size is copied into one buffer with its header, which is cheaper than sending the two
+/// separately.
 const COPY_LIMIT: usize = 1024;
-/// The number of chunks (mostly one packet each) that are taken from the connection under one lock.
+/// The maximum number of chunks that one read takes while it holds the connection's lock. A chunk is usually one
+/// packet.
 const CHUNKS: usize = 16;
 
 /// The writing half.
@@ -37,10 +39,10 @@ pub(crate) struct FrameReader {
     stream: RecvStream,
     chunks: VecDeque<Bytes>,
     buffered: usize,
-    /// Limits the received data that is being processed. `None` for responses, because this node has requested
-    /// them.
+    /// Limits the memory for the peer's frames that were read and are still being processed. `None` for responses,
+    /// because this node has requested them.
     budget: Option<Budget>,
-    /// The budget share of the frame being read, or of the last frame that was returned.
+    /// The part of the budget that is reserved for the frame being read, or for the last frame that was returned.
     share: Option<Share>,
     /// The deadline for the message that is being read. If it is set, the message's budget share is already
     /// reserved.
@@ -157,7 +159,8 @@ impl FrameReader {
     /// Reads a whole response.
     pub(crate) async fn answer(&mut self) -> Result<(Status, Bytes), CallError> {
         let head = self.head::<ANSWER_HEAD>().await?.ok_or(CallError::Closed)?;
-        // `CallError::TooLarge` would tell the caller that its request was never sent.
+        // Report an oversized response as a protocol error, because `CallError::TooLarge` would tell the caller
+        // that its request was never sent.
         let (status, length) = wire::decode_answer(head).map_err(CallError::Protocol)?;
         Ok((status, self.body(length).await?))
     }
@@ -208,7 +211,7 @@ impl FrameReader {
 
     /// Waits for the end of the stream.
     ///
-    /// Without this call, dropping the stream would send an extra frame to ask the peer to stop.
+    /// Without this call, dropping the stream would send an extra QUIC frame (`STOP_SENDING`) to the peer.
     pub(crate) async fn end(&mut self) -> Result<(), CallError> {
         if self.buffer(1).await? {
             return Err(CallError::Protocol(FrameError::Trailing { surplus: self.buffered }));

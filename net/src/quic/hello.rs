@@ -1,4 +1,5 @@
-//! The first message of a connection, and the closing message that contains an epoch.
+//! The first message of a connection, and the closing message that contains the sender's epoch. An epoch is the
+//! period of a cluster between two recoveries.
 
 use std::net::SocketAddr;
 
@@ -18,12 +19,13 @@ pub(crate) struct Hello {
     pub(crate) epoch: Option<Epoch>,
 }
 
-/// The closing message to a node of another epoch, or to a node that was removed from the current epoch.
+/// The closing message to a node of another epoch, or to a node that was removed from the cluster. `left_out` is
+/// true if the receiver was removed.
 pub(super) fn closing_message(ours: Epoch, left_out: bool) -> Vec<u8> {
     [MARK, &ours.to_bytes(), &[u8::from(left_out)]].concat()
 }
 
-/// The epoch in a closing message, and whether the sender counts this node as removed or left out.
+/// The epoch in a closing message, and whether the sender regards this node as removed from the cluster.
 pub(crate) fn read_closing_message(words: &[u8]) -> Option<(Epoch, bool)> {
     let (epoch, left_out) = words.strip_prefix(MARK)?.split_first_chunk::<16>()?;
     let left_out = match left_out {

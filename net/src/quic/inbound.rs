@@ -1,5 +1,8 @@
-//! Incoming connections by node. The list is used to disconnect nodes, and to limit each node's connections and
-//! messages.
+//! The list of incoming connections, grouped by node. The list is used to disconnect nodes, and to limit each
+//! node's connections.
+//!
+//! A *lane* is a class of traffic with its own connection. Each node has a *budget* for each lane, which limits
+//! the memory that the node's requests and messages use.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -71,7 +74,8 @@ impl Inbound {
         }
     }
 
-    /// Closes all connections of a node that was removed from the cluster.
+    /// Closes all connections of a node that was removed from the cluster. `words` is sent to the node as the
+    /// reason.
     pub(crate) fn cut(&self, node: NodeId, words: &[u8]) {
         for connection in self.lock().remove(&node).unwrap_or_default().connections {
             connection.close(codes::REMOVED, words);

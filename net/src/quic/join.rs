@@ -1,5 +1,6 @@
-//! The calls that a node without a valid certificate may make. They use the join lane and go to a manager. The
-//! node knows the cluster's CA from its join token or from its old certificate.
+//! The calls that a node without a valid certificate may make. The calls go to a manager over the *join lane*, a
+//! kind of connection on which the caller needs no certificate. The node knows the cluster's CA from its join
+//! token or from its old certificate.
 //!
 //! Nothing is sent before the peer has presented a manager certificate signed by that CA.
 
@@ -28,7 +29,7 @@ use crate::frame;
 use crate::rpc::{Lane, Method, Refusal};
 use crate::transport::CallError;
 
-/// The expected server name: a joining node does not know its peer's id yet.
+/// The server name for TLS. It is a fixed name, because a joining node does not know its peer's id yet.
 const NAME: &str = "join.swarm";
 
 /// Sends `body` to the first address in `addrs` that responds as a manager of the cluster, and returns the
@@ -36,8 +37,9 @@ const NAME: &str = "join.swarm";
 ///
 /// # Errors
 /// When there is a problem with the addresses, the cluster or the clocks, or when the cluster refuses the request.
-/// A temporary refusal (not the leader, not now) is returned at once if it names the leader, and otherwise only if
-/// no other address gave a better result. Only [`Error::NoAnswer`] leaves open whether the request was executed.
+/// A refusal is temporary if the manager is not the leader, or cannot grant the request now. A temporary refusal
+/// that names the leader is returned at once. Any other temporary refusal is returned only if no other address
+/// gave a better result. Only [`Error::NoAnswer`] leaves open whether the request was executed.
 pub async fn join_call(
     addrs: &[SocketAddr],
     ca_digest: [u8; 32],

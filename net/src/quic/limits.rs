@@ -1,4 +1,8 @@
 //! All limits of the mesh, and the QUIC configurations that apply these limits.
+//!
+//! A *lane* is a class of traffic that has its own connections. The accepting side of a connection checks the
+//! dialing peer after the TLS handshake. If the peer passes, it is *admitted*, and the accepting side confirms
+//! this with a first message, the *hello*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +11,9 @@ use quinn::{IdleTimeout, TransportConfig, VarInt};
 
 use crate::rpc::Lane;
 
-/// The number of unread bytes that a peer may have sent on one stream.
+/// Maximum number of bytes that a peer can send on one stream before this node reads them.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
-/// The number of unread bytes that an admitted peer may have sent on one connection.
+/// Maximum number of bytes that an admitted peer can send on one connection before this node reads them.
 pub(crate) const CONNECTION_WINDOW: u32 = 4 << 20;
 /// Writers wait once this many bytes on one connection are unsent or unacknowledged.
 const SEND_WINDOW: u64 = 4 << 20;
@@ -25,8 +29,8 @@ pub(crate) const PROXY_STREAMS: u32 = 1024;
 pub(crate) const MEMBER_BYTES: usize = 8 << 20;
 /// The same limit for one connection without a certificate.
 pub(crate) const STRANGER_BYTES: usize = 256 << 10;
-/// Requests and messages up to this size do not count against the budget, because the limit on streams already
-/// bounds their memory use.
+/// Requests and messages up to this size do not count against [`MEMBER_BYTES`] or [`STRANGER_BYTES`], because the
+/// limit on streams already bounds their memory use.
 pub(crate) const FREE_BYTES: usize = 8 << 10;
 /// Bytes of unread datagrams on one connection; the oldest are dropped.
 const DATAGRAM_BUFFER: usize = 128 << 10;
@@ -55,9 +59,10 @@ pub(crate) const CONNECTIONS_PER_MEMBER: usize = 16;
 
 /// Time limit for dialing; the next call dials again.
 pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(3);
-/// Delay between dialing a node's announced address and dialing its other addresses.
+/// Delay between dialing a node's first address and dialing its other addresses.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
-/// The age at which a pending dial is stale. An incoming call from the same peer restarts a stale dial.
+/// The age at which a pending dial is stale. A stale dial restarts when its peer shows that it is alive, for
+/// example by connecting to this node.
 pub(crate) const STALE_DIAL: Duration = Duration::from_millis(250);
 /// The initial and the maximum wait after a failed dial. The wait doubles with each failure.
 pub(crate) const BACK_OFF: (Duration, Duration) =
@@ -74,7 +79,8 @@ pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(20);
 pub(crate) const SLOWEST: u32 = 32 << 10;
 /// Interval at which the certificates of live connections are checked.
 pub(crate) const EXPIRY_CHECK: Duration = Duration::from_secs(10);
-/// Maximum number of beacons that wait for a reply. Further beacons are dropped.
+/// Maximum number of beacons that wait for a reply. Further beacons are dropped. A *beacon* is a packet that
+/// announces a node's address, so that nodes can find each other again.
 pub(crate) const WAITING_BEACONS: usize = 16;
 /// Minimum time between two replies to beacons.
 pub(crate) const BEACON_PAUSE: Duration = Duration::from_millis(100);
@@ -161,7 +167,7 @@ pub(crate) fn accepting() -> Arc<TransportConfig> {
 pub(crate) fn dialing(lane: Lane) -> Arc<TransportConfig> {
     let (silence, keep_alive) = silence(lane);
     let mut config = common(silence);
-    // The peer can only send on streams that this node has opened.
+    // Apart from the hello, the peer can send only on streams that this node has opened.
     let window = if lane == Lane::Proxy { window_for(PROXY_STREAMS) } else { CONNECTION_WINDOW };
     config
         .receive_window(VarInt::from_u32(window))

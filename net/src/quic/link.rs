@@ -1,6 +1,6 @@
 //! The state of the connection to one peer on one lane: live, being dialed, or down until the next dial may start.
 //!
-//! `dial` makes the connection.
+//! A lane is a class of traffic that has its own connection. The module `dial` makes the connection.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -158,7 +158,7 @@ impl Link {
         }
     }
 
-    /// Closes the connection: the peer was removed.
+    /// Closes the connection because the peer was removed from the cluster.
     pub(crate) fn cut(&self, words: &[u8]) {
         self.end(codes::REMOVED, words);
     }

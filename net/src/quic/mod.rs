@@ -1,6 +1,7 @@
-//! The mesh: one UDP socket, QUIC with mutual TLS, one connection per peer and lane.
+//! The mesh: one UDP socket, QUIC with mutual TLS, one connection per peer and lane. A lane is a class of traffic,
+//! such as Raft or gossip.
 //!
-//! `rpc` defines which callers are allowed; the handler defines what a call means.
+//! The module `rpc` defines who may call each method. The [`Handler`] in the configuration answers the calls.
 
 mod admit;
 pub(crate) mod beacon;

@@ -1,4 +1,5 @@
-//! The connections that this node opens: one link per peer and lane, created when first needed.
+//! The connections that this node opens. There is one connection per peer and lane (a class of traffic). A
+//! [`Link`] holds the state of one connection, and is created when first needed.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -35,18 +36,18 @@ impl Pool {
         Lane::ALL.into_iter().filter_map(move |lane| self.known(node, lane))
     }
 
-    /// Called when the node is known to be alive. Restarts dials that have been running for longer than
+    /// Called when `node` is known to be alive. Restarts dials that have been running for longer than
     /// `patience`.
     pub(crate) fn seen(&self, node: NodeId, patience: Duration) {
         self.of(node).for_each(|link| link.seen(patience));
     }
 
-    /// Called when the node's address has changed and the old address no longer answers.
+    /// Called when the address of `node` has changed and the old address no longer answers.
     pub(crate) fn moved(&self, node: NodeId) {
         self.of(node).for_each(|link| link.reconnect(b"moved"));
     }
 
-    /// Closes the node's connections that lead to another address than `addr`.
+    /// Closes the connections to `node` that use an address other than `addr`.
     pub(crate) fn keep_only(&self, node: NodeId, addr: SocketAddr) {
         // An IPv6 socket reports IPv4 addresses in their mapped form.
         let plain = |addr: SocketAddr| (addr.ip().to_canonical(), addr.port());
@@ -75,7 +76,8 @@ impl Pool {
         links.values().for_each(|link| link.renew());
     }
 
-    /// Closes and forgets the links to a node that was removed from the cluster.
+    /// Closes and forgets the links to a node that was removed from the cluster. `words` is sent to that node as
+    /// the reason.
     pub(crate) fn cut(&self, node: NodeId, words: &[u8]) {
         for link in self.of(node) {
             link.cut(words);

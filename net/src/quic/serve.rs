@@ -21,8 +21,8 @@ use crate::transport::{CallError, Caller, Peer};
 /// The peer of a connection and the peer's rights, according to the current member list. The peer is `None` for an
 /// unauthenticated caller.
 ///
-/// A removed node is cut off at once, and so is a node whose certificate has expired or does not contain the
-/// recorded key.
+/// A removed node is cut off at once, and so is a node whose certificate has expired or does not contain the key
+/// that the member list has for that node.
 pub(crate) fn current_peer(
     shared: &Shared,
     connection: &Connection,

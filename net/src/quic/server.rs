@@ -38,7 +38,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Accepts an Initial packet, refuses it, or asks the sender for address validation.
+/// Decides on the first packet of a connection: accepts it, refuses it, or asks the sender to validate its
+/// address. `handshakes` is the number of pending handshakes.
 fn screen(incoming: Incoming, handshakes: usize) -> Option<Incoming> {
     if handshakes >= limits::HANDSHAKES {
         incoming.refuse();
@@ -112,7 +113,8 @@ async fn accept(
     }
 }
 
-/// Sends the hello, then serves streams and datagrams until the connection or the mesh closes.
+/// Sends a [`Hello`], which tells the peer that it was admitted. Then serves streams and datagrams until the
+/// connection or the mesh closes.
 async fn serve(
     shared: &Arc<Shared>,
     connection: &Connection,

@@ -66,7 +66,8 @@ impl Shared {
         }
     }
 
-    /// Sends this node's beacon to `targets`.
+    /// Sends a beacon to `targets`: a packet that announces this node's address, so that other members can find
+    /// it.
     pub(crate) fn beacon(&self, targets: &[SocketAddr]) {
         let sent = self.endpoint.local_addr().and_then(|own| {
             let (cluster, node) = (self.cluster_id, self.me);
@@ -77,7 +78,8 @@ impl Shared {
         }
     }
 
-    /// Records that a member's packets came from `addr`. The member is alive, even if dialing it fails.
+    /// Records that a member's packets came from `addr`. These packets prove that the member is alive, even if
+    /// dialing it fails.
     pub(crate) fn seen(&self, node: NodeId, addr: SocketAddr) {
         let is_new = self.addresses.met(node, addr);
         self.pool.seen(node, if is_new { Duration::ZERO } else { limits::STALE_DIAL });

@@ -1,7 +1,8 @@
 //! TLS 1.3 with the cluster's own CA in both directions: the configurations for accepting and for dialing.
 //!
-//! Members authenticate by certificate; on the join lane a caller may have none. Sessions are never resumed, so
-//! that every connection authenticates both sides again.
+//! A lane is a class of traffic that has its own connection. Members authenticate by certificate. On the lane for
+//! joining, a caller needs no certificate. Sessions are never resumed, so that every connection authenticates both
+//! sides again.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -42,7 +43,8 @@ impl quinn::TimeSource for WallClock {
     }
 }
 
-/// A clock that stands at 1970. By this clock, no certificate has expired: see [`trust::judged_at`].
+/// A clock that always shows 1970, so that no certificate has expired. No certificate is refused as not yet valid
+/// either, because [`trust::judged_at`] checks a certificate from the future at its issue time.
 #[derive(Debug)]
 struct BeforeExpiry;
 
@@ -167,7 +169,8 @@ fn member_config(
         .map_err(|error| Error::certificate(WHAT, error))
 }
 
-/// The configuration for dialing on `lane`; `authenticate` adds the trusted roots and this node's identity.
+/// The configuration for dialing on `lane`; `authenticate` sets how the peer is verified, and adds this node's
+/// certificate if there is one.
 pub(crate) fn client(
     lane: Lane,
     authenticate: impl FnOnce(Verifying) -> Result<ClientConfig, Error>,

@@ -26,7 +26,8 @@ use crate::rpc::admission::is_impostor;
 use crate::transport::{Members, Membership};
 
 const WHAT: &str = "cluster CA";
-/// The error for a key that is not the recorded one. The other end gets the alert `access_denied`.
+/// The error for a certificate whose key differs from the key that is recorded for its node. The other end gets
+/// the alert `access_denied`.
 const OTHER_KEY: TlsError =
     TlsError::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
 
@@ -69,8 +70,8 @@ impl<V: ?Sized> Trust<V> {
             || self.members.membership(shown.node_id) == Membership::Removed
     }
 
-    /// Verifies `leaf`. If the certificate's only fault is that it has expired or has the wrong key, reports the
-    /// fault to the member list.
+    /// Verifies the certificate `leaf`. If its only fault is that it has expired or has the wrong key, this
+    /// function reports the fault to the member list.
     fn check<T>(
         &self,
         leaf: &CertificateDer<'_>,
@@ -119,7 +120,8 @@ pub(super) fn of_servers(
     Ok(Arc::new(Trust::<WebPkiServerVerifier> { members, verifier }))
 }
 
-/// Verifies the certificates of callers; on the join lane a caller may have none.
+/// Verifies the certificates of callers. A caller may present no certificate, because a node that asks to join has
+/// none yet.
 ///
 /// # Errors
 /// When `roots` is empty.

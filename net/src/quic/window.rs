@@ -1,8 +1,10 @@
-//! The receive window of an accepted connection on the proxy lane.
+//! The receive window of an accepted connection on the proxy lane, which carries the TCP connections of tasks as
+//! QUIC streams.
 //!
 //! A program that does not read its stream must not block other streams, so each stream needs its own part of the
-//! window. The window starts small. It grows only for streams that the handler has accepted, and only within the
-//! calling member's budget. The window never shrinks, because QUIC cannot revoke flow control credit.
+//! window. The window starts small. It grows only for streams that this node has accepted, and only within the
+//! calling member's budget. The budget is a fixed number of shares, and each share enlarges a window by the room
+//! for one stream. The window never shrinks, because QUIC cannot revoke flow control credit.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,7 +1,8 @@
 //! Checks whether a caller may make a call. Calls are denied by default, and every transport makes this check
 //! before a handler runs.
 //!
-//! Only roles are checked. The handler checks the request itself.
+//! This module checks who the caller is and which role it has. The content of the request is checked by the
+//! handler.
 
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
@@ -26,7 +27,8 @@ pub(crate) enum CallerStatus {
 }
 
 impl CallerStatus {
-    /// The role that is passed to the handler. An unlisted node has the fewest rights.
+    /// The role that is passed to the handler. A caller that is neither `Member` nor `Certified` gets the role
+    /// with the fewest rights: worker.
     pub(crate) fn role(self) -> Role {
         match self {
             Self::Member(role) | Self::Certified(role) => role,
@@ -35,7 +37,7 @@ impl CallerStatus {
     }
 }
 
-/// The current status of `node`, whose certificate has the role `certified` and the key `key`.
+/// The current status of `node`, given the role (`certified`) and the public key in its certificate.
 ///
 /// # Errors
 /// When the node was removed from the cluster, or another key is recorded for it.
@@ -77,7 +79,8 @@ pub(crate) fn other_key(node: NodeId) -> String {
     )
 }
 
-/// Checks that the rule of `method` allows a call of this `kind` on `lane`.
+/// Checks the rule of `method`: the rule must allow `caller`, and must match the call's `kind` and its `lane`
+/// (class of traffic).
 ///
 /// # Errors
 /// When the rule does not allow the call.
@@ -100,7 +103,8 @@ pub(crate) fn authorise(
             !matches!(caller, CallerStatus::Anonymous | CallerStatus::Unconfirmed)
         }
         Callers::Member => matches!(caller, CallerStatus::Member(_) | CallerStatus::Certified(_)),
-        // A removed or demoted manager still has a certificate with the manager role.
+        // The certificate alone is not enough, because a removed or demoted manager still has a certificate with
+        // the manager role.
         Callers::Manager => caller == CallerStatus::Member(Role::Manager),
     };
     if allowed {

@@ -1,4 +1,5 @@
-//! Every call between nodes, with its rule: lane, shape and callers.
+//! Every method that nodes call on each other, with its rule: which connection carries the call, whether the call
+//! is a stream, and who may call.
 //!
 //! A method that is not listed here does not exist. A call may reach the handler twice (it is sent again if the
 //! peer has restarted), so each method must be idempotent.
@@ -12,7 +13,7 @@ pub enum Lane {
     Rpc,
     /// Consensus.
     Raft,
-    /// Liveness and status: datagrams, and push/pull.
+    /// Liveness and status: datagrams, and the direct exchange of statuses between two nodes (push/pull).
     Gossip,
     /// Whole images, which must not delay other traffic.
     Bulk,
@@ -48,7 +49,7 @@ impl Lane {
 pub enum Kind {
     /// One request, one answer.
     Unary,
-    /// A hello, then messages in both directions.
+    /// An opening message (the hello), then messages in both directions.
     Stream,
 }
 
@@ -136,7 +137,7 @@ methods! {
     /// Streams newly committed records and the id of the current leader to a caller that gets no log entries from
     /// the leader.
     RaftTail = 16, Raft Stream Member;
-    /// An outline of the callee's log, which the caller compares with its own.
+    /// A summary of the callee's log, which the caller compares with its own.
     RaftOutline = 17, Raft Unary Certified;
     /// A command for the leader.
     Propose = 20, Rpc Unary Member;
@@ -176,7 +177,7 @@ methods! {
     ImageFind = 36, Rpc Unary Member;
     /// A part of an image from the callee.
     ImageBlob = 37, Bulk Stream Member;
-    /// Returns the sealed form of a secret that the caller wants to store.
+    /// Seals (encrypts) a secret that the caller wants to store, and returns the result.
     Seal = 38, Rpc Unary Member;
     /// The caller sends a new key for sealing secrets, and the callee stores the key.
     HoldSealingKey = 39, Rpc Unary Manager;
@@ -192,9 +193,10 @@ methods! {
     Upgrade = 44, Bulk Stream Manager;
     /// The caller runs a program in a sidecar or init container of a task, or attaches to the task's program.
     Enter = 50, Rpc Stream Manager;
-    /// A TCP connection to a task of the callee in a network. One of the two nodes runs without root.
+    /// Carries a TCP connection within a container network to a task on the callee. Used if one of the two nodes
+    /// runs without root.
     Proxy = 47, Proxy Stream Member;
-    /// Gossip's push/pull.
+    /// The caller and the callee exchange the node statuses that they know (gossip's push/pull).
     GossipSync = 40, Gossip Unary Certified;
 }
 
@@ -204,7 +206,7 @@ impl Method {
         match self {
             // A command of 2 MiB, and the identity of its author.
             Self::Propose => (2 << 20) + LITTLE,
-            // The status maps of all nodes, in parts of 512 KiB, with the heads of a few thousand nodes.
+            // Up to 512 KiB of node statuses, and the known status version of each of a few thousand nodes.
             Self::GossipSync => 2 << 20,
             // A program with all of its arguments and variables.
             Self::Exec | Self::Enter => 512 << 10,

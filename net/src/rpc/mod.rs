@@ -1,6 +1,7 @@
-//! Calls between nodes: the list of methods, their callers, and their binary headers.
+//! Calls between nodes: the list of methods, who may call each method, and the binary headers of calls.
 //!
-//! The transports deliver calls, and the handler responds to them.
+//! This module neither sends nor answers calls. A transport, either QUIC or the simulated network, delivers each
+//! call, and the receiving node's handler responds.
 
 pub(crate) mod admission;
 mod method;

@@ -1,5 +1,5 @@
-//! The response of a node that refuses a request. The types in this module are sent over the wire, so they are
-//! append-only.
+//! The response of a node that refuses a request. The types in this module are sent over the wire, so new fields
+//! and variants may only be added at the end.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,9 +10,11 @@ use swarm_model::epoch::Epoch;
 pub enum RefusalCode {
     /// The caller's role may not make this call.
     NotAllowed,
-    /// The caller was removed from the cluster, according to the callee. The detail holds the callee's epoch.
+    /// The caller was removed from the cluster, according to the callee. [`Refusal::detail`] holds the callee's
+    /// [`Epoch`].
     Removed,
-    /// The callee does not know the method, or does not offer it on this lane or in this shape.
+    /// The callee does not know the method, or does not offer it on this lane (class of connection) or as this
+    /// kind of call (unary or stream).
     UnknownMethod,
     /// The callee cannot read this format version.
     Version,
@@ -22,7 +24,7 @@ pub enum RefusalCode {
     TooLarge,
     /// The callee is overloaded: try again later.
     Busy,
-    /// Another node is the leader; the detail may name it.
+    /// Another node is the leader; [`Refusal::detail`] may name that node.
     NotLeader,
     /// The callee is starting or stopping, or has no quorum: try again later.
     Unavailable,
@@ -70,14 +72,15 @@ impl Refusal {
         self
     }
 
-    /// The refusal for a caller that was removed from the cluster; `epoch` is the callee's.
+    /// The refusal for a caller that was removed from the cluster. `epoch` is the callee's epoch; each recovery of
+    /// a cluster begins a new epoch.
     pub fn removed(message: impl Into<String>, epoch: Option<Epoch>) -> Self {
         let detail = epoch.map(|epoch| Bytes::copy_from_slice(&epoch.to_bytes()));
         Self::new(RefusalCode::Removed, message).with_detail(detail.unwrap_or_default())
     }
 
-    /// If the refusal says that the caller was removed, returns the callee's epoch. A removal applies only to a
-    /// node in that same epoch.
+    /// If the refusal says that the caller was removed, returns the callee's epoch. The removal applies only if
+    /// the caller is in the same epoch.
     pub fn removed_in(&self) -> Option<Epoch> {
         let detail = || <[u8; 16]>::try_from(&*self.detail).ok();
         (self.code == RefusalCode::Removed).then(detail).flatten().map(Epoch::from_bytes)

@@ -1,6 +1,7 @@
-//! Delivers one message over a connection: waits while the link is cut, and then waits for the transit time.
+//! Delays one message on a simulated connection by its transit time. If the link is cut when the message is due,
+//! the message waits until the link is open, and then takes a new transit time.
 //!
-//! The answers, and the order of the messages in a stream, are handled elsewhere.
+//! This file does not handle the answers to messages, or the order of the messages in a stream.
 
 use swarm_model::id::NodeId;
 use tokio::time::{Duration, Instant, sleep_until};
@@ -61,7 +62,7 @@ impl Path {
             if self.fabric.state().is_open((self.from, self.to, self.lane)) {
                 return;
             }
-            // The network itself holds the channel's sender, so `changed` waits for a change and never fails.
+            // `changed` never fails here, because `self.fabric` keeps the sender of the `topology` channel alive.
             if topology.changed().await.is_err() {
                 return;
             }

@@ -12,7 +12,8 @@ use crate::task::TaskGroup;
 #[derive(Debug, Clone)]
 pub(super) struct Fabric {
     state: Arc<Mutex<State>>,
-    /// Incremented by every cut, heal, stop and start, so that blocked messages check their link again.
+    /// Incremented whenever a link is cut or healed and whenever a node stops or starts, so that blocked messages
+    /// check their link again.
     topology: watch::Sender<u64>,
     tasks: TaskGroup,
 }

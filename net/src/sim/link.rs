@@ -1,4 +1,4 @@
-//! Delay and loss in one direction between two nodes. Cuts are handled elsewhere.
+//! Delay and loss in one direction between two nodes. `Network::cut` simulates links that block all traffic.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A simulated network inside one process, for tests: delays, loss, cuts, stops and restarts, all determined by a
-//! seed.
+//! A simulated network inside one process, for tests: it delays and loses packets, cuts links, and stops and
+//! restarts nodes. A seed determines all random choices.
 //!
 //! It implements [`Transport`](crate::transport::Transport) with the same admission rules, limits and errors as
 //! QUIC. It uses the runtime's clock, so with a paused clock hours pass in seconds. It does not model packets,

@@ -127,7 +127,8 @@ impl Network {
         self.cut_lanes(from, to, &Lane::ALL);
     }
 
-    /// The same as [`Network::cut`], but only for the given lanes.
+    /// The same as [`Network::cut`], but only for the given lanes. A lane is a class of traffic with its own
+    /// connection.
     pub fn cut_lanes(&self, from: NodeId, to: NodeId, lanes: &[Lane]) {
         let since = Instant::now();
         let ways: Vec<_> = lanes.iter().map(|lane| (from, to, *lane)).collect();

@@ -114,8 +114,8 @@ impl Inner {
     }
 
     /// If one of the two nodes considers its peer's certificate expired, returns the certificate's owner and the
-    /// expiry time. The node that refuses the certificate reports the expiry to its member list. If the refused
-    /// node is the caller, the caller also reports the refusal to its own member list.
+    /// expiry time. The node that refuses the certificate calls `Members::expired`. If the refused node is the
+    /// caller, the caller also calls `Members::outdated`.
     fn expired(
         &self,
         state: &State,
@@ -133,7 +133,8 @@ impl Inner {
         Some((self.me, at))
     }
 
-    /// Refuses calls between nodes of different epochs. The node in the older epoch learns the newer one.
+    /// Refuses calls between nodes of different epochs. Each recovery of a cluster begins a new epoch. The node in
+    /// the older epoch learns the newer one.
     fn compare_epochs(
         &self,
         state: &State,
@@ -234,7 +235,7 @@ impl Inner {
         Ok(answer?)
     }
 
-    /// Makes a call on the join lane, as a node without a valid certificate does.
+    /// Makes a call as a node without a valid certificate. Such calls have their own connection, the join lane.
     async fn call_uncertified(
         &self,
         to: NodeId,
@@ -279,7 +280,7 @@ impl Inner {
         Ok(near)
     }
 
-    /// Two ends of a stream, with a pump in each direction.
+    /// Creates the two ends of a stream. For each direction, a task moves the messages over the simulated link.
     fn wire(&self, path: &Path, slot: &Slot) -> (MessageStream, MessageStream) {
         let one_way = |path: Path, lives: [&CancellationToken; 2]| {
             let (to_pump, source) = mpsc::channel(1);

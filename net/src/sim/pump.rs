@@ -1,5 +1,5 @@
-//! Carries the messages of one direction of a stream: in order, each delayed by its transit time, many in transit
-//! at once, and only as fast as the receiver reads.
+//! Carries the messages of one direction of a simulated stream. The messages arrive in order, each after its
+//! transit time, and only as fast as the receiver reads. Many messages can be in transit at once.
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -12,9 +12,9 @@ use crate::transport::{CallError, Carried};
 /// The most messages in transit in one direction.
 pub(super) const WINDOW: usize = 64;
 
-/// Moves messages from `source` to `sink` until one of them ends, the connection closes or a node dies. `lives`
-/// are the cancellation tokens of the two nodes. When a node dies, its end of the stream goes silent but does not
-/// close.
+/// Moves messages from `source` to `sink` until one of these channels closes, the connection closes or a node
+/// dies. `lives` has a token for the sending node and one for the receiving node, and a token is cancelled when
+/// its node dies. When a node dies, its end of the stream goes silent but does not close.
 pub(super) async fn pump(
     path: Path,
     source: mpsc::Receiver<Carried>,

@@ -1,4 +1,5 @@
-//! The nodes of the network, the cut links, and the open connections. Pure: nothing waits here.
+//! The state of the simulated network: its nodes, the links that are cut, and the open connections. No function
+//! here waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -82,16 +83,17 @@ impl Certificate {
     }
 }
 
-/// The dialing node, the dialed node and the lane.
+/// The dialing node, the dialed node and the lane. A lane is a class of traffic with its own connection. For a
+/// link that is cut, the two nodes are the sender and the receiver.
 pub(crate) type Route = (NodeId, NodeId, Lane);
 
 /// The state of the simulated network.
 pub(crate) struct State {
     pub(crate) rng: StdRng,
     pub(crate) slots: BTreeMap<NodeId, Slot>,
-    /// The certificate of each node, and the clock by which it checks other nodes' certificates.
+    /// The certificate of each node, and the clock that the node uses to check other nodes' certificates.
     pub(crate) certificates: BTreeMap<NodeId, (Certificate, Arc<dyn Clock>)>,
-    /// The methods that a node's program does not know.
+    /// The RPC methods that a node's version of `swarm` does not know.
     pub(crate) unknown: BTreeSet<(NodeId, Method)>,
     default_link: Link,
     links: BTreeMap<(NodeId, NodeId), Link>,
@@ -122,8 +124,9 @@ impl State {
         SocketAddr::from(([10, b, c, d], PORT))
     }
 
-    /// The expiry time of the certificate of `shown`, if `judge` refuses that certificate. The certificate is
-    /// refused if it has expired according to `judge`'s clock, or comes from a CA that `judge` does not trust.
+    /// If node `judge` refuses the certificate of node `shown`, returns the expiry time of that certificate. The
+    /// certificate is refused if it has expired according to `judge`'s clock, or comes from a CA that `judge` does
+    /// not trust.
     pub(crate) fn expired(&self, shown: NodeId, judge: NodeId) -> Option<Timestamp> {
         let (shown, _) = self.certificates.get(&shown)?;
         let (judge, clock) = self.certificates.get(&judge)?;
@@ -167,7 +170,8 @@ impl State {
         self.cuts.entry(way).or_insert(now);
     }
 
-    /// Heals a link; closes connections that were silent for too long.
+    /// Heals the link from `from` to `to`. Closes the connections of each lane that was cut for at least
+    /// [`IDLE_TIMEOUT`].
     pub(crate) fn heal(&mut self, from: NodeId, to: NodeId, now: Instant) {
         for lane in Lane::ALL {
             let since = self.cuts.remove(&(from, to, lane));
@@ -214,7 +218,8 @@ impl State {
         self.close_where(|route| route == (a, b, lane) || route == (b, a, lane));
     }
 
-    /// Closes the current connections of node `id`, except those whose other end cannot be notified.
+    /// Closes the current connections of node `id`, except those on a link that is cut, because their other end
+    /// cannot be notified.
     pub(crate) fn close_reachable(&mut self, id: NodeId) {
         let cuts = self.cuts.clone();
         let silent = |(a, b, lane): Route| {

@@ -26,7 +26,7 @@ const B: NodeId = NodeId::from_raw(2);
 const SECOND: Duration = Duration::from_secs(1);
 const RENEW: Method = Method::RenewExpired;
 
-/// B is a manager and all others are workers, except for one that was removed.
+/// A list of members in which B is a manager and all other nodes are workers. A test can mark one node as removed.
 #[derive(Default)]
 struct Book {
     removed: Mutex<Option<NodeId>>,
@@ -107,7 +107,7 @@ fn two(seed: u64) -> Two {
     Two { network, a, b, echo, list }
 }
 
-#[expect(clippy::unused_async, reason = "the suite makes its pairs asynchronously")]
+#[expect(clippy::unused_async, reason = "the conformance tests expect an async function")]
 async fn suite_pair() -> Pair {
     let network = Network::new(1);
     let (members, caller_members) = (List::default(), List::default());

@@ -1,4 +1,5 @@
-//! Contacts expected peers that are not alive: at startup, after a partition, after a restart.
+//! Contacts the peers that are on the member list but that gossip does not see as alive. Peers are missing in this
+//! way at startup, after a partition and after a restart.
 //!
 //! Each round announces this node to a few of the missing peers. The pause between rounds doubles up to a limit.
 
@@ -32,7 +33,7 @@ impl Announcer {
         Self { seeds: BTreeMap::new(), pause: FIRST_PAUSE, longest, armed: false, rng }
     }
 
-    /// A placeholder for a peer whose incarnation is unknown.
+    /// A placeholder identity for the expected peer `node`, with its address but with an unknown incarnation.
     pub(super) fn seed(&self, node: NodeId) -> Option<Identity> {
         self.seeds.get(&node).map(|addr| Identity::unknown(node, *addr))
     }
@@ -69,8 +70,8 @@ impl Swim {
         }
     }
 
-    /// The expected peers that are not alive. Each peer is returned as the identity that announcements are
-    /// addressed to.
+    /// The expected peers that are not alive. For each peer, returns the identity to which announcements must be
+    /// sent.
     fn absent(&self) -> Vec<Identity> {
         let seeds = self.announcer.seeds.keys();
         let absent = |node: &NodeId| match self.known(*node) {
@@ -83,7 +84,8 @@ impl Swim {
 
     /// Runs one round. If a node is still missing, schedules the next round.
     pub(super) fn announce(&mut self, now: Instant) {
-        // Mark the announcer as armed, so that the calls in this round do not schedule another round.
+        // `armed` means that a round is scheduled. Set it here, so that the calls in this round do not schedule
+        // another round.
         self.announcer.armed = true;
         let absent = self.absent();
         for peer in absent.into_iter().sample(&mut self.announcer.rng, FANOUT) {

@@ -15,7 +15,7 @@ use crate::gossip::status::MAX_NODES;
 
 /// Maximum number of known nodes, including nodes that died in the last hour. The limit is needed because the
 /// nodes in a peer's list might not exist. Beyond the limit, a node is added only if it contacts this node
-/// directly. The same limit applies to status maps.
+/// directly. The same limit applies to the number of nodes whose published status is stored.
 const MAX_MEMBERS: usize = MAX_NODES;
 
 /// One node in a push/pull.
@@ -29,7 +29,7 @@ pub(crate) struct Record {
     standing: Standing,
 }
 
-/// Append-only: a variant's position is its wire encoding.
+/// Add new variants only at the end, because a variant's position is its wire encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Standing {
     Alive,
@@ -65,7 +65,7 @@ impl Swim {
         std::iter::once(me).chain(others).collect()
     }
 
-    /// How many more nodes may be learned from other nodes.
+    /// How many more nodes this node may add to its list based on the reports of peers.
     pub(super) fn room(&self) -> usize {
         MAX_MEMBERS.saturating_sub(self.foca.iter_membership_state().count())
     }
@@ -161,7 +161,7 @@ mod tests {
         tell(&mut swim, 2, next..next + 20);
         let record = Record::new(&identity(next), 0, State::Alive);
         swim.merge(Instant::now(), NodeId::from_raw(2), &[record]);
-        assert_eq!(count(&swim), full, "a full list accepted nodes that a peer reported");
+        assert_eq!(count(&swim), full, "a full list ignores nodes that a peer reports");
         tell(&mut swim, 3, next..next + 20);
         assert_eq!(count(&swim), full + 1);
         assert!(swim.known(NodeId::from_raw(3)).is_some(), "a direct sender is always added");

@@ -1,7 +1,8 @@
-//! Handles messages from other nodes. A message is either a foca packet, or a notice about this node's earlier
-//! processes or about this node's probes.
+//! Handles messages from other nodes. A message is either a packet for foca, the library that implements the
+//! membership protocol SWIM, or a notice. A notice reports an earlier process of this node, says that the sender
+//! suspects this node, or confirms a request to help with a probe.
 //!
-//! The results are sent by `outputs`.
+//! The module `outputs` sends the packets that foca produces in response.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -58,8 +59,8 @@ impl Swim {
             | Message::Gossip
             | Message::Broadcast => {}
         }
-        // The updates after the header are about other nodes, which might not exist. Skip the updates if the
-        // member list is full.
+        // The updates after the header are about other nodes, and could add nodes that do not exist. Skip the
+        // updates if the member list is full.
         let taken = if self.room() == 0 { packet.len() - news.len() } else { packet.len() };
         let handled = self.foca.handle_data(&packet[..taken], &mut self.runtime);
         self.settle(now, handled);
@@ -68,7 +69,8 @@ impl Swim {
         }
     }
 
-    /// Records that the current probe was answered, by its target or through a helper.
+    /// Records that the current probe was answered, by its target or through a helper. A helper is another node
+    /// that probes the target on behalf of this node.
     ///
     /// Returns the timer for the indirect probe through helpers. foca needs this timer to fire even after the
     /// probe was answered. Firing the timer now saves a later wake-up.
@@ -91,8 +93,8 @@ impl Swim {
         }
     }
 
-    /// Handles a report by `from` that this node had an earlier process with `bump`. Chooses a higher bump and
-    /// answers with the new identity.
+    /// Handles a report by `from` that an earlier process of this node used the number `bump`. The bump is a
+    /// counter that orders a node's identities. This node chooses a higher bump and answers with its new identity.
     pub(crate) fn handle_superseded(&mut self, now: Instant, from: NodeId, bump: u32) {
         if bump < self.me().bump || !self.may_renew(now) {
             return;

@@ -1,7 +1,8 @@
-//! Handles foca's outputs after each call into foca: sends packets, schedules timers with their real durations,
-//! and processes notifications.
+//! Handles foca's outputs after each call into foca: sends packets, schedules timers, and processes notifications.
+//! foca is the library that implements the membership protocol SWIM.
 //!
-//! Other modules call foca: `membership` for timers, `inbox` for packets.
+//! The calls into foca are in other modules: `membership` passes it expired timers, and `inbox` passes it received
+//! packets.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::gossip::identity::Identity;
 use crate::gossip::members::Liveness;
 use crate::gossip::probe::{Probe, Suspicion};
 
-/// Interval at which pending updates are sent.
+/// Interval at which pending membership updates are sent.
 const SPREAD: Duration = Duration::from_millis(100);
 
 impl Swim {
@@ -136,7 +137,7 @@ impl Swim {
         }
     }
 
-    /// Updates the view from foca's state.
+    /// Updates this node's list of members from foca's state.
     fn refresh(&mut self, now: Instant) {
         let me = self.me().node;
         for member in self.foca.iter_membership_state().filter(|member| member.id().node != me) {
@@ -151,8 +152,8 @@ impl Swim {
     }
 
     /// Makes foca forget the states of the other nodes, after this node has lost all its peers. The likely cause
-    /// is that this node was cut off, so it must not report the peers as down when it reconnects. The local view
-    /// still shows each peer as down until that peer sends a message again.
+    /// is that this node was cut off, so it must not report the peers as down when it reconnects. This node's list
+    /// of members still shows each peer as down until that peer sends a message again.
     fn rebuild(&mut self) {
         let Some(identity) = self.me().above(self.me().bump) else { return };
         self.seed = self.seed.wrapping_add(1);

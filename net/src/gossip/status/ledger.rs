@@ -1,7 +1,9 @@
-//! One node's status map: either the original on the writing node, or a copy on another node.
+//! One node's status map: the keys and values that the node publishes by gossip. A `Ledger` is either the original
+//! on that node, or a copy on another node.
 //!
-//! All entries take their versions from one counter. A removed entry stays as a tombstone for a while; tombstones
-//! up to version `floor` may have been dropped. Each map has one writer, so there are no conflicts to resolve.
+//! All entries take their versions from one counter. A removed entry stays as a tombstone for a while. The map's
+//! `floor` is the version up to which tombstones may have been dropped. Each map has one writer, so there are no
+//! conflicts to resolve.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +16,8 @@ use super::{Life, MAX_NODE_BYTES, StatusError, StatusKey, StatusView};
 
 /// Number of removals kept for peers that lag; peers further behind get the whole map.
 pub(crate) const MAX_TOMBSTONES: usize = 256;
-/// The size of an entry without its value: key, version, tags (their longest encoding, rounded up).
+/// An upper bound for the encoded size of an entry without its value. It covers the key, the version and the
+/// encoding's tags.
 pub(crate) const ENTRY_BYTES: usize = 40;
 /// The size of a delta without its entries.
 const DELTA_BYTES: usize = 96;
@@ -68,7 +71,7 @@ fn cost(value: Option<&Bytes>) -> usize {
 }
 
 impl Delta {
-    /// The largest size on the wire in bytes.
+    /// An upper bound for the size of this delta on the wire, in bytes.
     pub(crate) fn cost(&self) -> usize {
         let values = self.entries.iter().map(|entry| entry.value.as_ref().map_or(0, Bytes::len));
         DELTA_BYTES + self.entries.len() * ENTRY_BYTES + values.sum::<usize>()
@@ -89,7 +92,7 @@ impl Ledger {
         Self { life, version: 0, floor: 0, entries: BTreeMap::new(), bytes: 0 }
     }
 
-    /// Creates the copy of a map that was unknown here.
+    /// Creates this node's first copy of another node's map.
     ///
     /// # Errors
     /// The outcome to report if a copy cannot be created from the delta.
@@ -145,7 +148,8 @@ impl Ledger {
         Ok(true)
     }
 
-    /// Raises this map's epoch above the epoch of `other`, which is an earlier process of the same node.
+    /// Raises this map's epoch above that of `other`, which identifies an earlier process of the same node. Peers
+    /// keep the map with the highest epoch.
     pub(crate) fn rise_above(&mut self, other: Life) {
         self.life.epoch = self.life.epoch.max(other.epoch) + 1;
     }
@@ -157,7 +161,7 @@ impl Ledger {
         }
     }
 
-    /// Drops the oldest removals beyond the limit.
+    /// Drops the oldest tombstones until at most `MAX_TOMBSTONES` remain.
     fn prune(&mut self) {
         let removed = self.entries.iter().filter(|(_, (_, value))| value.is_none());
         let mut removed: Vec<_> = removed.map(|(key, (version, _))| (*version, *key)).collect();
@@ -192,7 +196,8 @@ impl Ledger {
         Delta { node, life: self.life, base, version: self.version, floor: self.floor, entries }
     }
 
-    /// The same changes, split into pieces; see [`super::StatusMap::pieces`].
+    /// The changes that `delta` returns, split into pieces of at most `piece` bytes; see
+    /// [`super::StatusMap::pieces`].
     pub(crate) fn pieces(&self, node: NodeId, base: u64, piece: usize) -> Option<Vec<Delta>> {
         let whole = self.delta(node, base);
         if whole.cost() <= piece {
@@ -239,8 +244,9 @@ impl Ledger {
         if delta.base > 0 && !(same && delta.base <= self.version) {
             return Applied::Gap;
         }
-        // A delta whose floor is above its base is always a whole map, because the sender never sends a partial
-        // delta in that case.
+        // Add to this copy only if it is from the same process and has missed no dropped tombstone. Otherwise
+        // replace the copy. The delta is then a whole map: the check above has ruled out a gap, and a sender never
+        // sends a partial delta whose floor is above its base.
         let adds = same && self.version >= delta.base.max(delta.floor);
         let mut next = if adds { self.clone() } else { Self::new(delta.life) };
         if !next.merge(delta) {

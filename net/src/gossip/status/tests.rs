@@ -28,7 +28,8 @@ fn map(index: usize) -> StatusMap {
     StatusMap::new(node(index), Incarnation::from_raw(index as u128))
 }
 
-/// Runs both sides of one push/pull through the wire format, without losses.
+/// Lets the maps `a` and `b` exchange their digests and deltas once, without losses. `budget` limits the size of
+/// the deltas in each direction.
 fn sync(maps: &mut [StatusMap], a: usize, b: usize, budget: usize) {
     for head in maps[a].digest() {
         maps[b].observe(head);

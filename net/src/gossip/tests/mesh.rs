@@ -90,7 +90,7 @@ async fn lost_node_and_its_return_are_noticed_on_the_mesh() {
     assert_eq!(changed[0].0, node(2));
 
     let lost = nodes.pop().expect("three");
-    // The other nodes are not notified: the node's tasks are dropped, but its socket stays open.
+    // The other nodes are not notified: the lost node's async tasks are dropped, but its socket stays open.
     lost.tasks.shutdown(Duration::ZERO).await;
     let began = Instant::now();
     sees(&nodes[0].gossip, 2, Liveness::Down, None).await;

@@ -1,5 +1,5 @@
-//! Simulates many gossip cores on one virtual clock. A seed determines all faults: packet loss, delays, cut links,
-//! kills, restarts and frozen processes.
+//! Simulates the gossip of many nodes on one virtual clock. Each node is a `Core`: the gossip protocol without
+//! I/O. A seed determines all faults: packet loss, delays, cut links, kills, restarts and frozen processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ pub(super) fn addr(index: usize) -> SocketAddr {
 struct Node {
     core: Core,
     view: MemberView,
-    /// Packets in the socket of a frozen process.
+    /// `Some` while the process is frozen. Holds the packets that wait in its socket.
     frozen: Option<Vec<(NodeId, Bytes)>>,
 }
 
@@ -49,9 +49,9 @@ pub(super) struct World {
     pub(super) sent: u64,
     pub(super) sent_bytes: u64,
     pub(super) syncs: u64,
-    /// How often connections had to be replaced.
+    /// How often a node noticed that it had been frozen for so long that its connections must be replaced.
     pub(super) suspensions: u64,
-    /// Whether all push/pulls fail.
+    /// Whether every push/pull fails. In a push/pull, two nodes exchange their gossip state.
     pub(super) sync_fails: bool,
     /// The time, observer and subject of each "down" verdict.
     pub(super) downs: Vec<(Duration, NodeId, NodeId)>,
@@ -85,16 +85,16 @@ impl World {
         world
     }
 
-    /// Starts a new process of this node, which knows its peers.
+    /// Starts a new process of node `index`. The process knows the addresses of its peers.
     pub(super) fn start(&mut self, index: usize) {
         self.start_alone(index);
         let peers = (0..self.size).map(|index| (node(index), addr(index))).collect();
         self.step(node(index), |core, now| core.seed_peers(now, peers));
     }
 
-    /// Starts a new process of this node, which knows no peers.
+    /// Starts a new process of node `index`. The process knows no peers.
     pub(super) fn start_alone(&mut self, index: usize) {
-        // Every second process gets a small incarnation, so that a later process can have a lower number than an
+        // Small and large incarnation numbers alternate, so that a later process can have a lower number than an
         // earlier process.
         self.lives += 1;
         let incarnation = Incarnation::from_raw(if self.lives.is_multiple_of(2) {
@@ -179,7 +179,7 @@ impl World {
         })
     }
 
-    /// Calls one core at the current time.
+    /// Runs `call` on the core of node `id` at the current time, and then handles the core's outputs.
     pub(super) fn step<R>(&mut self, id: NodeId, call: impl FnOnce(&mut Core, Instant) -> R) -> R {
         let now = self.start + self.now;
         let node = self.nodes.get_mut(&id).expect("runs");
@@ -220,7 +220,8 @@ impl World {
         }
     }
 
-    /// A whole push/pull in one instant. It fails if either direction is cut or the peer does not run.
+    /// Performs a whole push/pull without advancing the clock. It fails if either direction is cut or the peer
+    /// does not run.
     fn sync(&mut self, from: NodeId, to: NodeId) {
         self.syncs += 1;
         let cut = self.cuts.contains(&(from, to)) || self.cuts.contains(&(to, from));
@@ -245,7 +246,7 @@ impl World {
         self.run_until(time, |_| false);
     }
 
-    /// Runs until `done`, or until `time` has passed; returns the simulated time that has passed.
+    /// Runs until `done` returns true, or until `time` has passed; returns the simulated time that has passed.
     pub(super) fn run_until(&mut self, time: Duration, done: impl Fn(&Self) -> bool) -> Duration {
         let (began, end) = (self.now, self.now + time);
         while !done(self) {

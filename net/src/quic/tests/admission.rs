@@ -88,7 +88,8 @@ async fn a_node_that_is_not_listed_takes_part_in_the_consensus_only() {
     }
 }
 
-/// A real member, and an impostor that has used the CA's key to get a certificate for the same node.
+/// Returns three nodes: a node that knows the key of a member, that member, and an impostor. The impostor has used
+/// the CA's key to get a certificate in the member's name.
 fn impersonated() -> (Node, Node, Node) {
     let root = root(1);
     let (real, forged) = (identity(&root, 2, Role::Manager), identity(&root, 2, Role::Manager));
@@ -137,7 +138,7 @@ async fn an_impostor_is_cut_off_when_the_key_is_recorded() {
         assert_eq!(session.recv().await, Ok(Some(BODY)));
         home.members.pin(impostor.id, identity(&root, 2, Role::Manager).public_key());
         expiry::sweep(&home.mesh.shared);
-        assert!(session.recv().await.is_err(), "the stream did not end");
+        assert!(session.recv().await.is_err(), "the stream must end");
     }
 }
 
@@ -203,7 +204,7 @@ async fn an_expired_certificate_is_refused_until_it_is_renewed() {
     let renewed = own.renewed(renew(&request, own.node_id())).expect("ours");
     caller.mesh.set_identity(&renewed).expect("usable");
     assert_eq!(call().await, Ok(BODY));
-    assert!(caller.mesh.set_identity(&peer).is_err(), "another node's identity");
+    assert!(caller.mesh.set_identity(&peer).is_err(), "another node's identity must be refused");
 }
 
 #[tokio::test]
@@ -211,11 +212,11 @@ async fn a_connection_ends_with_the_certificate_of_its_peer() {
     let (left, right) = two();
     let mut session = left.mesh.open(right.id, Method::Session, BODY, LONG).await.expect("open");
     assert_eq!(session.recv().await, Ok(Some(BODY)));
-    // A call on the live connection is refused at once.
+    // Once the caller's certificate has expired, a call is refused at once, even on the open connection.
     right.clock.set(NOW.after(DAY + Duration::from_secs(60)));
     let called = left.mesh.call(right.id, Method::Propose, BODY, LONG).await;
     assert!(called.is_err(), "{called:?}");
-    assert!(session.recv().await.is_err(), "the stream did not end");
+    assert!(session.recv().await.is_err(), "the stream must end");
 }
 
 #[tokio::test]
@@ -231,7 +232,7 @@ async fn a_quiet_stream_ends_with_the_certificate_of_either_side() {
         assert_eq!(session.recv().await, Ok(Some(BODY)));
         side.clock.set(NOW.after(DAY + Duration::from_secs(60)));
         expiry::sweep(&side.mesh.shared);
-        assert!(session.recv().await.is_err(), "the stream did not end");
+        assert!(session.recv().await.is_err(), "the stream must end");
     }
 }
 
@@ -258,7 +259,7 @@ async fn a_renewed_certificate_is_shown_before_the_old_one_expires() {
     callee.clock.set(NOW.after(DAY + Duration::from_secs(60)));
     expiry::sweep(&callee.mesh.shared);
     assert_eq!(call().await, Ok(BODY));
-    assert!(connection.close_reason().is_none(), "the connection was closed");
+    assert!(connection.close_reason().is_none(), "the connection must stay open");
 }
 
 #[tokio::test]

@@ -1,4 +1,7 @@
-//! Connections while the cluster's certificate authority (CA) is being replaced, and afterwards.
+//! Tests connections while the cluster's certificate authority (CA) is being replaced, and afterwards.
+//!
+//! A *bridge* is a certificate for a CA that the preceding CA has signed. With it, a node that knows only the
+//! earlier CA can verify certificates of the later one.
 
 use std::sync::Arc;
 
@@ -82,14 +85,15 @@ async fn a_handshake_that_ends_after_the_ca_was_retired_gives_no_lasting_connect
     thief.mesh.set_address(home.id, home.addr);
     let mut session = thief.mesh.open(home.id, Method::Session, BODY, LONG).await.expect("open");
     assert_eq!(session.recv().await, Ok(Some(BODY)));
-    // Act as if the thief's connection did not exist yet when the other connections were checked.
+    // Retire the old CA without checking the open connections. This simulates that the thief's handshake ended
+    // just after that check, so only the periodic `sweep` can close the connection.
     let own = own.among(authorities(&[&new], &old, &new));
     let shared = &home.mesh.shared;
     let members: Arc<dyn Members> = Arc::new(home.members.clone());
     let fresh = Credentials::new(&own, &shared.clock, &members).expect("usable");
     *shared.credentials.write().expect("not poisoned") = fresh;
     expiry::sweep(shared);
-    assert!(session.recv().await.is_err(), "the stream did not end");
+    assert!(session.recv().await.is_err(), "the stream must end");
 }
 
 #[tokio::test]
@@ -139,11 +143,11 @@ async fn a_cluster_is_found_by_each_ca_that_it_had() {
         let clock = Arc::new(ManualClock::at(NOW));
         probe_call(&[to.addr], &known, BODY, LONG, clock).await.ok()
     };
-    assert_eq!(probe(&after, &[&old]).await, Some(BODY), "through the bridge");
+    assert_eq!(probe(&after, &[&old]).await, Some(BODY), "a node is found through the bridge");
     assert_eq!(
         probe(&before, &[&new, &old]).await,
         Some(BODY),
-        "its certificate is not renewed yet"
+        "a node is found before its certificate is renewed"
     );
     assert_eq!(probe(&before, &[&new]).await, None);
     assert_eq!(probe(&after, &[&root(1)]).await, None, "another cluster");

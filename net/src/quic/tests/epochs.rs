@@ -1,4 +1,5 @@
-//! Tests how a node with an expired certificate learns of a newer epoch.
+//! Tests how a node with an expired certificate learns of a newer epoch. Each recovery of a cluster begins a new
+//! epoch.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Peers that send invalid data: each gets an answer or is disconnected, and the node continues.
+//! Peers that send invalid data: each gets an answer or is disconnected, and the node continues. A stranger is a
+//! peer without a certificate.
 
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ async fn refusal(connection: &Connection, bytes: &[u8]) -> Refusal {
     to.write_all(bytes).await.expect("open");
     to.finish().expect("open");
     let answer = timeout(LONG, from.read_to_end(1 << 20)).await.expect("in time").expect("answer");
-    assert_eq!(answer[0], 1, "not refused");
+    assert_eq!(answer[0], 1, "the request is refused");
     frame::decode(&answer[5..]).expect("a refusal")
 }
 
@@ -70,7 +71,7 @@ async fn a_manager_that_is_demoted_while_it_sends_a_request_is_refused() {
     to.write_all(&[7]).await.expect("open");
     to.finish().expect("open");
     let answer = timeout(LONG, from.read_to_end(1 << 20)).await.expect("in time").expect("answer");
-    assert_eq!(answer[0], 1, "the demoted manager received the keys");
+    assert_eq!(answer[0], 1, "the demoted manager does not receive the keys");
     let refusal: Refusal = frame::decode(&answer[5..]).expect("a refusal");
     assert_eq!(refusal.code, RefusalCode::NotAllowed, "{refusal}");
 }
@@ -83,7 +84,8 @@ async fn an_oversized_message_breaks_its_stream_only() {
     let session = Method::Session.number();
     to.write_all(&[1, session, 0, 0, 255, 255, 0, 0, 0, 0]).await.expect("open");
     to.write_all(&[255, 255, 255, 255]).await.expect("open");
-    // The stream returns the echoed hello and then ends, because the handler failed to receive the next message.
+    // The test's handler echoes the empty request that opened the stream. The stream then ends, because the
+    // handler cannot receive the oversized message.
     let all = timeout(LONG, from.read_to_end(100)).await.expect("in time").expect("ended");
     assert_eq!(all, [0, 0, 0, 0, 0, 0, 0, 0, 0]);
     left.mesh.call(right.id, Method::Propose, Bytes::new(), LONG).await.expect("still here");
@@ -118,7 +120,7 @@ async fn a_member_without_certificate_is_not_let_in_and_a_stranger_gets_few_stre
         held.push(stream);
     }
     let more = timeout(Duration::from_millis(100), stranger.open_bi()).await;
-    assert!(more.is_err(), "a stranger opened more streams than the limit allows");
+    assert!(more.is_err(), "a stranger cannot open more streams than the limit allows");
 }
 
 #[tokio::test]
@@ -141,7 +143,8 @@ async fn a_flood_of_strangers_locks_no_member_out() {
     let strangers: Vec<_> = (0..100)
         .map(|_| endpoint.connect_with(config.clone(), home.addr, &name).expect("dialed"))
         .collect();
-    // On a busy machine, this handshake may time out because so many others are pending. A retry may succeed.
+    // On a busy machine, the member's handshake may time out because so many other handshakes are pending. A retry
+    // may succeed.
     let call = async {
         while let Err(_late) = member.mesh.call(home.id, Method::Propose, Bytes::new(), LONG).await
         {
@@ -191,11 +194,12 @@ async fn large_requests_of_a_member_fill_its_budget_and_delay_no_small_call() {
     let body = Bytes::from_static(b"small");
     let answer = left.mesh.call(right.id, Method::Propose, body.clone(), LONG).await;
     assert_eq!(answer, Ok(body.clone()));
-    // Other lanes have their own budgets. This lane's budget is released when the held streams are dropped.
+    // Each lane (a class of traffic) has its own budget of request bytes, so a Raft call is not delayed either.
+    // The budget of `Lane::Rpc` is released when the held streams are dropped.
     let vote = left.mesh.call(right.id, Method::RaftVote, body.clone(), LONG).await;
     assert_eq!(vote, Ok(body));
     drop(held);
     let large = Bytes::from(vec![7; announced]);
     let answer = left.mesh.call(right.id, Method::Propose, large.clone(), LONG).await;
-    assert!(answer == Ok(large), "the budget was not released");
+    assert!(answer == Ok(large), "the budget is released");
 }

@@ -1,4 +1,5 @@
-//! Joining nodes, which have no identity yet: the pinned CA, and each way in which a join can fail.
+//! Tests the call with which a node joins a cluster. The node has no identity yet, and trusts only the CA whose
+//! digest it was given (the pin). The tests cover each way in which a join can fail.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

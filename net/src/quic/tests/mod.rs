@@ -1,5 +1,5 @@
-//! Tests of the mesh over real sockets on loopback addresses: the conformance suite, and features that only QUIC
-//! has.
+//! Tests of the mesh over real sockets on loopback addresses: the conformance suite that every transport must
+//! pass, and features that only QUIC has.
 
 mod admission;
 mod authorities;
@@ -128,8 +128,8 @@ async fn stalled_streams_of_the_proxy_do_not_block_the_others() {
     };
     let all = async {
         let mut stalled = Vec::new();
-        // The echo stalls after 256 KiB, so the rest of each stream stays unread. The unread bytes of all streams
-        // together exceed the connection's initial window.
+        // The test does not read the echoed messages, so the peer stalls after 256 KiB and leaves the rest of each
+        // stream unread. The unread bytes of all streams together exceed the connection's initial window.
         for _stream in 0..28 {
             let mut stream = open().await;
             for _message in 0..56 {

@@ -74,7 +74,7 @@ async fn the_call_after_a_peers_restart_succeeds_at_once() {
 async fn restart(peer: &Identity, addr: SocketAddr) -> (Doomed, SocketAddr) {
     let deadline = Instant::now() + LONG;
     while std::net::UdpSocket::bind(addr).is_err() {
-        assert!(Instant::now() < deadline, "the port stays in use");
+        assert!(Instant::now() < deadline, "the killed node releases its port in time");
         tokio::task::yield_now().await;
     }
     doomed(peer, addr)
@@ -112,7 +112,7 @@ async fn call_from_a_peer_ends_the_back_off() {
     caller.mesh.set_address(peer.node_id(), addr);
     let waiting = caller.mesh.call(peer.node_id(), Method::Propose, BODY, LONG);
     let comes_up = async {
-        // The dial's next retransmission is now due in almost a second.
+        // After this sleep, the dial waits almost another second before its next retransmission.
         tokio::time::sleep(Duration::from_millis(1000)).await;
         drop(held);
         let peer = node(&identity(&root, 2, Role::Manager), addr);
@@ -212,7 +212,7 @@ async fn round_trips_are_measured_again_after_a_suspension() {
     let is_wrong = || left.mesh.round_trip(right.id) > Some(Duration::from_millis(500));
     assert!(
         is_wrong(),
-        "the suspension did not distort the round-trip time, so reconnecting would be unnecessary"
+        "the suspension distorts the round-trip time, which is the reason for reconnecting"
     );
     left.mesh.reconnect();
     call().await.expect("answered");
@@ -249,8 +249,9 @@ async fn a_closed_mesh_frees_its_port_even_during_a_dial() {
     let silent = std::net::UdpSocket::bind(any_port()).expect("a port");
     left.mesh.set_address(right.id, silent.local_addr().expect("bound"));
     let called = left.mesh.call(right.id, Method::Propose, BODY, Duration::from_millis(50)).await;
-    // The dial continues after the call has failed. A closed dial normally lingers for three estimated round
-    // trips, and this dial's estimate is long. `close` must still release the port.
+    // The dial continues after the call has failed. QUIC normally keeps a closed connection for three estimated
+    // round trips. The estimate is long here, because the peer has never answered. `close` must still release the
+    // port.
     called.expect_err("nobody answers there");
     left.mesh.close().await;
     std::net::UdpSocket::bind(left.addr).expect("the port is free");

@@ -1,5 +1,6 @@
-//! Members that send one byte per second (slow loris). Their requests end at the deadline and release their
-//! budget, and other callers do not wait meanwhile. The clock is paused, and advances automatically while the
+//! Members that send one byte per second (slow loris). Each member has a *budget*: a limit on the total size of
+//! its requests that are being read or processed. Slow requests must end at their deadline and release their part
+//! of the budget. Other callers must not wait meanwhile. The clock is paused, and advances automatically while the
 //! sockets are idle.
 
 use std::time::Duration;
@@ -91,7 +92,7 @@ async fn requests_that_trickle_are_refused_at_their_deadline_and_nobody_waits() 
     let took = drip_all(&mut all, &left, &right).await;
     let deadline = limits::REQUEST_DEADLINE;
     assert!((deadline..deadline + 5 * BEAT).contains(&took), "they ended after {took:?}");
-    // The first stream's header was complete in time, but invalid.
+    // Skip the first stream: its header was complete in time but invalid, so that stream did not time out.
     for loris in &mut all[1..] {
         let answer = timeout(LONG, loris.from.read_to_end(1 << 10)).await.expect("in time");
         let refusal: Refusal = frame::decode(&answer.expect("answered")[5..]).expect("a refusal");
@@ -113,7 +114,7 @@ async fn messages_that_trickle_end_their_streams_at_their_deadline_and_nobody_wa
     let deadline = limits::message_deadline(ANNOUNCED);
     assert!((deadline..deadline + 5 * BEAT).contains(&took), "they ended after {took:?}");
     for loris in &mut all {
-        // The hello was received and echoed; no message ever arrived in full.
+        // Only the request that opened the stream was echoed, because no message ever arrived in full.
         let said = timeout(LONG, loris.from.read_to_end(100)).await.expect("in time");
         assert_eq!(said.expect("ended"), [0; 9]);
     }
