@@ -1,8 +1,8 @@
-//! Publishes the results of applying records to the rest of the node: the newest view and the events, once per
-//! batch.
+//! Tells the rest of the node about changes of the state. After each batch of log records is applied, this module
+//! publishes the newest view and the batch's events.
 //!
-//! The newest events are stored here rather than by a listener. This preserves the events of records that are
-//! replayed at startup, before there are any listeners. Slow listeners lose no events either.
+//! The newest events are stored here rather than by a listener, because a listener could miss events. Records are
+//! replayed at startup before there are any listeners, and a slow listener skips batches.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,5 +1,5 @@
-//! The handle to consensus on this node. The handle starts and observes consensus, and receives the messages of
-//! other members.
+//! The handle to consensus on this node. The handle starts and observes consensus, and receives messages from the
+//! other members of the Raft group.
 
 use std::fmt;
 use std::io;
@@ -134,7 +134,8 @@ impl Consensus {
     /// Returns when the view contains every record that is known to be committed.
     ///
     /// # Errors
-    /// [`Error::Start`] when the store is inconsistent; [`store::Error::find`] finds the lost part.
+    /// [`Error::Start`] when the store is inconsistent. Use [`store::Error::find`] to extract the store's error,
+    /// which names the lost part.
     ///
     /// [`store::Error::find`]: swarm_state::store::Error::find
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self, Error>> {
@@ -284,8 +285,9 @@ impl Consensus {
         Ok((machine, Position { index, term }))
     }
 
-    /// A summary of this replica's log at the positions `ends`, and at the log's beginning and end. If `ends` is
-    /// empty, the positions are spread over the whole log.
+    /// An *outline* of this replica's log: a summary with digests of the log up to certain positions. These
+    /// positions are the indexes in `ends`, the beginning of the log, and the end of the applied records. If
+    /// `ends` is empty, the positions are spread over the whole log.
     ///
     /// # Errors
     /// [`Error::Stopped`].
@@ -306,20 +308,20 @@ impl Consensus {
         self.inner.records.of(peer, ends).await
     }
 
-    /// The creation times of the first and the last command in this node's log, starting at record `first`; `None`
-    /// if there is no command. Blocks on the disk.
+    /// The creation times of the first and the last command in this node's log. Records before the revision
+    /// `first` are ignored. `None` if there is no command. Blocks on the disk.
     ///
     /// # Errors
-    /// [`Error::Stopped`], also when the log cannot be read.
+    /// [`Error::Stopped`] when consensus has stopped or the log cannot be read.
     pub fn made(&self, first: Revision) -> Result<Option<(Timestamp, Timestamp)>, Error> {
         self.inner.records.made(first)
     }
 
-    /// Ensures that the next start begins with the current view or a newer view, even after a power cut. Without
-    /// this call, the node may start with a view that is empty or a few seconds older. Blocks on the disk.
+    /// Ensures that the node's next start begins with the current view or a newer view, even after a power cut.
+    /// Without this call, the node may start with a view that is empty or a few seconds older. Blocks on the disk.
     ///
     /// # Errors
-    /// [`Error::Stopped`], also when the disk cannot be written.
+    /// [`Error::Stopped`] when consensus has stopped or the disk cannot be written.
     pub fn save_position(&self) -> Result<(), Error> {
         self.inner.records.save_position()
     }

@@ -1,5 +1,6 @@
-//! When this node last heard from a valid leader, directly or through another replica. The `service` and `tail`
-//! modules write this time; the pacemaker reads it.
+//! When this node last heard from a valid leader, directly or through another replica. The `service` module
+//! records direct contacts, and the `tail` module records indirect ones. The election timer in `pacemaker` starts
+//! at the last direct contact.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

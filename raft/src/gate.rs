@@ -1,5 +1,5 @@
-//! Controls how far this node's replica takes part in the group. If the replica may have lost records, the node
-//! must neither answer other nodes nor campaign until it is readmitted.
+//! Controls how far this node's replica takes part in the Raft group. If the replica may have lost records, the
+//! node must neither answer other nodes nor campaign until the replica can be trusted again.
 //!
 //! The gate makes no decisions. The node opens or shuts the gate, depending on how far the replica can be trusted.
 
@@ -36,7 +36,7 @@ impl Gate {
         Self(Arc::new(watch::Sender::new(passage)))
     }
 
-    /// Lets the replica take part.
+    /// Lets the replica take part fully: it accepts records, votes and campaigns.
     pub fn open(&self) {
         self.0.send_replace(Passage::Open);
     }
@@ -51,7 +51,7 @@ impl Gate {
         self.0.send_replace(Passage::Shut);
     }
 
-    /// Whether the replica takes part.
+    /// Whether the replica takes part fully.
     pub fn is_open(&self) -> bool {
         *self.0.borrow() == Passage::Open
     }
@@ -68,7 +68,7 @@ impl Gate {
         let _ = passage.wait_for(|passage| *passage != Passage::Shut).await;
     }
 
-    /// Waits until the replica takes part.
+    /// Waits until the replica takes part fully.
     pub async fn opened(&self) {
         let mut passage = self.0.subscribe();
         // This fails only if the sender is dropped, and `self` holds the sender.

@@ -1,6 +1,6 @@
-//! Changes the group: its first voter, learners, voters and the leader.
+//! Creates the Raft group, changes its learners and voters, and transfers its leadership.
 //!
-//! `membership` decides who should vote, and the leader's loop decides when the group changes.
+//! The module `membership` decides who should vote, and the leader's loop decides when the group changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -83,8 +83,9 @@ impl Consensus {
     /// leader then makes the change.
     ///
     /// # Errors
-    /// [`Error::NotMember`] for a voter that is not a learner yet, [`Error::NotLeader`],
-    /// [`Error::ChangeInProgress`]: nothing changed. [`Error::Unknown`]: the change may still complete.
+    /// [`Error::NotMember`] if a new voter has not been added as a learner first. After that error,
+    /// [`Error::NotLeader`] or [`Error::ChangeInProgress`], nothing has changed. After [`Error::Unknown`], the
+    /// change may still complete.
     pub async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), Error> {
         let status = self.status_now();
         if status.voters == voters && !status.joint {
@@ -101,7 +102,8 @@ impl Consensus {
     /// returns [`Error::NotLeader`]. The new leader then removes the former leader.
     ///
     /// # Errors
-    /// The same as for [`Consensus::set_voters`].
+    /// The same as for [`Consensus::set_voters`]. However, a voter is removed in two steps, so after an error it
+    /// may already have become a learner.
     pub async fn remove(&self, node: NodeId) -> Result<(), Error> {
         let mut status = self.status_now();
         if status.voters.remove(&node) {
@@ -117,18 +119,19 @@ impl Consensus {
 
     /// On the leader: this node, and the members that have answered it recently and in this term.
     ///
-    /// Only these nodes can be relied on. The reachability in the replicated state lags by seconds. Also, a node
+    /// Use this set instead of the reachability in the replicated state, which lags by seconds. Also, a node
     /// cannot be recorded as down at all if the group has no majority without that node.
     pub fn answering(&self) -> BTreeSet<NodeId> {
         leader_transfer::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
     }
 
     /// Transfers the leadership to another voter, and waits until this node no longer leads. The successor is the
-    /// voter with the newest log among the voters that satisfy `fit` and [answer](Self::answering).
+    /// voter with the newest log among the voters that have [answered recently](Self::answering) and for which
+    /// `fit` returns true.
     ///
     /// # Errors
-    /// [`Error::NotLeader`]; [`Error::NoSuccessor`]: this node continues to lead. [`Error::Deadline`] if no node
-    /// took over in time: the next election then decides.
+    /// [`Error::NotLeader`] if this node does not lead. [`Error::NoSuccessor`] if no voter qualifies: this node
+    /// continues to lead. [`Error::Deadline`] if no node took over in time: the next election then decides.
     pub async fn transfer_leadership(&self, fit: impl Fn(NodeId) -> bool) -> Result<(), Error> {
         let status = self.status_now();
         if !status.is_leader() {

@@ -10,7 +10,8 @@ use crate::status::Status;
 use crate::timing::Timing;
 use crate::types::Types;
 
-/// The leader, and the members that have answered it in this term and within the last two leases.
+/// The leader, and the members that have answered it in this term and within twice the duration of the leader's
+/// lease.
 pub(crate) fn answering(metrics: &RaftMetrics<Types>, timing: Timing) -> BTreeSet<NodeId> {
     let lately = 2 * timing.election_max;
     let answers = metrics.heartbeat.iter().flatten();

@@ -1,5 +1,6 @@
-//! Background tasks of the group. The tasks publish the group's status, and complete any change of the voters that
-//! a leader left unfinished. If such a change removes this node's vote, the tasks also hand over the leadership.
+//! Background tasks of the Raft group. The tasks publish the group's status, and complete any change of the voters
+//! that a leader left unfinished. If such a change removes this node's vote, the tasks also hand over the
+//! leadership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,9 +53,10 @@ pub(crate) async fn run(
     status.send_replace(Status { part: Part::Stopped, fault, ..last });
 }
 
-/// Returns the status once openraft's short metrics report `server` and its full report `all` agree. openraft
-/// updates the short report first. A status that is built from a lagging full report would stay wrong, because the
-/// next status is published only when the short report changes again.
+/// openraft publishes its metrics in two reports: a short one (`server`) and a full one (`all`). This function
+/// returns the status only if the two reports agree. openraft updates the short report first. A status that is
+/// built from a lagging full report would stay wrong, because the next status is published only when the short
+/// report changes again.
 fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<Status> {
     let same = all.state == server.state
         && all.vote == server.vote
@@ -96,7 +98,8 @@ fn leads_without_a_vote(server: &RaftServerMetrics<Types>) -> bool {
     server.state == ServerState::Leader && voters.all(|id| id != server.id)
 }
 
-/// Hands over the leadership, if a voter answers. openraft would let a learner lead indefinitely.
+/// Hands over the leadership, if a voter answers. This is necessary because openraft lets a node without a vote
+/// lead indefinitely.
 async fn resign(raft: &Raft, timing: Timing) {
     let next = successor(&raft.metrics().borrow_watched(), timing, |_| true);
     let Some(next) = next else { return };

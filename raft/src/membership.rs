@@ -244,7 +244,7 @@ mod tests {
         // A flapping manager causes no exchange, and a manager without a zone is not considered.
         check(&with(&[steady(standby.clone(), 29)]), 3, &[1, 2, 3]);
         check(&with(&[steady(manager(4), 30)]), 3, &[1, 2, 3]);
-        // While one node is unreachable, no reachable voter is exchanged.
+        // While one voter is unreachable, no reachable voter is exchanged.
         let mut one_silent = with(&[standby]);
         one_silent[0] = silent(one_silent[0].clone(), 1);
         check(&one_silent, 3, &[1, 2, 3]);
@@ -300,7 +300,7 @@ mod tests {
             for node in &chosen {
                 let one = all.iter().find(|one| one.node == *node).expect("a voter is a candidate");
                 prop_assert_eq!(one.role, Role::Manager);
-                prop_assert!(one.reachable || one.is_voter, "an unreachable node got a vote");
+                prop_assert!(one.reachable || one.is_voter, "an unreachable node does not become a voter");
             }
         }
 
@@ -334,7 +334,7 @@ mod tests {
                 prop_assert!(unevenness(&after) < unevenness(&now));
                 prop_assert_eq!((next.len(), next.difference(&chosen).count()), (chosen.len(), 1));
                 let leader = chosen.iter().find(|id| id.raw() == 7);
-                prop_assert!(leader.is_none_or(|leader| next.contains(leader)), "the leader lost its vote");
+                prop_assert!(leader.is_none_or(|leader| next.contains(leader)), "the leader keeps its vote");
                 (now, chosen) = (after, next);
             }
         }

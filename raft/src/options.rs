@@ -15,9 +15,10 @@ use crate::timing::Timing;
 
 /// Default number of records between two snapshots.
 pub const DEFAULT_SNAPSHOT_INTERVAL: u64 = 10_000;
-/// Default number of learners; the leader sends records to each of them.
+/// Default limit for the number of learners. A learner gets its records from the leader, but does not vote.
 pub const DEFAULT_MAX_LEARNERS: usize = 32;
-/// Maximum number of requests that wait for the core. Beyond that, the proposers themselves have to wait.
+/// Maximum number of requests that are queued for openraft's core task. If the queue is full, proposers have to
+/// wait.
 const REQUESTS_WAITING: u64 = 4096;
 /// Maximum number of records in one message to a follower. The log store limits the message's size in bytes.
 pub(crate) const RECORDS_PER_MESSAGE: u64 = 1024;
@@ -44,11 +45,12 @@ pub struct Options {
     pub tasks: TaskGroup,
     /// Does all disk access in the calling task, without threads: for simulations on paused time.
     pub inline_io: bool,
-    /// Seeds the jitter of campaigns.
+    /// The seed for the random delays of election campaigns.
     pub seed: u64,
-    /// Whether the replica takes part in the group.
+    /// Whether the replica takes part in the Raft group.
     pub gate: Gate,
-    /// Maximum number of learners while this node leads. The other nodes get the records from other replicas.
+    /// Maximum number of learners while this node leads. Nodes that are neither voters nor learners fetch the
+    /// records from other replicas.
     pub max_learners: usize,
     /// The nodes that this node may ask for records that the leader does not send.
     pub sources: Sources,
@@ -77,7 +79,7 @@ impl Options {
             heartbeat_interval: millis(self.timing.heartbeat),
             election_timeout_min: millis(self.timing.election_min),
             election_timeout_max: election_max,
-            // The pacemaker replaces openraft's ticker.
+            // The timers in `pacemaker.rs` replace openraft's ticker.
             enable_tick: false,
             enable_pre_vote: Some(true),
             // A restarted leader must be elected again, because records that it committed before the restart may

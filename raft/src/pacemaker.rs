@@ -1,10 +1,10 @@
 //! Raft's timers. The timers send heartbeats while this node leads, and start a campaign when the leader has been
-//! silent for a whole lease. openraft's own ticker is disabled, because that ticker wakes up five times per
-//! heartbeat and adds a random wait after the lease.
+//! silent for the duration of its lease (`election_max`). openraft's own ticker is disabled, because that ticker
+//! wakes up five times per heartbeat and adds a random wait after the lease.
 //!
 //! Campaigns begin with a pre-vote, so a campaign against a leader that is still alive does no harm. Voters take
-//! turns: the voter with the lowest id campaigns when the lease expires, and the next voter after the `stagger`
-//! delay.
+//! turns: the voter with the lowest id campaigns when the lease expires, and each further voter waits one
+//! `stagger` delay longer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,8 @@ impl Pacemaker {
         let mut was = Duty::Rest;
         let mut wake = Instant::now();
         loop {
-            // A replica behind a shut gate never leads, so it needs no timers.
+            // The gate is shut while this replica may have lost records. Such a replica never leads, so it needs
+            // no timers.
             self.gate.opened().await;
             let duty = duty(&server.borrow_watched());
             if duty != was {
@@ -168,9 +169,9 @@ fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> D
         ServerState::Shutdown => Duty::Rest,
         ServerState::Follower | ServerState::Candidate | ServerState::Learner => {
             if !voters.contains(&server.id) {
-                // The newest membership record removes this node's vote, but the node must still campaign. Until
-                // the record is committed, this node may be the only node that has the record. No other node could
-                // then win an election (Raft dissertation, section 4.2.2). This node campaigns last.
+                // If the membership record that removes this node's vote is not committed yet, the node must still
+                // campaign, because it may be the only node that has the record. No other node could then win an
+                // election (Raft dissertation, section 4.2.2). This node campaigns last.
                 let mut former = server.committed_membership_config.voter_ids();
                 if former.any(|id| id == server.id) {
                     return Duty::Watch { rank: u32::try_from(voters.len()).unwrap_or(u32::MAX) };

@@ -1,5 +1,5 @@
-//! The payload of one log record: a kind byte, then a command or a membership. The same bytes are stored on disk
-//! and sent to followers. Index and term are stored beside the payload.
+//! The payload of one log record: a kind byte, then a command, a membership, or nothing for a blank record. The
+//! same bytes are stored on disk and sent to followers. Index and term are stored beside the payload.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use swarm_net::frame;

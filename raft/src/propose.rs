@@ -131,7 +131,8 @@ impl Consensus {
     /// inherited from earlier leaders. Later, it may include proposals with an unknown outcome. Decisions based on
     /// an older view would miss such records.
     ///
-    /// The call keeps waiting while there is no majority, and never returns if another node has become the leader.
+    /// The call keeps waiting while there is no majority. It may never return if another node has become the
+    /// leader, because that leader can discard the records.
     ///
     /// # Errors
     /// [`Error::Stopped`] when nothing will be applied any more.
@@ -161,8 +162,9 @@ impl Consensus {
         }
     }
 
-    /// Handles a refused write. A leader whose lease has expired is not sure of its majority: waits briefly, so
-    /// that the caller can try again. Any other refusal means that this node does not lead.
+    /// Handles a refused write. If this leader's lease has expired, the leader is not sure that a majority still
+    /// follows it. The function then waits briefly, so that the caller can try again. Any other refusal means that
+    /// this node does not lead.
     async fn wait_for_majority(
         &self,
         forward: &ForwardToLeader<Types>,

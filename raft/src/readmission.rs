@@ -20,7 +20,8 @@ use crate::wire::Ballot;
 
 /// The time limit for the other voters to prove that they form a majority without the lost member.
 const MAJORITY: Duration = Duration::from_secs(2);
-/// Interval at which a member checks whether it has enough records, even without a notification.
+/// The longest time between two checks of whether a returning member has caught up. A change of its Raft status
+/// triggers a check earlier.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// The condition for a removed member's return: the member must have received a certain record. That record was
@@ -34,8 +35,8 @@ pub struct Readmission {
 }
 
 impl Consensus {
-    /// Removes `node` from the group. Returns a record and its term. The record is durable on a majority of the
-    /// voters, not counting `node`.
+    /// Removes `node` from the group. Returns the index and term of a log record. The record is durable on a
+    /// majority of the voters, not counting `node`.
     ///
     /// A member that lost its replica may return once it has recorded a vote in that term
     /// ([`Consensus::adopt_vote`]) and has received that record. At that point, the member has every record that

@@ -1,5 +1,5 @@
-//! Operations on the replica of a stopped node: reading the whole replica, and founding a new group with one voter
-//! from that replica.
+//! Operations on the replica of a stopped node: reading the whole replica, and using the replica to found a new
+//! Raft group with one voter.
 //!
 //! No other process may use the tables meanwhile. Founding a group can lose records, and a user decides whether
 //! that is acceptable; see docs/design/recovery.md.
@@ -127,7 +127,7 @@ impl Replica {
         self.voters = types::node_ids(membership.voter_ids());
     }
 
-    /// The state that a recovery keeps.
+    /// The state after all records, committed or not. A recovery keeps this state.
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
@@ -177,7 +177,7 @@ fn after(index: u64) -> io::Result<u64> {
     index.checked_add(1).ok_or_else(refused)
 }
 
-/// The first position of a group that is founded on a state at `last`.
+/// The first position of a new group whose initial state includes the records up to `last`.
 pub fn beyond(last: Position) -> Position {
     Position { index: last.index.saturating_add(LEAP), term: last.term.saturating_add(LEAP) }
 }

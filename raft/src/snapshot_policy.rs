@@ -1,15 +1,17 @@
-//! Decides when a snapshot is due. A set number of records must have been applied, and the log must have grown by
-//! the size of the last snapshot.
+//! Decides when a snapshot is due. Since the last snapshot, a configured number of log records (the interval) must
+//! have been applied, and the log must have grown by the size of that snapshot.
 //!
 //! A snapshot holds the whole state. With a fixed number of records between snapshots, a large state would be
 //! written again and again, which wears out flash cards and slows busy machines. With the size condition,
-//! snapshots write at most as many bytes as the log itself.
+//! snapshots write at most as many bytes as the log itself. The size condition is waived after [`INTERVALS_MAX`]
+//! intervals.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
 
-/// After this many intervals a snapshot is due in any case, because a restart has to replay the log.
+/// After this many intervals a snapshot is due in any case, to limit the number of records that a restart has to
+/// replay.
 const INTERVALS_MAX: u64 = 20;
 
 /// Counts the records and bytes applied since the last snapshot. Clones share the counts.
@@ -65,7 +67,7 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Records that a snapshot has begun. Log records that are applied from now on count towards the next
+    /// Notes that a snapshot has begun. Log records that are applied from now on count towards the next
     /// snapshot.
     pub(crate) fn begun(&self) {
         self.with(|count| {

@@ -39,13 +39,14 @@ pub struct Status {
     pub applied: Revision,
     /// The position of this node's newest snapshot.
     pub snapshot: Option<Revision>,
-    /// The voters; both sets while a change is under way.
+    /// The voters. While the voters change, this includes both the old and the new ones.
     pub voters: BTreeSet<NodeId>,
     /// The members without a vote.
     pub learners: BTreeSet<NodeId>,
     /// Whether a change of the voters is under way.
     pub joint: bool,
-    /// On the leader: the lag in records of each other member that has responded in this term.
+    /// On the leader: how many records each of the other members is behind. Includes only members that have
+    /// responded in this term.
     pub lag: BTreeMap<NodeId, u64>,
     /// On the leader: the time since a majority last acknowledged its leadership.
     pub quorum_acked: Option<Duration>,

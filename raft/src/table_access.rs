@@ -1,4 +1,5 @@
-//! Waits while the disk is full, and reports when the tables are free again.
+//! Helpers for the tables in which consensus stores its log, vote and snapshots. One helper waits while the disk
+//! is full. Another reports when openraft has stopped using the tables.
 
 use std::io;
 use std::sync::Arc;
@@ -14,9 +15,9 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::StorageFull
 }
 
-/// Waits a moment if the disk is full, so that the caller can retry. openraft treats every failed write as fatal.
-/// A node that waits instead is merely slow, and continues when there is space. A leader that cannot write sends
-/// no heartbeats and is replaced.
+/// Logs that the disk is full and waits a moment, so that the caller can retry its write. The caller must not
+/// return the error, because openraft treats every failed write as fatal. A node that waits is merely slow, and
+/// continues when there is space. A leader that cannot write sends no heartbeats and is replaced.
 pub(crate) async fn wait_for_room(error: &io::Error) {
     tracing::error!(%error, "consensus waits for disk space on this node");
     tokio::time::sleep(ROOM_RETRY).await;

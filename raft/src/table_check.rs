@@ -1,7 +1,8 @@
 //! Checks that the vote, the log and the snapshot in a data directory belong together. Any of the three files may
 //! be an old copy that is consistent in itself.
 //!
-//! Checks that do not depend on the meaning of the stored data are made by the tables themselves.
+//! Each file is a *table* of the store. The tables themselves make the checks that do not depend on the meaning of
+//! the stored data.
 
 use std::path::PathBuf;
 
@@ -128,8 +129,8 @@ mod tests {
         assert_eq!(check(2, 9), None);
         assert_eq!(check(3, 9), Some(Table::Snapshots));
         assert_eq!(check(3, 4), Some(Table::Snapshots));
-        // A snapshot beyond the end of the log is valid: it came from the leader, and the log is truncated
-        // afterwards.
+        // A snapshot beyond the end of the log is valid: it came from the leader, and the node has not yet purged
+        // the records that it covers.
         assert_eq!(check(3, 10), None);
     }
 }

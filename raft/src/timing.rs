@@ -1,4 +1,4 @@
-//! Timeouts of elections. This module only defines the values; the pacemaker runs the timers.
+//! Timeouts of elections. This module only defines the values; the module `pacemaker` runs the timers.
 
 use std::time::Duration;
 
@@ -18,9 +18,10 @@ pub struct Timing {
 impl Timing {
     /// Timeouts for nodes that reach each other within a few milliseconds.
     ///
-    /// A lost leader is replaced after 0.5 to 0.8 s. A leader loses the leadership only if it stalls for half a
-    /// second, which does not happen even on a busy two-core machine. Heartbeats are the largest cost of an idle
-    /// node, so they are sent only as often as these timeouts require.
+    /// A lost leader is replaced after 0.5 to 0.8 s, because the lease counts from the leader's last heartbeat. A
+    /// leader thus loses the leadership only if it stalls for at least half a second. That does not happen even on
+    /// a busy two-core machine. Heartbeats are the largest cost of an idle node, so they are sent only as often as
+    /// these timeouts require.
     pub const LAN: Self = Self {
         heartbeat: Duration::from_millis(300),
         election_min: Duration::from_millis(400),

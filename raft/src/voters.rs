@@ -1,6 +1,7 @@
 //! The voters of the group. During a change (joint consensus), the old and the new set are kept separate.
 //!
-//! A majority of the union of both sets need not be a majority of either set, so the union proves nothing.
+//! The sets are not merged because a quorum needs a majority of each set, and a majority of their union does not
+//! guarantee that.
 
 use std::collections::BTreeSet;
 
@@ -24,12 +25,12 @@ impl Voters {
         self.sets.iter().flatten().copied().collect()
     }
 
-    /// Whether `counts` holds for a majority of each set. False if there are no voters.
+    /// Whether the predicate `counts` is true for a majority of each set. False if there are no voters.
     pub fn most_of_each(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         !self.sets.is_empty() && self.sets.iter().all(|set| most_of(set, &counts))
     }
 
-    /// Whether `counts` holds for a majority of at least one set.
+    /// Whether the predicate `counts` is true for a majority of at least one set.
     pub fn most_of_one(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         self.sets.iter().any(|set| most_of(set, &counts))
     }

@@ -12,7 +12,7 @@ pub use chart::AsciiChart;
 
 /// Buckets per power of two: a resolution of 25 %.
 const PER_OCTAVE: u64 = 4;
-/// Bits of the position within an octave.
+/// The number of bits that select a bucket within an octave, which is the range from one power of two to the next.
 const WITHIN_BITS: u32 = PER_OCTAVE.trailing_zeros();
 /// The number of buckets that are needed to cover all of `u64`.
 const BUCKETS: usize = 252;

@@ -1,7 +1,8 @@
-//! Runs openraft's own storage suite on the real tables: on a simulated disk and on a real one.
+//! Runs openraft's own storage suite on the tables of `swarm_state`, once with a simulated disk and once with a
+//! real disk.
 //!
-//! Some of the suite's cases begin a log at index 1. Raft never does that, and the tables refuse it. For these
-//! cases, the missing records are added to the tables and hidden from the suite.
+//! Some of the suite's cases begin a log at index 1. In Raft, a new log always begins at index 0, and the tables
+//! refuse any other index. For these cases, the missing records are added to the tables and hidden from the suite.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,5 +1,5 @@
-//! openraft's log, stored in the tables. Records can be read as soon as they are appended. A separate thread syncs
-//! the records in batches, and reports them as written only after the sync.
+//! openraft's log, stored in the tables of the crate `state`. Records can be read as soon as they are appended. A
+//! separate thread syncs the records in batches, and reports them as written only after the sync.
 
 mod writer;
 
@@ -38,7 +38,7 @@ pub(crate) struct LogStore {
     agreed: u64,
 }
 
-/// Reads the log, for one task.
+/// Reads the log. Each async task that reads has its own clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Reader {
     log: LogReader,
@@ -67,7 +67,7 @@ impl LogStore {
         Ok(Self { table: Arc::new(Mutex::new(log)), meta, writer, work, reader, agreed: 0 })
     }
 
-    /// The last vote, for the check at startup.
+    /// The last vote. At startup, it is used to check that the stored tables agree with each other.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.reader.vote()
     }

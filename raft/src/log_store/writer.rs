@@ -1,8 +1,11 @@
 //! The sync thread: takes all waiting jobs, syncs once, and notifies their callers.
 //!
 //! Votes and records pass through one queue, so that a vote never reaches the disk ahead of earlier records. In
-//! simulations, a task on the paused clock replaces the thread, so that a simulated crash can also occur between a
-//! write and its sync.
+//! simulations, a tokio task that uses the simulated clock replaces the thread, so that a simulated crash can also
+//! occur between a write and its sync.
+//!
+//! The thread also stores two positions in the log. The commit position is the newest record that is known to be
+//! committed. The high-water mark is the newest record that is known to be durable.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
@@ -22,7 +25,7 @@ use crate::types::Types;
 
 /// Maximum number of requests that wait for the disk. When the queue is full, openraft's core has to wait.
 const QUEUE: usize = 1024;
-/// Interval at which the core checks whether a full queue has room again.
+/// Interval at which openraft's core checks whether a full queue has room again.
 const FULL_RETRY: Duration = Duration::from_millis(1);
 /// Idle time after which the log's high-water mark is saved. Saving the mark needs an additional sync.
 const QUIET: Duration = Duration::from_secs(1);
@@ -33,7 +36,7 @@ const ANSWERED: Duration = Duration::from_millis(20);
 /// Number of batches after which the commit position is written, even if the disk was never idle.
 const BATCHES: u32 = 64;
 /// The high-water mark and the commit position are saved after this time even if the disk is never idle. After a
-/// power cut, the node therefore still knows what had been committed earlier.
+/// power cut, the node therefore still knows about all commits except the most recent ones.
 const BUSY: Duration = Duration::from_secs(5);
 
 /// Duration of a simulated sync. The sync takes longer than a round trip, so that a simulated power cut can expose

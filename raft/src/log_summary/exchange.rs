@@ -1,4 +1,5 @@
-//! Builds the outline of this replica's log, and asks other nodes for their outlines.
+//! Builds the outline of this replica's log, and asks other nodes for their outlines. An outline is a summary of a
+//! log: digests of the log up to some positions. Replicas compare outlines to detect diverged logs.
 
 use std::io;
 use std::sync::Arc;
@@ -75,8 +76,8 @@ impl Records {
         // Read the status before the log, so that the log contains everything that the status reports as
         // committed.
         let status = Status::read(&self.raft.metrics().borrow_watched());
-        // Ignore the purged range. Records that a snapshot replaced may still be in the log, and may never have
-        // been committed.
+        // Ignore the range that a snapshot has replaced (the purged range), because its records may still be in
+        // the log although they were never committed.
         let purged = self.raft.with_raft_state(|state| state.log_ids.purged().copied());
         let purged = purged.await.map_err(|fatal| stopped(&fatal))?;
         let kept = purged.map_or(0, |last| last.index.saturating_add(1));

@@ -34,12 +34,13 @@ pub struct Outline {
     /// The sampled log positions. For each sampled index: the term of the preceding record, and the digest of the
     /// log up to that index.
     places: BTreeMap<u64, (u64, u64)>,
-    /// The marks in the replica's state; `None` if there are none.
+    /// The lineage marks in the replica's state; `None` if there are none.
     #[serde(default)]
     marks: Option<Marks>,
 }
 
-/// The lineage marks in a state. The marks distinguish histories when the logs have no position in common.
+/// The lineage marks in a state: each leader adds a random mark to the replicated state. Clones elect their own
+/// leaders, so the marks distinguish histories even when the logs have no position in common.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Marks {
     revision: Revision,
@@ -86,7 +87,8 @@ impl Outline {
         Self { agreed, term: 0, elected: false, places: places.collect(), marks: None }
     }
 
-    /// The outline of a whole log with these records, all of them committed: for tests.
+    /// For tests: the outline of a whole log whose records are all committed. Each record is given as its term and
+    /// one byte of content.
     #[doc(hidden)]
     pub fn of_records(records: impl IntoIterator<Item = (u64, u8)>) -> Self {
         let mut digests = vec![Digest { end: 0, term: 0, sum: 0 }];
@@ -103,14 +105,14 @@ impl Outline {
         self.places.keys().copied().collect()
     }
 
-    /// The first, the last and the commit position of this outline. The outlines of other logs are unlikely to
-    /// include these positions unless asked for them.
+    /// Three positions of this outline: the first, the last, and `agreed`. The outlines of other logs are unlikely
+    /// to include these positions unless asked for them.
     pub fn bounds(&self) -> Vec<u64> {
         let (first, last) = (self.places.keys().next(), self.places.keys().next_back());
         first.into_iter().chain(last).copied().chain([self.agreed]).collect()
     }
 
-    /// Whether this replica's history rules out a record of `term` before index `end`.
+    /// Whether this replica's history rules out that the record just before index `end` has the term `term`.
     ///
     /// The records before `agreed` were committed in this replica's term or earlier. Every leader of a later term
     /// had these records and replaced none of them, so no record before `agreed` can have a later term.
@@ -257,7 +259,7 @@ mod tests {
         let overruled = |agreed| outline(log, 0, agreed).overruled_by(&outline("1a 1b 1x", 0, 2));
         assert_eq!((overruled(2), overruled(3)), (None, Some(Divergence { same: 2, differ: 3 })));
         check((log, 0, 4), ("1a 1b 1x 1y", 0, 3), diverged(2, 3));
-        // A foreign history that begins inside the last uncommitted tail.
+        // Both logs have committed their tails, and the terms of the tails differ.
         check(("1a 1b 1c 2d", 0, 4), ("1a 1b 3x 3y", 0, 4), diverged(2, 3));
     }
 
@@ -271,10 +273,10 @@ mod tests {
             assert_eq!(other.relate(&mine), expect, "{my_term} {term} {elected}");
         };
         check(3, 3, true, diverged(2, 3));
-        // The leader of term 3 committed 1c, and removes 2x.
+        // No divergence: the leader of term 3 may have committed 1c, and will then remove 2x.
         check(3, 3, false, Relation::Same(2));
         check(3, 2, true, Relation::Same(2));
-        // 1c was committed before term 2, so the leader of term 2 had it.
+        // A divergence: 1c was committed before term 2, so a leader of term 2 would have kept it.
         check(1, 2, false, diverged(2, 3));
     }
 
@@ -291,8 +293,8 @@ mod tests {
         check(("1a 1x 1c 1x", 2), ("1a 1b 1c 1d 1e", 0), diverged(3, 4));
         check(("1a 1b 2c 2d", 3), ("1a 1b 1c 1d 1e", 1), diverged(2, 3));
         check(("1a 1b", 0), ("1a 1b 1c 1d 1e", 4), Relation::Unknown);
-        // If one log has committed a position, the other log cannot have a record of a later term at that
-        // position.
+        // If a replica in term 1 has committed a position, no log of the same history has a record of term 2 at
+        // that position.
         check(("1a 2b", 0), ("1a 1b 1c 1d 1e", 4), diverged(1, 2));
     }
 

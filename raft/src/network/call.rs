@@ -1,4 +1,4 @@
-//! Deadlines of streams, and the error for openraft when a member does not answer.
+//! Deadlines for streams, and the error that tells openraft that a member does not answer.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! openraft's connections to the other members over the mesh. Heartbeats, votes and leadership transfers are
-//! separate calls, records go through one pipelined stream, snapshots are sent in chunks.
+//! separate calls. Log records go through one pipelined stream. Snapshots are sent in chunks.
 //!
 //! This module does not retry. openraft retries, after the back-off that is defined here.
 

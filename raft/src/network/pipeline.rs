@@ -17,7 +17,8 @@ use crate::wire::{Append, AppendAnswer};
 /// Time limit for an answer: the follower syncs its disk before it answers.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Sends `first` and all of `requests`; returns a stream of answers that ends after the first failure.
+/// Sends `first` and all of `requests`, and returns a stream of the answers. A failure to send or to receive
+/// appears in the stream as an error. No answer follows a failure to receive.
 pub(super) fn run<S>(
     stream: MessageStream,
     first: AppendRequest,

@@ -1,5 +1,5 @@
-//! Sends a snapshot to one follower. The leader sends a hello with the length and checksum, then sends the chunks,
-//! and finally waits for the follower's response.
+//! Sends a snapshot to one follower. The leader first announces the snapshot's length and checksum, then sends the
+//! chunks, and finally waits for the follower's response.
 
 use std::time::Duration;
 

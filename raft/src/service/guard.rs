@@ -1,5 +1,6 @@
 //! Rejects data that contradicts locally committed records. A leader can lack a committed record for two reasons:
-//! it was elected by replicas that were restored from old copies, or it belongs to another history.
+//! it was elected by replicas that were restored from old copies, or it comes from a copy of the cluster that
+//! continued independently.
 //!
 //! openraft does not check for such contradictions: it accepts any incoming record at the index of a committed
 //! record. This module only rejects the data; the node decides what to do about such a leader.
@@ -36,7 +37,7 @@ impl Guard {
         self.doubt.notified().await;
     }
 
-    /// Records below this index are committed.
+    /// The index below which all records are committed.
     fn agreed(&self) -> u64 {
         let applied = self.views.borrow().revision.0;
         if applied == 0 { 0 } else { applied + 1 }

@@ -1,7 +1,9 @@
 //! Handles the calls of other members: decodes them, checks the caller's identity, and passes them to openraft.
+//! A node may only send messages on its own behalf. Each message has a vote that names a node, and that node must
+//! be the one at the other end of the connection.
 //!
-//! A node may only send messages on its own behalf: the node that a message's vote names must be the node at the
-//! other end of the connection.
+//! The [`Gate`] controls whether this replica takes part in consensus. It is shut while the replica cannot be
+//! trusted.
 
 mod guard;
 mod snapshot;
@@ -61,12 +63,12 @@ impl Service {
         Self { raft, contact, gate, work, tail_server, records, guard, calls: Arc::default() }
     }
 
-    /// Waits until openraft has answered all calls. No new calls begin once the gate is shut.
+    /// Waits until openraft has answered all calls. No new calls reach openraft once the gate is shut.
     pub(crate) async fn idle(&self) {
         drop(self.calls.write().await);
     }
 
-    /// Releases the tables.
+    /// Releases the storage tables from which this node serves log records to other replicas.
     pub(crate) fn close(&self) {
         self.tail_server.close();
     }
@@ -241,9 +243,9 @@ impl Service {
     }
 }
 
-/// Whether `from` can be the leader. A manager can. A promoted node may lead before this replica knows of the
-/// promotion, so a manager's certificate is also sufficient. A voter is accepted as well, because a demoted leader
-/// remains a voter until its successor leads.
+/// Whether `from` can be the leader. A manager in the member list can. A promoted node may lead before this
+/// replica knows of the promotion, so a manager's certificate is also sufficient. `votes` tells whether `from` is
+/// a voter. A voter is accepted as well, because a demoted leader remains a voter until its successor leads.
 fn may_lead(from: Peer, votes: impl FnOnce() -> bool) -> bool {
     from.role == Role::Manager || from.certified == Role::Manager || votes()
 }

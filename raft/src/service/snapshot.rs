@@ -56,7 +56,7 @@ pub(super) async fn receive(
         return;
     }
     stream.finish();
-    // The stream ends when it is dropped; wait until the leader has read the answer.
+    // Wait until the leader has read the answer, because returning drops the stream and thus ends it.
     drop(stream.recv().await);
 }
 
@@ -106,12 +106,13 @@ pub(crate) async fn install(
     }
 }
 
-/// Passes a snapshot from the leader in `vote` to openraft, and returns this node's vote.
+/// Passes a snapshot to openraft, and returns this node's vote. `vote` identifies the leader that sent the
+/// snapshot.
 ///
 /// If the log already has the snapshot's last record and later records, the snapshot only proves that its last
 /// record is committed (Raft paper, figure 13, step 6). In that case, openraft is given a heartbeat instead of the
-/// snapshot. Otherwise openraft would install the snapshot anyway, and would rewind its write position past
-/// records that are already stored.
+/// snapshot. If it were given the snapshot, openraft would install it anyway, and would rewind its write position
+/// past records that are already stored.
 async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, RaftError<Types>> {
     let last = snapshot.meta.last_log_id;
     let is_in_log = raft.with_raft_state(move |state| {

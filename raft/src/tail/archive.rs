@@ -33,7 +33,7 @@ impl Archive {
         Self(Arc::new(Mutex::new(Some(reader))))
     }
 
-    /// Releases the tables.
+    /// Drops the reader, so that the archive no longer keeps the log's tables open.
     pub(crate) fn close(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
@@ -58,8 +58,8 @@ impl Archive {
         self.reader()?.read(first..u64::MAX, MESSAGE_BYTES)
     }
 
-    /// The records after `at`, limited to the range `agreed`. The records in that range are still in the log, and
-    /// cannot change because this replica has applied them.
+    /// The records after `at`, limited to the range `agreed`. The records in that range cannot change,
+    /// because this replica has applied them.
     pub(super) fn after(
         &self,
         at: Option<LogAt>,
@@ -80,7 +80,7 @@ impl Archive {
         let prev = match at {
             Some(at) => match reader.id_at(at.index)? {
                 Some(id) => Some(id),
-                // The records were purged between the two calls.
+                // The record at `at` was purged after the check above.
                 None => return Ok(Stretch::Purged),
             },
             None => None,

@@ -38,12 +38,14 @@ use crate::timing::Timing;
 use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
 
-/// If the leader is silent for this many leases, a node assumes that the leader is not replicating to it.
+/// If the leader is silent for this many leases, a node assumes that the leader is not replicating to it. A lease
+/// is the time `Timing::election_max`.
 const UNFED: u32 = 2;
 /// Replaces [`UNFED`] for a node that is a member of the group according to its own log. This limit is higher
 /// because the leader may be slow, or an election may be under way.
 const UNFED_MEMBER: u32 = 10;
-/// A source is dropped if it has no more records to send and has had no leader for this many leases.
+/// A source is a replica that this node tails. A source is dropped if it has no more records to send and has had
+/// no leader for this many leases.
 const STALE: u32 = 10;
 /// A stream is closed after this many leases of silence. A working source sends one heartbeat per lease.
 const SILENCE: u32 = 6;
@@ -68,7 +70,7 @@ pub(crate) struct Tail {
 /// How tailing one replica ended.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
-    /// The leader sends the records itself, or the gate was shut.
+    /// The leader sends the records itself, or this node's [`Gate`] no longer lets records in.
     Fed,
     /// A snapshot was installed. More records follow the snapshot.
     Installed,

@@ -1,5 +1,5 @@
-//! Serves the replicas that tail this replica. Sends them each record as soon as this replica has applied it, and
-//! tells them the current leader.
+//! Serves the replicas that *tail* this replica: they fetch log records from it because the leader sends them
+//! none. Sends them each record as soon as this replica has applied it, and tells them the current leader.
 //!
 //! Every replica can be tailed, because committed records never change. The node decides which callers are
 //! allowed.
@@ -53,8 +53,9 @@ pub(crate) struct TailServer {
 struct Known {
     /// The vote for the leader.
     vote: Vote,
-    /// The first valid record. The log may still have older records that were never committed. A snapshot has
-    /// replaced those records, but the log is truncated only after the snapshot's state is published.
+    /// The index of the first record that may be sent. A snapshot has replaced all earlier records, and some of
+    /// them may never have been committed. They can still be in the log, because the log is truncated only after
+    /// the snapshot's state is published.
     kept: u64,
 }
 
@@ -261,8 +262,8 @@ mod tests {
         shown.send_replace(Arc::new(View { revision, ..View::default() }));
     }
 
-    /// The first message with records or a snapshot for a replica that has the records up to `after`, and the
-    /// message's size in bytes.
+    /// Tails the server as a replica that has the records up to `after`. Returns the first message that contains
+    /// records or a snapshot, and that message's size in bytes.
     async fn told(
         tasks: &TaskGroup,
         tail_server: &TailServer,

@@ -13,13 +13,14 @@ use crate::status::Status;
 pub struct Sources(Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>);
 
 impl Sources {
-    /// Creates a list that calls `nearest_first` for each search. `nearest_first` must not block.
+    /// Creates a list that calls `nearest_first` each time the nodes are needed. `nearest_first` must not block.
     pub fn new(nearest_first: impl Fn() -> Vec<NodeId> + Send + Sync + 'static) -> Self {
         Self(Arc::new(nearest_first))
     }
 
-    /// All nodes except `me`, in the order in which they are asked. Members of the group come first, because they
-    /// get records from the leader. Other tailing nodes follow, and the leader itself comes last.
+    /// All nodes except `me`, in the order in which they are asked. The voters and learners of the Raft group come
+    /// first, because they get records from the leader. Next come the nodes outside the group, which fetch their
+    /// records from other replicas too. The leader itself comes last.
     pub(super) fn in_order(&self, me: NodeId, group: &Status) -> Vec<NodeId> {
         let members = group.voters.iter().chain(&group.learners).copied();
         let mut seen = BTreeSet::from([me]);

@@ -81,9 +81,9 @@ impl TryFrom<Append> for AppendRequest {
 /// The answer to one [`Append`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AppendAnswer {
-    /// The logs are equal up to here, and these records are on disk.
+    /// The callee's log equals the leader's log up to this position, and the callee has these records on disk.
     Matched(Option<LogAt>),
-    /// The logs differ here.
+    /// The callee's log differs from the leader's log at this position.
     Conflict(LogAt),
     /// The callee knows a newer leader or candidate.
     HigherVote(Ballot),

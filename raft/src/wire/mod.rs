@@ -101,7 +101,7 @@ impl TryFrom<Members> for Membership {
 pub(crate) struct VoteAsk {
     pub(crate) vote: Ballot,
     pub(crate) last: Option<LogAt>,
-    /// The leader asked for this election, so the leader's lease does not block the election.
+    /// Whether the leader asked for this election. If so, voters do not wait for the leader's lease to expire.
     pub(crate) transfer: bool,
 }
 
@@ -176,7 +176,7 @@ impl From<TransferAsk> for TransferLeaderRequest<Types> {
 pub(crate) enum TransferAnswer {
     /// The callee accepts the transfer and will act on it.
     Taken,
-    /// The callee has seen another vote since.
+    /// The callee's current vote differs from the vote in the request.
     VoteChanged { expected: Ballot, actual: Ballot },
     /// The callee has not flushed enough of its log to disk.
     NotFlushed { expected: Option<LogAt>, actual: Option<LogAt> },

@@ -28,7 +28,7 @@ impl TryFrom<SnapshotHead> for SnapshotMeta {
 
     fn try_from(head: SnapshotHead) -> Result<Self, String> {
         // If the log had no membership record, the snapshot has an empty membership. That case needs special
-        // handling, because the conversion refuses an empty membership.
+        // handling, because `Membership::try_from` refuses an empty membership.
         let membership = if head.members == Members::default() {
             Membership::default()
         } else {
@@ -54,7 +54,7 @@ pub(crate) struct SnapshotHello {
 }
 
 impl SnapshotHello {
-    /// Announces `snapshot` on behalf of the leader of `vote`.
+    /// Creates the message that announces `snapshot`. `vote` is the vote of the leader that sends the message.
     pub(crate) fn of(vote: Ballot, snapshot: &Snapshot) -> Self {
         Self {
             vote,
@@ -68,7 +68,8 @@ impl SnapshotHello {
 /// The follower's message after the last chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SnapshotAnswer {
-    /// The snapshot is installed, or was not needed. The follower's vote tells whether the leader still leads.
+    /// The snapshot is installed, or was not needed. The value is the follower's vote, from which the sender
+    /// learns whether it is still the leader.
     Installed(Ballot),
     /// The received bytes do not match the announcement.
     Damaged,

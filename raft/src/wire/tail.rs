@@ -1,5 +1,5 @@
-//! The messages for tailing. A replica that gets no records from the leader exchanges these messages with the
-//! replica that supplies the records instead.
+//! The messages for tailing. A replica that gets no log records from the leader tails another replica: it fetches
+//! the records from that replica instead.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,8 @@ pub(crate) enum TailNews {
     Heard(Option<u64>),
     /// The leader's vote, and committed records as that leader would send them.
     Records(Append),
-    /// The records were purged: the state follows in chunks, then the stream ends.
+    /// The requested records were purged from the log. A snapshot of the state follows in chunks, and then the
+    /// stream ends.
     Snapshot(SnapshotHello),
 }
 

@@ -1,4 +1,4 @@
-//! Groups whose disks fail, fill up or lose power.
+//! Raft groups whose disks fail, fill up or lose power.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ async fn node_with_a_full_disk_waits_until_there_is_space() {
     for number in 1..=100 {
         cluster.node(1).propose(&config(number, 20_000)).await.expect("two of three have room");
     }
-    assert!(!has(&cluster.node(3), 100), "the disk never filled up");
+    assert!(!has(&cluster.node(3), 100), "the full disk must keep node 3 from storing all configs");
     cluster.disk(3).set_free(None);
     cluster.all_have(100).await;
     assert!(cluster.node(3).status_now().fault.is_none());
@@ -92,7 +92,7 @@ async fn power_cuts_of_single_nodes_lose_nothing_acknowledged() {
     cluster.all_have(written + 1).await;
     for consensus in cluster.running() {
         for number in 1..=written {
-            assert!(has(&consensus, number), "config {number} was acknowledged but is lost");
+            assert!(has(&consensus, number), "the acknowledged config {number} must exist");
         }
     }
 }

@@ -88,14 +88,18 @@ async fn replaced_leader_hears_of_it_from_any_follower() {
     });
     assert!(old.status_now().is_leader(), "an isolated leader cannot know of its successor");
 
-    // The node comes back, but does not hear the new leader.
+    // The old leader is reconnected to the follower, but not to the new leader.
     cluster.network.heal_all();
     cluster.network.cut(id(1), id(leader));
     cluster.network.cut(id(leader), id(1));
     wait_until("the old leader to step down", || (!old.status_now().is_leader()).then_some(()))
         .await;
     let follower = cluster.node(5 - leader);
-    assert_eq!(follower.contradicted().now_or_never(), None, "no contradiction is expected");
+    assert_eq!(
+        follower.contradicted().now_or_never(),
+        None,
+        "the follower must not report that a leader's data contradicts its committed records"
+    );
 }
 
 #[tokio::test(start_paused = true)]

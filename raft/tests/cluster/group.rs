@@ -1,4 +1,7 @@
-//! Changes of the group: learners, voters, removals, hand-overs.
+//! Changes of the Raft group: learners, voters, removals, and transfers of leadership.
+//!
+//! A change of voters takes two log records. The first starts a joint membership of the old and the new voters.
+//! The second leaves only the new voters.
 
 use std::time::Duration;
 
@@ -43,11 +46,11 @@ async fn group_grows_and_shrinks_under_load() {
         let leader = cluster.node(1);
         let writing = async {
             for number in 1..=5 {
-                leader.propose(&command(written + number)).await.expect("it leads throughout");
+                leader.propose(&command(written + number)).await.expect("node 1 leads throughout");
             }
         };
         let (changed, ()) = tokio::join!(leader.set_voters(ids(voters)), writing);
-        changed.expect("all can be reached");
+        changed.expect("all nodes can be reached");
         written += 5;
         assert_eq!(leader.status_now().voters, ids(voters));
     }
@@ -61,7 +64,7 @@ async fn leader_that_loses_its_vote_hands_over_first() {
     assert!(matches!(answer, Err(Error::NotLeader { .. })), "{answer:?}");
     let leader = cluster.leader_among(&[1, 2, 3]).await;
     assert_ne!(leader, 1);
-    cluster.node(leader).set_voters(ids(&[leader])).await.expect("it leads and keeps its vote");
+    cluster.node(leader).set_voters(ids(&[leader])).await.expect("the new leader remains a voter");
     assert_eq!(cluster.node(leader).status_now().voters, ids(&[leader]));
 }
 
@@ -73,7 +76,7 @@ async fn group_continues_without_a_removed_voter() {
     assert_eq!((status.voters, status.learners), (ids(&[1, 2]), ids(&[])));
     cluster.write(&[1, 2], 1).await;
     cluster.node(1).remove(id(3)).await.expect("a repeated removal is not an error");
-    // The removed node's campaigns have no effect.
+    // The elections that the removed node starts have no effect.
     sleep(Duration::from_secs(30)).await;
     assert!(cluster.node(1).status_now().is_leader());
 }
@@ -172,7 +175,7 @@ async fn issue_14_change_that_only_the_leaving_voters_stored_is_finished() {
         cluster.disk(1).inject(Fault { kind: FaultKind::Sync, after: 0 });
     };
     let (changed, ()) = tokio::join!(leader.set_voters(ids(&[1])), failing);
-    assert!(changed.is_err(), "the disk did not fail");
+    assert!(changed.is_err(), "the change must fail with the disk");
     drop(leader);
     lost_its_vote(&cluster, 2).await;
     lost_its_vote(&cluster, 3).await;

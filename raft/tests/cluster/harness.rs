@@ -35,7 +35,7 @@ impl Members for Everybody {
     }
 }
 
-/// Passes calls to the consensus that is running now.
+/// Passes incoming calls to the node's [`Consensus`] while the node is running.
 #[derive(Default)]
 struct Inbox(Mutex<Option<Consensus>>);
 
@@ -127,12 +127,13 @@ pub(crate) fn config(number: u128, size: usize) -> Command {
     }
 }
 
-/// Whether `consensus` has applied [`command`] `number`.
+/// Whether `consensus` has applied the [`command`] with this `number`.
 pub(crate) fn has(consensus: &Consensus, number: u128) -> bool {
     consensus.view().objects.contains_key(&ObjectId::from_raw(number))
 }
 
-/// One node without a network on a real disk, with threads.
+/// Starts a single node without peers on `store`. The store is on a real disk, so its I/O runs on separate
+/// threads.
 pub(crate) async fn alone(store: Store) -> (Consensus, TaskGroup) {
     let tasks = TaskGroup::new();
     let network = Network::new(1);
@@ -167,7 +168,7 @@ impl Cluster {
         }
     }
 
-    /// `size` voters; node 1 founded the group.
+    /// A cluster of `size` voters, founded by node 1.
     pub(crate) async fn of(size: u128, seed: u64) -> Self {
         Self::with_interval(size, seed, 10_000).await
     }
@@ -203,7 +204,7 @@ impl Cluster {
         self.nodes.get_mut(&id(number)).expect("a known node").disk = disk;
     }
 
-    /// As [`Cluster::start`], behind `gate`.
+    /// As [`Cluster::start`], but `gate` decides when the node may take part in Raft.
     pub(crate) async fn start_behind(&mut self, number: u128, gate: Gate) -> Consensus {
         let node_id = id(number);
         let seed = u64::try_from(number).expect("a small number");
@@ -301,7 +302,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until every running node has applied [`command`] `number`.
+    /// Waits until every running node has applied the [`command`] with this `number`.
     pub(crate) async fn all_have(&self, number: u128) {
         wait_until("every replica to catch up", || {
             self.running().iter().all(|consensus| has(consensus, number)).then_some(())

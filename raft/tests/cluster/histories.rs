@@ -34,12 +34,12 @@ async fn leader_that_lacks_committed_records_truncates_no_log() {
 
     let node = cluster.start(back).await;
     assert!(has(&node, 5), "the node knows the records that were committed before it was killed");
-    timeout(PATIENCE, node.contradicted()).await.expect("the contradiction is noticed");
+    timeout(PATIENCE, node.contradicted()).await.expect("the node notices that the logs diverge");
     sleep(PATIENCE).await;
     assert!(has(&node, 2) && has(&node, 5) && !has(&node, 10), "the replica is unchanged");
     assert_eq!(node.status_now().fault, None);
     let mine = node.outline(&[]).await.expect("consensus runs");
-    let theirs = node.outline_of(id(old), &mine.ends()).await.expect("it answers");
+    let theirs = node.outline_of(id(old), &mine.ends()).await.expect("the peer answers");
     let relation = mine.relate(&theirs.expect("the peer supports outlines").outline);
     assert!(matches!(relation, Relation::Diverged(_)), "{relation:?}");
 }

@@ -81,7 +81,8 @@ async fn garbage_is_refused_by_name() {
 
 #[tokio::test(start_paused = true)]
 async fn snapshot_that_differs_from_its_announcement_is_refused() {
-    /// `SnapshotAnswer::Damaged` and `Failed` on the wire: format, variant.
+    /// The wire form of `SnapshotAnswer::Damaged` and `SnapshotAnswer::Failed`: a byte for the format version,
+    /// then a byte for the variant.
     const DAMAGED: [u8; 2] = [1, 1];
     const FAILED: [u8; 2] = [1, 2];
     let cluster = Cluster::of(3, 62).await;
@@ -91,7 +92,8 @@ async fn snapshot_that_differs_from_its_announcement_is_refused() {
     let members = (vec![vec![1u128, 2, 3]], vec![1u128, 2, 3]);
     let head = (Some((term.0, 5000u64)), Some((term.0, 0u64)), members);
     let cases = [
-        // A wrong checksum; too few bytes; a length over the limit; intact bytes that are not a valid state.
+        // The cases, in order: a wrong checksum; too few bytes; a length over the limit; intact bytes that are not
+        // a valid state.
         (4u64, 0u32, DAMAGED),
         (9, 0, DAMAGED),
         (u64::MAX, 0, FAILED),
@@ -110,7 +112,8 @@ async fn snapshot_that_differs_from_its_announcement_is_refused() {
     cluster.all_have(2).await;
 }
 
-/// The answers that a source sends to a tailing replica, in their wire format.
+/// The wire format of the answers to a *tailing* replica. A replica tails when the leader sends it no log records:
+/// it fetches the records from another replica, the *source*.
 #[derive(Serialize)]
 enum News {
     Heard(Option<u64>),

@@ -1,4 +1,5 @@
-//! A member whose replica is lost leaves the group, and returns without endangering committed records.
+//! A member whose replica is lost leaves the Raft group, and returns without endangering committed records. Until
+//! it has caught up, its [`Gate`] is shut, so that it takes no part in the group.
 
 use std::time::Duration;
 
@@ -79,8 +80,8 @@ async fn no_member_is_expelled_without_a_majority_of_the_others() {
         .await;
 }
 
-/// Node 2 was cut off before the group changed, so it still knows the old group: nodes 1, 2 and 3. Node 3 lost its
-/// replica. Together, nodes 2 and 3 would be a majority of a group that no longer exists.
+/// Node 2 was cut off before the group changed, so it still knows the old group: nodes 1, 2 and 3. Node 1 or node
+/// 3 then loses its replica. Together, that node and node 2 would be a majority of a group that no longer exists.
 #[tokio::test(start_paused = true)]
 async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
     let mut cluster = Cluster::of(3, 4).await;
@@ -99,7 +100,7 @@ async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
     let gate = Gate::shut_at_first();
     let node = cluster.start_behind(lost, gate.clone()).await;
     let grounds =
-        cluster.node(keeper).expel(id(lost)).await.expect("the keeper and node 4 are a majority");
+        cluster.node(keeper).expel(id(lost)).await.expect("the leader and node 4 are a majority");
     node.adopt_vote(id(keeper), grounds.term).await.expect("the node has not voted yet");
     // The node can no longer reach the new group. It reaches only nodes that are also cut off from that group.
     cut(&cluster, lost, &[keeper, 4], true);

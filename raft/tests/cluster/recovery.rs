@@ -1,5 +1,5 @@
-//! A surviving node founds a new group from its replica. The tests cover what the group keeps, and a crash at each
-//! step.
+//! A surviving node founds a new Raft group from its replica. The tests check which state the new group keeps, and
+//! what happens if the node crashes at any step of the founding.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use swarm_state::store::{LogOptions, Position, Store};
 
 use crate::harness::{Cluster, has, id, ids};
 
-/// More than the number of writes, or of syncs, that founding a group needs.
+/// The number of steps at which a fault is injected. It must exceed both the number of writes and the number of
+/// syncs that founding a group needs.
 const STEPS: u32 = 24;
 
 fn open(disk: &MemDisk) -> Tables {
@@ -21,7 +22,7 @@ fn open(disk: &MemDisk) -> Tables {
     Tables { log: store.log, vote: store.vote, meta: store.meta, snapshots: store.snapshots }
 }
 
-/// The state with which the new group begins, and its position.
+/// The state with which the new group begins, and the group's first log position.
 fn beginning(replica: &Replica) -> (Machine, Position) {
     let (mut machine, at) = (replica.machine().clone(), replica.beyond());
     machine.advance(swarm_model::meta::Revision(at.index));

@@ -21,8 +21,10 @@ async fn concurrent_proposals_all_arrive_in_one_order() {
     let leader = cluster.node(1);
     let commands: Vec<_> = (1..=500).map(command).collect();
     let applied = join_all(commands.iter().map(|command| leader.propose(command))).await;
-    let mut revisions: Vec<_> =
-        applied.into_iter().map(|applied| applied.expect("a quiet network").revision).collect();
+    let mut revisions: Vec<_> = applied
+        .into_iter()
+        .map(|applied| applied.expect("the network has no faults").revision)
+        .collect();
     revisions.sort_unstable();
     revisions.dedup();
     assert_eq!(revisions.len(), 500);
@@ -75,7 +77,7 @@ async fn far_behind_learner_gets_a_snapshot_in_chunks() {
     let mut cluster = Cluster::with_interval(3, 23, 50).await;
     for number in 1..=120 {
         let leader = cluster.node(1);
-        leader.propose(&config(number, 20_000)).await.expect("a quiet network");
+        leader.propose(&config(number, 20_000)).await.expect("the network has no faults");
     }
     let node = cluster.node(1);
     wait_until("a snapshot", || node.status_now().snapshot).await;

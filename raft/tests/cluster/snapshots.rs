@@ -55,7 +55,8 @@ async fn issue_14_snapshot_of_records_that_are_in_the_log_commits_them() {
     snapshot(&cluster, 5).await;
     applied(5).await;
     assert_eq!(node.status_now().last_log.0, 9);
-    // The later records are applied without any further record being sent.
+    // The records after the snapshot are still in the log: once they are committed, they are applied without being
+    // sent again.
     append(&cluster, Some((1, 9)), Some((1, 9)), 0).await;
     applied(9).await;
     // A snapshot beyond the log is installed.
