@@ -1,7 +1,8 @@
 //! Measures placement: `cargo run --release -p swarm-control --example placements`.
 //!
-//! Optional arguments: nodes (1000), tasks (10000), runs (5). A fourth argument is a number of nodes. If it is
-//! given, the program instead measures single changes in a full cluster of that size.
+//! The first three arguments are optional: the numbers of nodes (default 1000), tasks (10000) and runs (5). A
+//! fourth argument selects another benchmark, which measures single changes in a cluster that is full of tasks.
+//! The fourth argument is the number of nodes in that cluster.
 
 use std::time::{Duration, Instant};
 

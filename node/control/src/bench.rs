@@ -37,7 +37,7 @@ const TASK_CPU: u64 = 100;
 pub struct Placements {
     /// Tasks that got a node.
     pub placed: u32,
-    /// Number of rounds.
+    /// Number of calls of `reconcile` that planned changes.
     pub rounds: u32,
     /// Time spent in `reconcile`, measured by the stopwatch.
     pub elapsed: Duration,
@@ -66,7 +66,7 @@ impl IdSource for Counter {
 /// uses `binpack`. Calls `reconcile` as the leader does. `stopwatch` returns the time since any fixed moment.
 ///
 /// # Errors
-/// Never in practice: names are made from numbers.
+/// When a generated service name is invalid, which does not happen in practice.
 pub fn placements(
     nodes: u32,
     tasks: u32,
@@ -80,7 +80,7 @@ pub fn placements(
 /// use. The view is built without running `reconcile`, so nothing else is left in memory.
 ///
 /// # Errors
-/// Never in practice: names are made from numbers.
+/// When a generated service name is invalid, which does not happen in practice.
 pub fn view(nodes: u32, tasks: u32) -> Result<View, ParseNameError> {
     let size = Size { nodes, tasks, room: TASKS_MAX, bound: false };
     let mut world = World::empty(size)?;
@@ -104,7 +104,8 @@ pub fn view(nodes: u32, tasks: u32) -> Result<View, ParseNameError> {
 /// The time since any fixed moment.
 pub type Stopwatch<'w> = &'w mut dyn FnMut() -> Duration;
 
-/// The time that each kind of single change takes in a full cluster.
+/// The times that `reconcile` takes after a single change in a full cluster. Each field has the measurements for
+/// one kind of change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Single {
     /// One more task that fits on one node.
@@ -119,10 +120,11 @@ pub struct Single {
     pub fails: Vec<Duration>,
 }
 
-/// Measures each change `runs` times on `nodes` nodes, which are full with 30 tasks each.
+/// Measures each kind of change in [`Single`]. The cluster has `nodes` nodes, and each node is full with 30 tasks.
+/// `runs` is the number of measurements for each kind.
 ///
 /// # Errors
-/// Never in practice: names are made from numbers.
+/// When a generated service name is invalid, which does not happen in practice.
 pub fn single(nodes: u32, runs: u32, stopwatch: Stopwatch<'_>) -> Result<Single, ParseNameError> {
     let size = Size { nodes, tasks: nodes * TASKS_MAX, room: TASKS_MAX, bound: false };
     let (mut world, _) = World::filled(size, stopwatch)?;
@@ -185,7 +187,7 @@ struct Size {
     bound: bool,
 }
 
-/// A cluster of the workload.
+/// The cluster on which the benchmark runs.
 struct World {
     view: View,
     ids: Counter,

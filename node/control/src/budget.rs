@@ -1,6 +1,9 @@
 //! `--min-available`: the minimum number of running tasks of a service during planned changes.
 //!
-//! This module decides whether one more task may be stopped. Other modules choose which task. The minimum does not
+//! This module decides whether one more task may be stopped. Other modules choose which task. In all functions,
+//! `ends` returns true for the tasks that the caller has already decided to stop.
+//!
+//! The minimum does not
 //! apply to crashes, lost nodes, scaling down, removal, or constraints that a node no longer meets.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,11 +56,13 @@ pub(crate) fn served(
     serving.map(|task| task.slot).collect()
 }
 
-/// The number of nodes that counts as 100 % when a global service's minimum is a percentage. All suitable nodes
-/// that are not drained count. A node that an ongoing update excludes counts while the node still runs a task of
-/// the service. Drained nodes count until the last drained node has stopped its task, so that the minimum does not
-/// shrink with each stopped task. After that, drained nodes no longer count, because a minimum that includes them
-/// could block updates.
+/// The number of nodes that counts as 100 % when a global service's minimum is a percentage. These nodes count:
+///
+/// - Nodes that are suitable for the service and are not drained.
+/// - Nodes that still run a task of the service, although an ongoing update has made them unsuitable.
+/// - Drained nodes, until the last of them has stopped its task. The minimum therefore does not shrink with each
+///   stopped task. After that, drained nodes no longer count, because a minimum that includes them could block
+///   updates.
 fn nodes_of(facts: RoundContext<'_>, service: &Service) -> usize {
     let (mut open, mut drained, mut drains) = (0, 0, false);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
@@ -84,7 +89,7 @@ fn nodes_of(facts: RoundContext<'_>, service: &Service) -> usize {
     if drains { open + drained } else { open }
 }
 
-/// Whether the working `task` may be stopped, in addition to the tasks that are already ending.
+/// Whether the budget allows stopping `task` in addition to the tasks that match `ends`.
 pub(crate) fn allows(
     facts: RoundContext<'_>,
     service: &Service,
@@ -143,7 +148,7 @@ impl Budgets {
     }
 }
 
-/// Whether `task` counts as available: it is desired and runs on a reachable node.
+/// Whether `task` counts as available: it runs on a reachable node and has not been told to stop.
 pub(crate) fn serves(facts: RoundContext<'_>, task: &Task) -> bool {
     let runs = task.is_active() && task.status.runs();
     runs && matches!(facts.host(task.node), Host::Alive(_))

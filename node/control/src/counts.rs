@@ -23,7 +23,7 @@ pub struct Counts {
     pub desired: u32,
     /// Running tasks with the current template.
     pub updated: u32,
-    /// For a job: slots of its newest run that succeeded.
+    /// For a job: the slots that have succeeded in its current run (see [`View::current_run`]).
     pub completed: u32,
 }
 

@@ -1,9 +1,9 @@
 //! Compares declared objects with the existing objects, and returns the changes. Missing objects are created, and
 //! objects that differ are updated. An object that was created as part of a set is removed when the set no longer
 //! declares the object. The caller passes services in their stored form: valid, and with complete node ids and
-//! image digests. Some changes to a spec do not count as differences: forced updates, an autoscaled number of
-//! tasks, and versions of configs and secrets. Secrets are compared in encrypted form, since equal contents yield
-//! equal ciphertexts.
+//! image digests. Some values do not count as differences: the count of forced updates, an autoscaled number of
+//! tasks, and the version of a config or secret whose content is the same. Secrets are compared in encrypted form,
+//! since equal contents yield equal ciphertexts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const SET_LABELS: [&str; 2] = ["swarm.set", STACK_LABEL];
 /// Objects that users declare together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Set {
-    /// A named set, which is declared by arbitrary files.
+    /// A set that is named with `swarm apply --set`.
     Named(Name),
     /// A stack, which is declared by Compose files.
     Stack(Name),
@@ -52,7 +52,8 @@ impl Set {
 /// The declared objects.
 #[derive(Debug, Clone, Default)]
 pub struct Declared {
-    /// Configs, secrets and volumes. Names are unique within a kind.
+    /// Objects other than services, such as configs, secrets, volumes and networks. Names are unique within a
+    /// kind.
     pub objects: Vec<ObjectSpec>,
     /// The ids of new secrets. The ids are chosen in advance, because the encrypted content of a secret is bound
     /// to the secret's id.
@@ -78,7 +79,7 @@ pub struct Step {
     pub id: String,
     /// The change; `None` if the object is as declared, or cannot be removed yet.
     pub edit: Option<Edit>,
-    /// Whether the object is no longer declared, but is still used by tasks that have not ended yet.
+    /// Whether the object's removal has to wait, because tasks that have not ended still use the object.
     pub is_ending: bool,
 }
 
@@ -146,8 +147,8 @@ struct Planner<'a> {
     done: Steps,
 }
 
-/// Whether `step` removes a service whose port a declared service takes, as after a renaming. Such a step has to
-/// come first.
+/// Whether `step` removes a service and thereby frees a port that a declared service needs. This happens when a
+/// service is renamed, for example. Such a step has to come first.
 fn frees_a_declared_port(view: &View, declared: &Declared, step: &Step) -> bool {
     let Some(Edit::RemoveService { id, .. }) = &step.edit else { return false };
     let Some(removed) = view.services.get(id) else { return false };
@@ -381,7 +382,7 @@ impl Planner<'_> {
     }
 }
 
-/// The name of the list that declares objects of this kind in a file.
+/// The key under which a user's file lists the objects of this kind.
 fn list_of(kind: Kind) -> &'static str {
     if kind == Kind::Secret { "Secrets" } else { "Configs" }
 }
@@ -397,7 +398,7 @@ fn has(labels: &BTreeMap<String, String>, set: &Set) -> bool {
 }
 
 /// Labels an object with its set. An existing object stays in the set that created it (or in no set), regardless
-/// of the declaration.
+/// of the declaration. `before` has the labels of the existing object, if there is one.
 ///
 /// # Errors
 /// When the object belongs to another set.
@@ -447,8 +448,9 @@ fn is_same_content(one: &ObjectSpec, other: &ObjectSpec) -> bool {
     one == *other
 }
 
-/// Sorts the services, so that each one comes after its direct and indirect dependencies. This order keeps every
-/// intermediate state free of cycles, even if a change reverses dependencies.
+/// Sorts the services, so that each one comes after its direct and indirect dependencies. If the services are
+/// updated in this order, no dependency cycle arises between two updates, even if the declaration reverses a
+/// dependency.
 fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&'a ServiceSpec> {
     let by_name: BTreeMap<&Name, &ServiceSpec> =
         services.iter().map(|spec| (&spec.name, spec)).collect();

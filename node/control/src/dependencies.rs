@@ -54,8 +54,9 @@ pub(crate) fn why_shut(view: &View, service: &Service) -> Option<Rc<str>> {
     }
 }
 
-/// The time since which the named service has been up, or the reason why the service is not up. The time is exact
-/// only if `exact` is set.
+/// The time since which the named service has been up, or the reason why the service is not up. If the service is
+/// not a job, this is the time since which one of its ready tasks has been running. `exact` selects the task with
+/// the earliest time; without `exact`, the search stops at the first ready task.
 fn state(view: &View, name: &Name, exact: bool) -> State {
     let Some(service) = view.service_named(name) else {
         return Err(format!("{name} does not exist"));
@@ -69,7 +70,8 @@ fn state(view: &View, name: &Name, exact: bool) -> State {
         heard && task.is_active() && task.status.is_ready()
     };
     let mut running = view.tasks_of(service.id).map(AsRef::as_ref).filter(runs);
-    // Use the earlier time, in case a node's clock is wrong.
+    // `status.since` comes from the clock of the task's node, which may be wrong. Therefore use the time of the
+    // task's last update if that time is earlier.
     let since = |task: &Task| task.status.since.min(task.meta.updated_at);
     let since = if exact { running.map(since).min() } else { running.next().map(since) };
     since.ok_or_else(|| "none of its tasks is running".to_owned())

@@ -1,5 +1,5 @@
 //! The plan under construction. A plan has a size limit, and at most one change per object. A second change to the
-//! same object would be refused, because the first change increments the object's version.
+//! same object would be refused, because the first change gives the object a new version.
 //!
 //! This module checks no other rules.
 
@@ -18,7 +18,8 @@ use crate::budget;
 use crate::round_context::RoundContext;
 use crate::scheduler::Fate;
 
-/// Maximum number of changes in one plan. Further changes are made in the next round.
+/// Maximum number of changes in one plan. Further changes are left to the next round, which is the next call of
+/// `reconcile`.
 pub const CHANGES_MAX: usize = 1000;
 
 /// A plan under construction.
@@ -96,7 +97,7 @@ impl Draft {
         let _once = self.change_task(task, Change::Explain { task: task_id, version, reason });
     }
 
-    /// Stops `task`, gracefully, to make room for `by`.
+    /// Stops `task` gracefully, to make room for the task `by`.
     pub(crate) fn preempt(&mut self, task: &Task, by: TaskId) {
         let (task_id, version) = (task.id, task.meta.version);
         if self.change_task(task, Change::Preempt { task: task_id, version, by }) {
@@ -198,8 +199,9 @@ impl Draft {
         }
     }
 
-    /// Stops `task` gracefully, if the budget of `service` allows it, assuming that the tasks in `others` are
-    /// stopped too. Returns whether the budget allowed it.
+    /// Stops `task` gracefully, if the budget of `service` allows it. The budget is the number of tasks that may
+    /// stop without violating `--min-available`. The tasks in `others` count as stopped too. Returns whether the
+    /// budget allowed the stop.
     pub(crate) fn give_way_within(
         &mut self,
         facts: RoundContext<'_>,
@@ -216,8 +218,8 @@ impl Draft {
         allowed
     }
 
-    /// Like `give_way_within`, for several `tasks`. Each task must be the only task in its slot. The budget is
-    /// computed once.
+    /// Stops as many of `tasks` as the budget of `service` allows. Each task must be the only task in its slot.
+    /// The budget is computed once.
     pub(crate) fn give_way_within_budget(
         &mut self,
         facts: RoundContext<'_>,
@@ -234,9 +236,8 @@ impl Draft {
 
     /// Stops `task`; the caller has checked the budget of `service`.
     fn end_in_turn(&mut self, service: &Service, task: &Task) {
-        // Two plans that are based on the same view must not each use the whole budget. `give_way` prevents this
-        // double use, because a `give_way` change is refused if the service or any of the service's tasks has
-        // changed since the view.
+        // Two plans that are based on the same view must not each use the whole budget. `give_way` prevents that:
+        // the state machine refuses such a stop if the service or any of its tasks has changed since the view.
         if service.spec.min_available.is_some() || service.is_rolling() {
             self.give_way(task);
         } else {

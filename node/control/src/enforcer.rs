@@ -22,8 +22,8 @@ pub(crate) enum Stance {
     /// The task is as it should be.
     Good,
     /// The task has an older template. A task is also `Outdated`, rather than `Forbidden`, if its node meets the
-    /// old constraints but not the new constraints. Such a task keeps running until the new version has proven
-    /// itself.
+    /// old constraints but not the new constraints. Such a task keeps running until its replacement has shown that
+    /// the new version works.
     Outdated,
     /// The node is being drained. The task runs until its replacement is running, but not past the deadline.
     Drained {
@@ -42,7 +42,7 @@ pub(crate) enum Stance {
     },
     /// The node is lost: the task is replaced at once.
     Lost,
-    /// The node is unreachable, but the slot belongs to that node.
+    /// The node is unreachable, but the task waits for it and is not replaced: see `waits_for_its_node`.
     Held,
 }
 
@@ -105,8 +105,9 @@ pub(crate) fn is_left_behind(service: &Service, task: &Task, node: &Node) -> boo
     !is_current(task, service) && allows(service, &task.template, node)
 }
 
-/// Whether `node` is suitable for the service's new template. The new template is read from the view, because the
-/// argument `service` may still carry the template from before the update.
+/// Whether `node` is suitable for the service's new template. The new template is read from the view, because
+/// `service` may have the old one: for a slot that an update has not reached yet, the caller passes a copy of the
+/// service from before the update.
 fn awaits_its_turn(facts: RoundContext<'_>, service: &Service, node: &Node) -> bool {
     let newest = facts.view.services.get(&service.id);
     newest.is_some_and(|newest| meets_constraints(newest, node))

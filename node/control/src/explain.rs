@@ -1,6 +1,6 @@
 //! `explain`: why each task of a service is on its node, or has no node.
 //!
-//! Combines the scheduler's results for nodes with the state of tasks; decides nothing.
+//! Combines the scheduler's verdict on each node with the state of the tasks. This module decides nothing.
 
 use swarm_model::explanation::{Explanation, Waiting};
 use swarm_model::id::ServiceId;
@@ -65,7 +65,7 @@ fn usurper(facts: RoundContext<'_>, task: &Task) -> Option<String> {
     Some(format!("{}.{}", service.spec.name, by.slot))
 }
 
-/// Why a task can run on its current node only.
+/// The reason why a task is tied to its current node, if that node holds the task's volume data.
 fn bound(view: &View, service: &Service, task: &Task) -> Option<Waiting> {
     if !task.is_active() || !volume_affinity::is_at_home(view, service, task) {
         return None;

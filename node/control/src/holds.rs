@@ -28,7 +28,7 @@ pub(crate) fn holds_update(service: &Service) -> bool {
     service.is_rolling() && held_slots(service).is_some()
 }
 
-/// Whether the update of `service` waits for nodes without a time limit. Always false for a rollback.
+/// Whether the update of `service` waits indefinitely while a new task has no node. Always false for a rollback.
 pub(crate) fn waits_for_nodes(service: &Service) -> bool {
     service.spec.update.wait_for_nodes
         && service.update.as_ref().is_some_and(|it| it.kind == UpdateKind::Update)
@@ -41,8 +41,8 @@ pub(crate) fn waits_for_retries(service: &Service) -> bool {
         && service.update_policy().failure_action == Some(FailureAction::Pause)
 }
 
-/// The time at which the start time-out expires for a `task` that is waiting for a node; `None` unless an update
-/// waits for the task.
+/// When the update's start time-out expires for `task`. `None` unless the task has no node yet and an update is
+/// waiting for it to get one.
 pub(crate) fn overdue_at(service: &Service, task: &Task) -> Option<Timestamp> {
     let is_awaited = waits_for_nodes(service)
         && service.is_rolling()
@@ -64,7 +64,8 @@ pub(crate) fn is_suspended(service: &Service) -> bool {
     service.spec.job.suspend
 }
 
-/// Whether the active runs of `service` get no tasks. A suspended schedule lets its active runs finish.
+/// Whether the active runs of `service` get no tasks because the job is suspended. Always false for a job with a
+/// schedule: its active runs may finish.
 pub(crate) fn suspends_runs(service: &Service) -> bool {
     is_suspended(service) && service.spec.schedule.is_none()
 }

@@ -1,6 +1,6 @@
 //! Cleanup of services that are being removed, tasks without a service, and tasks on lost nodes.
 //!
-//! This module creates no replacements.
+//! This module creates no replacement tasks.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::draft::Draft;
 use crate::reaper;
 use crate::round_context::{Host, RoundContext};
 
-/// How long a stopped task of an unreachable node is kept, so that the node can still be told to stop the task.
-/// After this time, the task counts as ended. (Swarmkit waits the same time.)
+/// How long the leader waits for an unreachable node to stop a task that should stop. If the node returns within
+/// this time, it is told to stop the task. Otherwise the task counts as ended. (Swarmkit waits the same time.)
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// Takes the removal of a service one step further.
@@ -40,8 +40,8 @@ pub(crate) fn remove_task(facts: RoundContext<'_>, task: &Task, draft: &mut Draf
     give_up_lost(facts, task, draft);
 }
 
-/// Marks a task as orphaned if its node was removed. Also marks a stopped task whose node has been unreachable for
-/// too long.
+/// Marks a task as orphaned if its node was removed. A task that should stop is also marked if its node has been
+/// unreachable for [`ORPHAN_AFTER`].
 pub(crate) fn give_up_lost(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
     if task.status.state.is_terminal() {
         return;
@@ -57,7 +57,7 @@ pub(crate) fn give_up_lost(facts: RoundContext<'_>, task: &Task, draft: &mut Dra
     }
 }
 
-/// The time at which a node's stopped tasks are marked as orphaned, if the node has been unreachable since
+/// The time at which a task that should stop is marked as orphaned, if its node has been unreachable since
 /// `since`.
 pub(crate) fn gives_up_at(since: Timestamp) -> Timestamp {
     since.after(ORPHAN_AFTER)

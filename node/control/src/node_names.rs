@@ -1,6 +1,6 @@
 //! The displayed names of nodes: the host name, and also the id if several nodes have the same host name.
 //!
-//! Lists, plans and reasons all use these names.
+//! Lists, plans and the messages that explain decisions all use these names.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The outlook of a task: whether it will start later or will not be retried, and why.
+//! The outlook of a task: whether the task waits for a delayed start or has ended without a replacement, and why.
 //!
 //! This module uses the rules of the orchestrator, but decides nothing and ignores placement.
 
@@ -18,13 +18,13 @@ use crate::volume_affinity::is_bound;
 /// The outlook of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outlook {
-    /// Nothing that needs an explanation.
+    /// There is nothing to explain: none of the other variants applies.
     Open,
     /// The task replaces a task that ended, and starts after a delay.
     Waits {
         /// The earliest start.
         until: Timestamp,
-        /// How the last task ended.
+        /// How the previous task in the slot ended.
         reason: String,
     },
     /// The task ended as intended, and is not replaced.

@@ -1,4 +1,4 @@
-//! The outlook of ended tasks, compared with the next plans.
+//! Tests of a task's outlook: the explanation of whether and when an ended task is replaced.
 
 use swarm_model::command::Op;
 use swarm_model::restart::RestartPolicy;
@@ -7,8 +7,8 @@ use swarm_model::share::Share;
 use super::*;
 use crate::testing::{Cluster, spec, template};
 
-/// Runs a service with one slot until nothing is left to do. With `in_time`, the clock does not advance, so delays
-/// do not end. Returns the outlooks of all tasks of the service, oldest first.
+/// Runs a service with one slot until nothing is left to do. If `in_time` is true, the clock does not advance, so
+/// restart delays do not end. Returns the outlooks of all tasks of the service, oldest first.
 fn outlooks(program: &str, policy: RestartPolicy, in_time: bool) -> Vec<Outlook> {
     let mut cluster = Cluster::new(1);
     let mut bad = template(program);

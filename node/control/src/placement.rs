@@ -1,4 +1,5 @@
-//! Places all tasks of a round: by priority, and waiting tasks before new ones.
+//! Chooses nodes for the tasks of a round, which is one call of `reconcile`. Tasks are placed by priority.
+//! Existing tasks that wait for a node generally come before new tasks.
 //!
 //! If a task fits nowhere, its predecessor may be stopped first, or tasks of lower priority may be preempted.
 
@@ -21,10 +22,11 @@ use crate::restart::delayed_until;
 use crate::scheduler::{Fate, PreemptionResult, Scheduler};
 use crate::volume_affinity;
 
-/// If this round has already examined many nodes, lower-ranked tasks search for room again after this delay.
+/// A round examines only a limited number of nodes for preemption. If other tasks have used up that limit, a task
+/// searches for room again after this delay.
 const LATER: Duration = Duration::from_secs(1);
 
-/// Places each of `needs`, and records in `draft` its node or the reason why there is none.
+/// Places the tasks in `needs`. Records each task's node in `draft`, or the reason why the task has no node.
 pub(crate) fn place<'a>(
     scheduler: Scheduler<'a>,
     mut needs: PlacementRequests<'a>,
@@ -65,11 +67,17 @@ fn importance(service: &Service) -> impl Ord + use<> {
 }
 
 impl<'a> Placer<'a> {
-    /// Places tasks by priority. Tasks of equal priority are placed in five groups. (1) Tasks whose predecessor
-    /// has just left its node come first, so that no waiting task takes the freed room. (2) Waiting tasks follow,
-    /// oldest first. (3) Next come new tasks that inherit reserved room from their predecessor. (4) Preempted
-    /// tasks come late, so that they cannot take the room that was made for other tasks. (5) All other new tasks
-    /// come last. After all placements, the reasons for waiting are recorded.
+    /// Places tasks by priority. Tasks of equal priority are placed in this order:
+    ///
+    /// 1. Tasks whose predecessor has just left its node. They come first so that no waiting task takes that room.
+    /// 2. Waiting tasks, oldest first.
+    /// 3. New tasks that inherit reserved room from their predecessor.
+    /// 4. Replacements of preempted tasks. They come late so that they cannot take the room that was made for
+    ///    other tasks.
+    /// 5. All other new tasks.
+    ///
+    /// New tasks that can be postponed (`voluntary`) come after the tasks of all priorities. Finally, each waiting
+    /// task that got no node is given the reason.
     fn place(&mut self, needs: PlacementRequests<'a>, ids: &mut dyn IdSource) {
         let PlacementRequests { mut waiting, new, .. } = needs;
         waiting.sort_by_cached_key(|(task, need)| {
@@ -119,16 +127,17 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// Whether the slot of `need` has no running task, but had a placed task that was not preempted.
+    /// Whether the slot of `need` has no running task now, but had a task on a node. Always false if `displaced`
+    /// is set, which means that the earlier task was preempted.
     fn had_place(&self, need: &PlacementRequest<'_>, displaced: bool) -> bool {
         let view = self.scheduler.facts().view;
         let mut tasks = view.tasks_in(need.service.id, need.slot);
         !displaced && need.old.is_none() && tasks.any(|task| task.node.is_some())
     }
 
-    /// Why a task is not placed, regardless of free resources. The task may wait for other services or for an
-    /// update permit. A task with dependencies also waits until its `delay` is over, because the dependencies may
-    /// be down again by then.
+    /// Why a task is not placed, regardless of free resources. The task may wait for other services, for a volume
+    /// or for an update permit. A task with dependencies also waits until its restart `delay` is over, because the
+    /// dependencies may be down again by then.
     fn held_up(&self, need: &PlacementRequest<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
         let PlacementRequest { service, trial, .. } = need;
         if let Some(why) = self.scheduler.facts().shut(service) {
@@ -181,8 +190,8 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// The previous task in the slot of `need`, if room is being made for that task but this plan removes the
-    /// task.
+    /// Finds a task in the slot of `need` that this plan removes while other tasks are being preempted to make
+    /// room for it. The new task can inherit that room.
     fn replaced_task(&self, need: &PlacementRequest<'a>) -> Option<&'a Task> {
         let view = self.scheduler.facts().view;
         if view.making_room.is_empty() {
@@ -224,8 +233,8 @@ impl<'a> Placer<'a> {
             return;
         }
         if placed.is_err() {
-            // Tasks of higher priority were placed earlier in this round, and may have preempted the replaced
-            // task.
+            // Tasks of higher priority were placed earlier in this round, and may have preempted the task that the
+            // new task replaces.
             let view = self.scheduler.facts().view;
             let mut tasks = view.tasks_in(need.service.id, need.slot);
             seed.record.displaced |= tasks.any(|task| self.draft.preempts(task.id));
@@ -281,8 +290,8 @@ impl<'a> Placer<'a> {
         true
     }
 
-    /// Whether another task of the service that is being stopped will free a port for `need`. If so, no further
-    /// task has to be stopped.
+    /// Whether another task of the same service is already being stopped and will free a port for `need`. If so,
+    /// no further task has to be stopped.
     fn has_port_coming(&mut self, need: &PlacementRequest<'a>) -> bool {
         let service = need.service;
         if !service.template.ports.iter().any(Port::is_counted) || need.wish.only.is_some() {
@@ -304,7 +313,7 @@ impl<'a> Placer<'a> {
 
     /// Handles a `task` that waits to replace an old task on a drained node. If the ports of `task` are in use on
     /// all other nodes, `task` cannot start, and the old task would never leave the drained node. In that case,
-    /// this function stops the old task if the budget allows it.
+    /// this function stops the old task if the service's `--min-available` allows it.
     fn vacate(&mut self, task: &Task, need: &PlacementRequest<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);

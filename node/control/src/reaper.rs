@@ -17,9 +17,10 @@ pub(crate) fn forget(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
     }
 }
 
-/// Trims the history of one slot to `limit` ended tasks, plus the tasks that are `needed`. The newest task is kept
-/// while the slot has no `successor`, because the newest task carries the restart record and shows that the slot
-/// is finished.
+/// Trims the history of one slot to `limit` ended tasks, plus the tasks that are `needed`. `successor` says
+/// whether the slot has a task that takes over from the ended ones. If it has none, the newest ended task is kept
+/// even with a limit of 0. That task carries the record of the slot's restarts, and shows that the slot is
+/// finished.
 pub(crate) fn trim_history(
     tasks: &[&Task],
     successor: bool,
@@ -37,8 +38,8 @@ pub(crate) fn trim_history(
         .filter(|task| draft.has_ended(task) && task.desired < DesiredState::Remove)
         .collect();
     if ended.len() > keep {
-        // Tasks that this plan changes sort as the newest, because they will have the highest version once the
-        // plan is applied.
+        // Tasks that the plan in `draft` changes sort as the newest, because they will have the highest version
+        // once the plan is applied.
         ended.sort_unstable_by_key(|task| {
             let orphaned =
                 !task.status.state.is_terminal() && task.desired <= DesiredState::Running;

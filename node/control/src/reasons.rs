@@ -65,8 +65,8 @@ pub(crate) fn tell(
     }
 }
 
-/// Records the reason once more when `task` has waited for a node longer than its update allows. The write
-/// notifies watchers that the time limit has passed.
+/// Records the reason once more when `task` has waited for a node longer than the start time-out of its service's
+/// update. The write notifies watchers that the time limit has passed.
 pub(crate) fn tell_overdue(
     service: &Service,
     task: &Task,

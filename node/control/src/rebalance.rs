@@ -21,7 +21,7 @@ use crate::round_context::RoundContext;
 use crate::scheduler::{Balance, Gain, Pair};
 
 /// Returns up to `most` moves, the best first. Skips global services, jobs, services in an update, and services
-/// that use volumes or `binpack`.
+/// that use volumes or the placement preference `binpack`.
 pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     // The previous templates of services are not needed, because services in an update are skipped.
     let nothing = Default::default();
@@ -39,8 +39,9 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     round.moves
 }
 
-/// Whether tasks of `service` may be moved. The service must be replicated, use no volumes, and not be in an
-/// update or wait for dependencies. All of its tasks that have not ended must be running on permitted nodes.
+/// Whether tasks of `service` may be moved. The service must be replicated and use no volumes. It must not be in
+/// an update, be waiting for dependencies, or be marked for removal. All of its tasks that have not ended must be
+/// running on permitted nodes.
 fn is_at_rest(facts: RoundContext<'_>, service: &Service) -> bool {
     let moves = match service.spec.mode {
         ServiceMode::Replicated { .. } => true,
@@ -107,8 +108,8 @@ impl<'a> Round<'a> {
         let here =
             |task: &&std::sync::Arc<Task>| task.node == Some(from) && !moved.contains(&task.id);
         let Some(task) = tasks().filter(here).max_by_key(|task| (task.slot, task.id)) else {
-            // If an earlier move has this source node as its destination, redirect that move instead of adding a
-            // second move.
+            // The source node has no task of the service left to move. If an earlier move brings a task there,
+            // redirect that move instead of moving the task twice.
             let own: BTreeSet<TaskId> = tasks().map(|task| task.id).collect();
             let mut last = self.moves.iter_mut().filter(|it| own.contains(&it.task));
             let Some(last) = last.find(|it| it.to.id == from) else { return false };

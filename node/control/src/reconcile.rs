@@ -1,4 +1,4 @@
-//! One round: takes a view and returns a plan.
+//! One round of the leader's decisions: takes a view and returns a plan.
 //!
 //! First, the orchestrator decides for every service in scope which tasks are stopped, which change, and which are
 //! needed. Then all needed tasks are placed.
@@ -22,8 +22,8 @@ use crate::scheduler::{self, Scheduler};
 use crate::scope::Scope;
 
 /// Decides which changes are needed. An empty plan means that everything is as desired, or that the cluster is
-/// waiting for nodes, for resources, or for the times in `later`. At each of those times, the caller must call
-/// this function again for the corresponding service.
+/// waiting for nodes, for resources, or for the times in [`Plan::later`]. At each of those times, the caller must
+/// call this function again for the corresponding service.
 ///
 /// A change may be refused if its object has changed in the meantime; the next round decides again.
 pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSource) -> Plan {
@@ -65,8 +65,8 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     for need in waiting.chain(needs.new.iter().map(|(_, need)| need)) {
         *demand.entry(need.service.id).or_default() += 1;
     }
-    // If room is being made for a task, other tasks may use that room in two cases: this plan removes the task, or
-    // the task waits for other services.
+    // Room that preemption frees is reserved for the task that needs it. The reservation ends in two cases: this
+    // plan removes that task, or that task waits for other services.
     let waits = |by: TaskId| {
         let service = view.tasks.get(&by).and_then(|task| view.services.get(&task.service));
         service.is_some_and(|service| facts.shut(service).is_some())

@@ -1,6 +1,6 @@
-//! Whether a task cannot run because every suitable node has rejected its version.
+//! Whether a task cannot run because every suitable node has rejected the current version of the task's service.
 //!
-//! This module only provides the reason. The restart policy still decides about further attempts.
+//! This module only provides the error message. The restart policy still decides about further attempts.
 
 use std::cell::OnceCell;
 
@@ -14,7 +14,8 @@ use crate::volume_affinity::is_bound;
 
 /// The error of the first rejection in the slot of `task`, if no other node is left to try. The first error is the
 /// most helpful. Nodes with an unsupported platform are tried last, so later errors may only say that the image
-/// lacks the platform. `known` caches the part of the result that is the same for all tasks of `service`.
+/// lacks the platform. `known` caches whether a suitable node is left to try, because that answer is the same for
+/// all tasks of `service`.
 pub(crate) fn everywhere(
     facts: RoundContext<'_>,
     service: &Service,

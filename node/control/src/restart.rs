@@ -39,7 +39,8 @@ pub(crate) fn after_end(task: &Task, policy: &RestartPolicy, now: Timestamp) -> 
         RestartCondition::OnFailure => failed,
         RestartCondition::None => false,
     };
-    // The time at which the leader recorded the end. A clock that went back must not prevent restarts.
+    // The time at which the leader recorded the end. It is capped at `now`, so that a clock that went back does
+    // not prevent restarts.
     let ended_at = task.meta.updated_at.min(now);
     let record = current_record(task, policy, ended_at);
     if !wanted || policy.max_attempts.is_some_and(|most| record.attempts >= most) {
@@ -59,7 +60,7 @@ pub(crate) fn after_end(task: &Task, policy: &RestartPolicy, now: Timestamp) -> 
 }
 
 /// The restart record of `task` when it ended. If the task was healthy for long enough, the streak of restarts is
-/// reset. If the window has passed, all attempts are available again.
+/// reset. If the time window for `max_attempts` has passed, the count of attempts is reset.
 fn current_record(task: &Task, policy: &RestartPolicy, ended_at: Timestamp) -> RestartRecord {
     let mut record = task.restart;
     let made_at = task.not_before.map_or(task.meta.created_at, |at| at.max(task.meta.created_at));
@@ -68,8 +69,8 @@ fn current_record(task: &Task, policy: &RestartPolicy, ended_at: Timestamp) -> R
         Some(_) => task.ran_at,
         None => Some(made_at),
     };
-    // Use the node's time or the leader's time, whichever is earlier. A wrong clock then cannot make the task
-    // appear to have been healthy for a long time.
+    // Both the node and the leader recorded when the task ended. Use the earlier time. A wrong clock then cannot
+    // make the task appear to have been healthy for a long time.
     let end = ended_at.min(task.status.since);
     if healthy_since.is_some_and(|since| end.since(since) >= HEALTHY_AFTER) {
         record.streak = 0;

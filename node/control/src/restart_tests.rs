@@ -14,7 +14,7 @@ use crate::testing::template;
 
 const START: u64 = 1_000_000;
 
-/// A task with the given record that ended in `state` after running for `lived`.
+/// A task that ran for the duration `lived` and then ended in `state`. `record` is its restart history.
 fn ended(state: ObservedState, record: RestartRecord, lived: Duration) -> Task {
     let start = Timestamp::from_millis(START);
     let end = start.after(lived);
@@ -83,8 +83,14 @@ fn with_a_health_probe_only_the_time_since_its_first_success_counts() {
         wait(&Task { ran_at, ..task.clone() }, &RestartPolicy::default())
             .expect("the task is restarted")
     };
-    assert!(waits(None) > Duration::from_secs(20), "the task was never healthy");
-    assert!(waits(Some(HEALTHY_AFTER + SHORT)) > Duration::from_secs(20), "healthy too briefly");
+    assert!(
+        waits(None) > Duration::from_secs(20),
+        "a task that was never healthy keeps its long delay"
+    );
+    assert!(
+        waits(Some(HEALTHY_AFTER + SHORT)) > Duration::from_secs(20),
+        "a task that was healthy too briefly keeps its long delay"
+    );
     assert_eq!(waits(Some(HEALTHY_AFTER)), Duration::ZERO);
 }
 

@@ -1,6 +1,6 @@
-//! The facts of a round: the view, the time, and the derived state of each task's node.
+//! The inputs of a round, which is one call of `reconcile`: the view, the time, and the state of each task's node.
 //!
-//! Only reads; decides nothing.
+//! This module only reads the view, and makes no decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -48,8 +48,8 @@ pub(crate) struct RoundContext<'a> {
     pub(crate) led_since: Timestamp,
     /// Whether schedules and deadlines of jobs are ignored.
     pub(crate) still: bool,
-    /// The services in an update, each with its previous template. Slots that the update has not reached yet use
-    /// this template.
+    /// A copy of each service that is being updated, with the template from before the update. Slots that the
+    /// update has not reached yet use this template.
     pub(crate) former: &'a BTreeMap<ServiceId, Service>,
     /// The versions that can still be tried on another node.
     pub(crate) untried: &'a Untried,
@@ -100,15 +100,15 @@ impl<'a> Host<'a> {
 }
 
 impl<'a> RoundContext<'a> {
-    /// Facts for reading `view` outside of a round.
+    /// A context for reading `view` outside of a round.
     pub(crate) fn for_reading(view: &'a View, now: Timestamp, nothing: &'a Nothing) -> Self {
         let Nothing { former, untried, gates, platforms } = nothing;
         let (led_since, still) = (Timestamp::default(), false);
         Self { view, now, led_since, still, former, untried, gates, platforms }
     }
 
-    /// If new tasks of `service` must wait for other services, names those services. Free resources do not affect
-    /// this result.
+    /// Names the services that new tasks of `service` must wait for; `None` if there are none. The result does not
+    /// say whether a node has room for the tasks.
     pub(crate) fn shut(&self, service: &Service) -> Option<&'a Rc<str>> {
         match self.gates.get(&service.id)? {
             Gate::Shut { why } => Some(why),

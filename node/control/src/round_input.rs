@@ -1,7 +1,9 @@
-//! Collects the objects for a round: the services in its scope, and all waiting or rejected tasks.
+//! Collects the objects for a round, which is one call of `reconcile`: the services in the round's scope, and all
+//! waiting or rejected tasks.
 //!
-//! The cost depends on the size of the scope. A service outside the scope cannot miss a deadline: the round that
-//! noticed the deadline requested a wake-up, and the wake-up puts the service into scope.
+//! The cost depends on the size of the scope. A service outside the scope cannot miss a deadline. The earlier
+//! round that found the deadline has requested a wake-up: another round at that time, with the service in its
+//! scope.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -26,8 +28,8 @@ pub(crate) struct RoundInput<'a> {
     pub(crate) services: Vec<&'a Service>,
     /// Tasks without an existing service.
     pub(crate) strays: Vec<&'a Task>,
-    /// Whether the dependencies of each service are up. Covers `services` and all other services with waiting
-    /// tasks.
+    /// Whether the dependencies of each service are up. Has entries for the services in `services`, and for any
+    /// other service that has waiting tasks.
     pub(crate) gates: Gates,
 }
 
@@ -41,13 +43,15 @@ impl<'a> RoundInput<'a> {
         }
         if scope.all {
             ids.extend(view.services.keys());
-            // The index is ordered by service, so most ids equal the previous id.
+            // Also add the services of all tasks, because a task's service may no longer exist. The index is
+            // ordered by service, so most ids repeat the previous id.
             ids.extend(view.service_tasks.iter().map(|(service, _, _)| *service));
         } else if !scope.nodes.is_empty() {
             let global = view.services.values().filter(|service| is_global(service));
             ids.extend(global.map(|service| service.id));
         }
-        // Always reconsider rejected tasks: any change may free or add a node that has not rejected their version.
+        // Always reconsider rejected tasks. Any change may add a node, or make room on a node, that has not yet
+        // rejected the task's version of the service.
         let rejected = view.rejected.iter().filter_map(|task| view.tasks.get(task));
         ids.extend(rejected.map(|task| task.service));
         let waiting = view.waiting.iter().filter_map(|task| view.tasks.get(task));

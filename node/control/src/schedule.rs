@@ -3,7 +3,10 @@
 //! The time zone database is compiled in, so that every leader uses the same data. Time is split into periods with
 //! a constant UTC offset, and each period is evaluated separately. Daylight saving is handled as in Vixie's cron:
 //! a skipped local time is due when the clock jumps, and a local time that occurs twice is due only once. An
-//! expression that matches all hours (`*`, `0-23`) follows elapsed time instead.
+//! expression that matches all hours (`*`, `0-23`) follows elapsed time instead: it is not due for a skipped hour,
+//! and is due again in a repeated hour.
+//!
+//! A schedule's *cursor* is the time up to which all of its due times have been handled.
 
 use std::time::Duration;
 
@@ -15,9 +18,9 @@ use swarm_model::service::Service;
 use swarm_model::similar::by_similarity;
 use swarm_model::units::{self, Timestamp};
 
-/// A due time counts as missed if it is noticed later than this.
+/// A due time counts as missed if it is noticed with a longer delay than this.
 const LATE: Duration = Duration::from_secs(60);
-/// A schedule's cursor that is further in the future than this must have been set by a wrong clock.
+/// If a cursor is more than this far in the future, a wrong clock must have set it.
 const AHEAD_MAX: Duration = Duration::from_secs(3600);
 /// How far ahead due times are searched: a leap day on a given weekday occurs every 28 or 40 years.
 const YEARS_MAX: i16 = 41;
@@ -36,7 +39,7 @@ pub struct UnknownZone {
     pub nearest: Vec<String>,
 }
 
-/// The decision that is needed now.
+/// What a schedule requires at the current time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Due {
     /// The due times that start a run, in order.
@@ -89,8 +92,8 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// The first due time from `from` to `until`. The UTC offset is constant in this period. `before` is the
-    /// offset just before the period.
+    /// The first due time from `from` to `until`. The UTC offset is constant in this period. `offset` is that
+    /// offset, and `before` is the offset just before the period.
     fn within(
         &self,
         before: Offset,
@@ -123,7 +126,8 @@ impl<'a> Schedule<'a> {
         self.zone.to_offset(change - SignedDuration::from_secs(1)).to_datetime(change)
     }
 
-    /// The decision that is needed at `now`. `busy` is the start time of the newest run, if that run is active.
+    /// Decides which due times start a run at `now`. `busy` is the start time of the newest run, if that run is
+    /// active.
     pub(crate) fn due(&self, state: ScheduleState, now: Timestamp, busy: Option<Timestamp>) -> Due {
         let cursor = state.cursor;
         if cursor.since(now) > AHEAD_MAX {
@@ -156,8 +160,8 @@ impl<'a> Schedule<'a> {
     /// missed time. The first `missed` entries are the missed times. The runs for these times start one after the
     /// other, unless runs may overlap.
     fn in_turn(&self, fire: &mut Vec<Timestamp>, missed: usize, busy: Option<Timestamp>) {
-        // Runs that become due during an active run are skipped. Runs that were already due when the active run
-        // started wait until the active run ends.
+        // Two kinds of runs wait until the active run ends: missed runs, and runs that were already due when the
+        // active run started. The overlap policy decides about the other runs.
         let before = busy.map_or(0, |began| fire.partition_point(|due| *due <= began));
         let waiting = missed.max(before);
         match self.spec.overlap {

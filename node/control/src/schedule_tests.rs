@@ -77,7 +77,7 @@ fn time_that_occurs_twice_is_due_once_unless_the_schedule_has_every_hour() {
     assert_eq!(all, hourly, "`0-23` behaves like `*`");
     let even = times("30 */2 * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", 2);
     assert_eq!(even, ["2026-10-25T00:30Z", "2026-10-25T03:30Z"]);
-    // A request during the repeated hour gives the same result.
+    // A search that starts in the repeated hour does not find 02:30 a second time.
     let again = times("30 2 * * *", "Europe/Berlin", "2026-10-25T01:10:00Z", 1);
     assert_eq!(again, ["2026-10-26T01:30Z"]);
 }
@@ -139,7 +139,11 @@ fn missed_times_are_caught_up_by_the_rule() {
     let past = "2026-01-02T00:10:00Z";
     assert_eq!(due(&spec, cursor, past, false), ["01:00"], "the oldest missed run starts first");
     assert_eq!(due(&spec, cursor, past, true), [] as [&str; 0]);
-    assert_eq!(due(&spec, cursor, now, true).len(), 24, "each run replaces the one before");
+    assert_eq!(
+        due(&spec, cursor, now, true).len(),
+        24,
+        "all 24 due times fire, and each run replaces the one before"
+    );
     spec.overlap = Overlap::Allow;
     assert_eq!(due(&spec, cursor, now, true).len(), 24);
     let long = due(&spec, "2020-01-01T00:00:00Z", now, true);
@@ -174,7 +178,8 @@ fn schedule_that_a_wrong_clock_advanced_continues_from_now() {
     assert_eq!((little.cursor, little.next), (None, Some(at("2026-01-02T02:00:00Z"))));
 }
 
-/// Every minute from `from` to `to` that is a due time according to the model.
+/// The model: checks every minute after `from` and up to `to`, and returns those that are due times. All times are
+/// minutes since 1970.
 fn naive(cron: &Cron, zone: &TimeZone, from: i64, to: i64) -> Vec<i64> {
     // The model's own definition of "all hours": each hour has some matching time.
     let has_hour = |hour| (0..60).any(|minute| cron.has_time(hour, minute, 0));

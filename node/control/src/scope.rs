@@ -1,9 +1,9 @@
-//! The part of the view that a round considers.
+//! The part of the view that a round considers. A round is one call of `reconcile`.
 //!
 //! A scope is an optimization. Every round considers tasks that wait for a node or were rejected, even with an
 //! empty scope. Tasks that wait for other services are considered only when those services change. When a round
 //! considers a service, the round finds the delays and deadlines of the service's tasks, and requests another
-//! round for each expiry time.
+//! round for the time when each of them expires.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ pub struct Scope {
     pub nodes: BTreeSet<NodeId>,
     /// Whether the round considers the whole view. Set for a new leader, and after missed events.
     pub all: bool,
-    /// When this leader was elected. A new leader does not yet know the reports that agents sent shortly before
-    /// its election.
+    /// When this leader was elected. The time matters because a new leader does not yet know the reports that
+    /// agents sent shortly before its election.
     pub led_since: Timestamp,
     /// Whether schedules and deadlines of jobs are ignored. Forecasts set this flag, because a forecast would
     /// otherwise never finish.

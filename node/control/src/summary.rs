@@ -1,4 +1,4 @@
-//! A task as users see it: its name, its node, and its outlook.
+//! A task as users see it: its name, its node, and what happens to it next.
 //!
 //! This module uses the rules of `reconcile`, but decides nothing.
 
@@ -39,7 +39,7 @@ pub struct TaskSummary {
     pub note: String,
     /// Whether the task has the service's current template.
     pub current: bool,
-    /// Whether every suitable node has rejected this version.
+    /// Whether every suitable node has rejected the service's current template.
     pub rejected_everywhere: bool,
 }
 
@@ -53,7 +53,7 @@ pub struct Summaries<'v> {
 }
 
 impl<'v> Summaries<'v> {
-    /// For the tasks of `view`.
+    /// Prepares to summarize the tasks of `view`.
     pub fn new(view: &'v View, now: Timestamp) -> Self {
         Self { view, now, node_names: NodeNames::of(view), held_back: WaitReasons::new(view, now) }
     }

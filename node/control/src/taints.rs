@@ -81,7 +81,7 @@ impl fmt::Display for Taint<'_> {
     }
 }
 
-/// The taints in the labels of a node, by key.
+/// The taints in the labels of a node, sorted by key.
 pub fn from_labels(labels: &BTreeMap<String, String>) -> impl Iterator<Item = Taint<'_>> {
     labels
         .range::<str, _>((Bound::Excluded(LABEL_PREFIX), Bound::Unbounded))

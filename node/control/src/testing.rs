@@ -1,4 +1,6 @@
 //! A cluster without I/O for tests: the real state machine, and agents that follow their assignments.
+//!
+//! A round is one call of `reconcile`, followed by applying its plan.
 
 mod agents;
 mod checks;
@@ -35,7 +37,7 @@ use swarm_state::machine::Machine;
 use crate::{CHANGES_MAX, Scope, reconcile};
 
 const TERM: Term = Term(1);
-/// CPU of every node. Every node also has two cameras and three seats.
+/// CPU of every node. Every node also has two kinds of generic resources: two cameras and three seats.
 pub(crate) const OFFERED_CPU: MilliCpu = MilliCpu(4000);
 /// Memory of every node.
 pub(crate) const OFFERED_MEMORY: Bytes = Bytes(1024);
@@ -55,7 +57,7 @@ pub(crate) fn port(published: u16) -> Port {
     Port { protocol: Protocol::Tcp, target: 80, published, mode: PublishMode::Host }
 }
 
-/// Adds the implicit resources that every node has, its ports, to `offer`.
+/// Adds ports to `offer`. Ports are resources that every node has without offering them explicitly.
 pub(crate) fn whole(mut offer: Resources) -> Resources {
     let ports = ["port/80/tcp", "port/80/udp", "port/81/tcp"];
     offer.generic.extend(ports.map(|kind| (kind.to_owned(), 1)));
@@ -117,7 +119,7 @@ pub(crate) struct Cluster {
     pub(crate) wake_at: Option<Timestamp>,
     /// When the current leader was elected.
     led_since: Timestamp,
-    /// Later wake-ups, as stored by the leader.
+    /// The times at which services must be reconciled again. A real leader keeps the same list.
     later: BTreeSet<(Timestamp, ServiceId)>,
 }
 
@@ -145,7 +147,8 @@ pub(crate) fn template(program: &str) -> TaskTemplate {
     TaskTemplate { runtime: RuntimeSpec::Process(process), ..TaskTemplate::default() }
 }
 
-/// A service of `replicas` tasks, or a global one. During its updates, a new task counts as proven immediately.
+/// A service of `replicas` tasks, or a global service if `replicas` is `None`. Its updates do not monitor new
+/// tasks, so a new task counts as successful as soon as it runs.
 pub(crate) fn spec(name: &str, replicas: Option<u32>, template: TaskTemplate) -> ServiceSpec {
     let mode = match replicas {
         Some(replicas) => ServiceMode::Replicated { replicas },
@@ -382,7 +385,8 @@ impl Cluster {
         self.check_but(&turned.collect());
     }
 
-    /// Alternates rounds and agents until nothing changes any more; the time advances to the next wake-up.
+    /// Alternates rounds and agent steps until nothing changes and no wake-up is left. Whenever both are idle, the
+    /// time advances to the next wake-up.
     pub(crate) fn settle(&mut self) {
         for _ in 0..2000 {
             let planned = !self.round().changes.is_empty();
@@ -420,7 +424,7 @@ impl Cluster {
 
     fn check_nothing_was_missed(&mut self) {
         let all = reconcile(self.machine.view(), &Scope::everything(), self.now, &mut self.ids);
-        assert_eq!(all.changes, [], "a full round finds changes that the scoped rounds missed");
+        assert_eq!(all.changes, [], "the scoped rounds should leave no change for a full round");
     }
 
     /// The newest run of a job.

@@ -38,8 +38,9 @@ pub(crate) enum Home {
     },
 }
 
-/// The number that identifies the data of `slot` in a volume; `None` if the slot is tied to a node anyway. A
-/// standalone container uses the directory on its own node, as in Docker.
+/// The number that identifies the data of `slot` in a volume. Returns `None` if the slot is tied to a node anyway.
+/// That includes a standalone container with `local_volumes`, which uses the volume's directory on its own node,
+/// as in Docker.
 pub(crate) fn slot_number(template: &TaskTemplate, slot: Slot) -> Option<u32> {
     slot.ordinal().filter(|_| !template.standalone().is_some_and(|it| it.local_volumes))
 }
@@ -72,7 +73,8 @@ impl Home {
     }
 }
 
-/// Whether tasks of `slot` can run on one node only, because of the kind of slot or because of its data.
+/// Whether tasks of `slot` can run on one node only, because the slot is tied to a node or already has volume
+/// data.
 pub(crate) fn is_bound(view: &View, service: &Service, slot: Slot) -> bool {
     round_context::is_bound(slot) || home(view, &service.template, slot) != Home::Anywhere
 }

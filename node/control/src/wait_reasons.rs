@@ -24,7 +24,7 @@ use crate::round_context::{Host, RoundContext, ended_by_itself, is_current};
 use crate::scheduler::{Fate, Scheduler};
 use crate::volume_affinity;
 
-/// Explains why a task that should be replaced is still running. One value serves all tasks of one view. Some
+/// Explains why a task that should be replaced is still running. Use one instance for all tasks of a view. Some
 /// intermediate results are the same for all tasks of a service. These results are cached, because computing them
 /// requires a pass over all of the service's tasks.
 #[derive(Debug)]
@@ -48,22 +48,23 @@ struct Known {
 }
 
 impl<'v> WaitReasons<'v> {
-    /// For the tasks of `view`.
+    /// Creates an instance that explains the tasks of `view`.
     pub(crate) fn new(view: &'v View, now: Timestamp) -> Self {
         Self { view, now, services: BTreeMap::new() }
     }
 
     /// Why `task` is kept although it should be replaced. There are four possible reasons: the node with the
     /// task's volume data is down, the replacement waits for other services, the replacement has just failed, or
-    /// `--min-available` does not allow stopping `task`. The last reason is not reported if the update order is
-    /// automatic, because it is then unknown whether `task` must stop first. Instead, the waiting replacement
-    /// reports the missing resources.
+    /// `--min-available` does not allow stopping `task`. The last reason is not reported if the service leaves the
+    /// update order (start first or stop first) to the orchestrator, because it is then unknown whether `task`
+    /// must stop first. In that case, the waiting replacement reports the resources that it lacks.
     pub(crate) fn why(&mut self, task: &Task) -> Option<String> {
         let known = self.services.entry(task.service).or_default();
         why_held_back(self.view, task, self.now, known)
     }
 
-    /// The last rejection of the desired `task`, if every suitable node has rejected it.
+    /// Why `task` is not running although it should be, if every suitable node has rejected it. Returns the error
+    /// of the earliest rejection in the task's slot.
     pub(crate) fn rejected(&mut self, task: &Task) -> Option<String> {
         let service = self.view.services.get(&task.service)?;
         let nothing = Default::default();
@@ -73,7 +74,7 @@ impl<'v> WaitReasons<'v> {
     }
 }
 
-/// [`WaitReasons::why`] of a single task.
+/// Calls [`WaitReasons::why`] for a single task.
 #[cfg(test)]
 pub(crate) fn held_back(view: &View, task: &Task, now: Timestamp) -> Option<String> {
     WaitReasons::new(view, now).why(task)

@@ -19,8 +19,9 @@ use self::recommendation::Recommendation;
 pub use self::window::{Lull, pause};
 
 /// The scaling step for `service`, given the recent CPU use of its tasks. Tasks that are missing from `used` were
-/// not measured. Returns `None` if nothing changes, so that a steady service causes no writes. `lull` holds this
-/// leader's earlier observations, and is empty on a new leader.
+/// not measured. Returns `None` if nothing changes, so that a steady service causes no writes. `lull` is the
+/// period of low CPU use that this leader has observed but not yet recorded in the replicated state. It is empty
+/// on a new leader.
 pub fn step(
     view: &View,
     service: &Service,

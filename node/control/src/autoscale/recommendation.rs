@@ -1,8 +1,8 @@
 //! How many tasks the current CPU use of a service requires.
 //!
-//! An unmeasured task may use no CPU, or all the CPU that it is given. These two extremes give a minimum and a
-//! maximum for the required number of tasks. Scaling up is based on the minimum, and scaling down is based on the
-//! maximum.
+//! The CPU use of an unmeasured task could be anything from zero to all the CPU that the task is given: its
+//! reservation, otherwise its limit, otherwise one CPU. These two extremes give a minimum and a maximum for the
+//! required number of tasks. Scaling up is based on the minimum, and scaling down is based on the maximum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::round_context::{RoundContext, ended_by_itself};
 
 /// CPU use that is within this many percent of the target causes no scaling.
 const TOLERANCE: u64 = 10;
-/// One step can multiply the number of tasks by this factor or add [`MORE_MAX`] tasks, whichever gives more.
+/// One scaling step can multiply the number of tasks by this factor or add [`MORE_MAX`] tasks, whichever gives
+/// more.
 const FACTOR_MAX: u32 = 2;
 /// The number of tasks that one step may always add.
 const MORE_MAX: u32 = 4;

@@ -1,5 +1,5 @@
-//! Scales down only after a time window. The new size is the largest number of tasks that was needed during the
-//! window.
+//! Scales a service down only after it has had more tasks than it needs for a whole time window. The new size is
+//! the largest number of tasks that was needed during the window.
 //!
 //! The progress of the window is kept in the replicated state, except during the first part of the window. That
 //! part is tracked only in the leader's memory, because recording every short dip in CPU use would fill the log.
@@ -38,9 +38,9 @@ struct Seen {
     most: u32,
 }
 
-/// The step for `service`, which has more tasks than necessary. `enough` is the number of tasks that would be
-/// sufficient now. `recorded` comes from the replicated state, and holds the start time of the surplus and the
-/// largest number of tasks needed since then.
+/// The next scaling step for `service`, which has more tasks than necessary. `enough` is the number of tasks that
+/// would be sufficient now. `recorded` comes from the replicated state, and holds the start time of the surplus
+/// and the largest number of tasks needed since then. `lull` tracks the surplus until it is recorded.
 pub(super) fn fewer(
     service: &Service,
     scale: &Autoscale,

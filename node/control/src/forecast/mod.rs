@@ -29,14 +29,14 @@ use crate::round_context::Host;
 use crate::scope::Scope;
 use trace::Trace;
 
-/// Maximum number of rounds in one forecast.
+/// Maximum number of rounds in one forecast. Each round calls `reconcile` at most once.
 pub const ROUNDS_MAX: u32 = 20_000;
 /// Maximum number of steps that a forecast lists.
 pub const STEPS_MAX: usize = 5_000;
 
 /// A copy of the state that can be changed without consequences.
 pub trait World {
-    /// Its current view.
+    /// The current view of the copy.
     fn view(&self) -> &View;
 
     /// Applies a change, at the next revision and in term zero.
@@ -86,7 +86,7 @@ struct Run<'w, W> {
     now: Timestamp,
     /// The scope of the next round.
     scope: Scope,
-    /// Later wake-ups.
+    /// The future times at which services have to be reconciled again.
     later: BTreeSet<(Timestamp, ServiceId)>,
     /// Tasks for which the agents may have something to do.
     restless: BTreeSet<TaskId>,

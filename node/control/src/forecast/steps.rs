@@ -1,6 +1,7 @@
 //! Describes a forecast in terms of tasks: start, replace, move, wait, stop, preempt.
 //!
-//! This module reads a trace, and the views before and after the trace.
+//! A forecast simulates a change by running `reconcile` in rounds. Its *trace* records when each task was created,
+//! placed and stopped. This module reads the trace, and the views before and after the simulation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,8 +74,7 @@ fn number_batches(told: &mut [(Moment, Step)]) {
 }
 
 /// The tasks that should leave their node but cannot, each with the reason. Only nodes that the change affects are
-/// considered. If such a task has a waiting replacement, the reason is reported for the replacement instead of the
-/// task.
+/// considered. A task with a waiting replacement is left out, because the reason is reported for the replacement.
 fn held_back<'a>(trace: &Trace, after: &'a View, now: Timestamp) -> Vec<(&'a Task, String)> {
     let mut held = WaitReasons::new(after, now);
     let drained = trace.nodes.iter().filter(|id| is_closed(after, **id));
@@ -162,7 +162,8 @@ impl<'a> Teller<'a> {
     }
 
     /// The services that have a stuck task. A task is stuck if the change affects a node, and the task therefore
-    /// has to wait or cannot leave its node. A stuck task may be the only step of such a service.
+    /// has to wait or cannot leave its node. Such a service belongs in the forecast even if nothing else happens
+    /// to it.
     fn stuck(&self) -> impl Iterator<Item = ServiceId> {
         let waits = self.after.waiting.iter().filter_map(|id| self.after.tasks.get(id));
         let waits = waits.map(AsRef::as_ref).filter(|task| self.lacks_changed_node(task));

@@ -1,6 +1,7 @@
 //! The trace of a forecast: the moments at which each changed task was created, placed and stopped.
 //!
-//! This module only records, and draws no conclusions.
+//! A forecast applies a proposed change to a copy of the state, and then runs `reconcile` in rounds. This module
+//! only records, and draws no conclusions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -10,9 +10,9 @@ use crate::round_context::RoundContext;
 /// down.
 const HEARD_AFTER: Duration = Duration::from_secs(3);
 
-/// The time at which a time-out of length `span` expires for a task that has not changed since `since`. `None` if
-/// the time-out has already expired. A new leader extends the time-out until the nodes have reported, because the
-/// task may have changed while there was no leader.
+/// The time at which a task's time-out expires. The time-out has the length `span` and starts at `since`, the time
+/// of the task's last change. `None` if the time-out has already expired. A new leader extends the time-out until
+/// the nodes have reported, because the task may have changed while there was no leader.
 pub(super) fn over_at(
     facts: RoundContext<'_>,
     since: Timestamp,
@@ -27,8 +27,8 @@ pub(super) fn heard_at(facts: RoundContext<'_>, since: Timestamp) -> Option<Time
     ahead(facts.led_since, HEARD_AFTER, facts.now).filter(|_| since < facts.led_since)
 }
 
-/// The time `span` after `since`, or `None` if that time is not in the future. A time more than `span` after `now`
-/// also gives `None`, because `since` must then have been recorded with a different clock.
+/// Adds `span` to the time `since`. Returns `None` if the result is not in the future. Also returns `None` if
+/// `since` is later than `now`, because a different clock must then have recorded `since`.
 pub(super) fn ahead(since: Timestamp, span: Duration, now: Timestamp) -> Option<Timestamp> {
     Some(since.after(span)).filter(|at| *at > now && at.since(now) <= span)
 }

@@ -1,8 +1,8 @@
 //! Global services: one slot on each node that meets the constraints.
 //!
 //! Each slot belongs to a node. An unreachable node keeps its slot, a paused node keeps its task, and a drained
-//! node loses its task without replacement. A node that an update excludes loses its task when the update is
-//! complete.
+//! node loses its task without replacement. If an update changes the constraints so that they exclude a node,
+//! that node loses its task when the update is complete.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
     round.draft.give_way_within_budget(round.facts, round.service, &left);
 }
 
-/// Whether no update is open, and a task of the newest version has proven itself.
+/// Whether no update is unfinished, and one of `tasks` is running and is past the update's monitor time.
 fn has_taken_over<'a>(
     round: &mut Round<'a, '_>,
     mut tasks: impl Iterator<Item = &'a Task>,
@@ -69,9 +69,11 @@ fn has_taken_over<'a>(
     })
 }
 
-/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. A task that was placed
-/// under the previous constraints keeps running until the update is `over` or the task's node is drained. This
-/// function then returns the task instead of stopping it, so that the caller can stop the task within the budget.
+/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints.
+///
+/// During an update, `former` is the service with its previous template. A task that was placed under the previous
+/// constraints keeps running until the update is `over` or the task's node is drained. This function then returns
+/// the task instead of stopping it. The caller stops the task only if enough other tasks stay available.
 fn leave<'a>(
     round: &mut Round<'a, '_>,
     former: Option<&'a Service>,

@@ -62,8 +62,9 @@ pub(crate) fn plan_service<'a>(
     }
 }
 
-/// The newest rejected task for each combination of node and version. The set holds at most `REJECTIONS_MAX`
-/// tasks. More are not needed, because after that many rejections the scheduler treats all nodes as tried.
+/// The newest rejected task for each combination of node and template version. The set holds at most
+/// `REJECTIONS_MAX` tasks. More are not needed, because after that many rejections the scheduler treats all nodes
+/// as tried.
 fn rejections(tasks: &[&Task]) -> BTreeSet<TaskId> {
     let mut newest: BTreeMap<(Version, Option<NodeId>), &Task> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.status.state == ObservedState::Rejected) {

@@ -50,9 +50,9 @@ pub(super) fn overlap(facts: RoundContext<'_>, tasks: &[&Task], task: &Task) -> 
 }
 
 /// How long `task` has to stay healthy after the old task has ended. The time is long enough for the health
-/// command to fail the required number of times. `None` if the old task cannot have responded to the probe. That
-/// is true for HTTP and TCP probes, because they check the task's own sockets. It is also true if `task` has its
-/// own network, and therefore its own `localhost`.
+/// command to fail so often that the task counts as unhealthy. `None` if the old task cannot have responded to the
+/// probe. That is true for HTTP and TCP probes, because they check the task's own sockets. It is also true if
+/// `task` has its own network, and therefore its own `localhost`.
 pub(super) fn time_alone(task: &Task) -> Option<Duration> {
     let probe = task.template.health.as_ref()?;
     let runtime = &task.template.runtime;

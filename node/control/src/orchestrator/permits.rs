@@ -13,23 +13,23 @@ pub(super) struct PlannedSlot<'p, 'a> {
     pub(super) plan: &'p mut SlotPlan<'a>,
 }
 
-/// Wanted slots without any task.
+/// The empty slots of a service: slots that need a new task, because they have no task or only one that is ending.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Missing {
-    /// Their number.
+    /// Number of empty slots.
     pub(super) all: usize,
     /// Number of these slots that can get a task now. In the remaining slots, the last task is still ending.
     pub(super) open: usize,
 }
 
-/// The slots that got a permit in this round.
+/// The result of handing out permits in one call of `reconcile`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Turns {
     /// Number of empty slots that got a permit.
     pub(super) fresh: usize,
-    /// Number of other slots that wait for a permit.
+    /// Number of non-empty slots that still wait for a permit.
     pub(super) refused: usize,
-    /// Whether this plan completes the update.
+    /// Whether the plan of this call completes the update.
     pub(super) over: bool,
 }
 

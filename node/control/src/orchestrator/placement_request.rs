@@ -18,7 +18,7 @@ use swarm_model::update::Order;
 use crate::enforcer::Stance;
 use crate::scheduler::{Scheduler, Wish};
 
-/// All tasks to place in one round.
+/// All tasks to place in one call of `reconcile`.
 #[derive(Debug, Default)]
 pub(crate) struct PlacementRequests<'a> {
     /// Existing tasks without a node.
@@ -54,7 +54,7 @@ pub(crate) enum Trial {
     /// The task is not part of an update.
     #[default]
     None,
-    /// The first attempt after the slot got its turn.
+    /// The first attempt to run the new version in this slot.
     First,
     /// The new version failed in this slot, and the old task is still running. The new task is placed only if a
     /// permit is free. No task is stopped to make room for the new task.
@@ -65,7 +65,7 @@ pub(crate) enum Trial {
 }
 
 impl Trial {
-    /// Whether the slot has already had its turn and counts as failed.
+    /// Whether an earlier attempt has already made the slot count as failed.
     pub(crate) fn is_late(self) -> bool {
         match self {
             Self::Retry | Self::Late => true,
@@ -85,9 +85,9 @@ pub(crate) struct Old<'a> {
 
 impl Old<'_> {
     /// Whether to stop the old task when its replacement has found no node. An outdated task is stopped if
-    /// stopping it makes enough room for the replacement (stop-first). A task on a forbidden node must be stopped.
-    /// A task on a drained node keeps running until the deadline, because the replacement could not use the
-    /// resources on that node anyway.
+    /// stopping it makes enough room for the replacement (stop-first). A task must be stopped if its node no
+    /// longer meets its constraints. A task on a drained node keeps running until the drain's deadline, because
+    /// the replacement could not use the resources on that node anyway.
     pub(crate) fn yields(&self, service: &Service, scheduler: &Scheduler<'_>) -> bool {
         match self.stance {
             Stance::Forbidden => true,
@@ -127,7 +127,7 @@ pub(crate) struct Seed {
 }
 
 impl Seed {
-    /// Creates the task, which either has a node or waits for one.
+    /// Creates the task. `placed` is the task's node, or the reason why the task has to wait for a node.
     pub(crate) fn into_task(
         self,
         need: &PlacementRequest<'_>,

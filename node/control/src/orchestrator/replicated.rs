@@ -1,6 +1,6 @@
 //! Replicated services: a given number of slots on any suitable nodes.
 //!
-//! Slots have the lowest free numbers; `surplus` chooses the slots that a scale-down frees.
+//! New slots get the lowest free numbers. When a service is scaled down, `surplus` chooses the slots to remove.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::scheduler::Wish;
 /// A slot that stays: its tasks and the decision for it.
 type Live<'t, 'a> = (&'t [&'a Task], SlotPlan<'a>);
 
-/// Decides for a replicated service.
+/// Plans the tasks of a replicated service.
 pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: u32) {
     let wanted = usize::try_from(replicas).unwrap_or(usize::MAX);
     let mut live: Vec<Live<'_, 'a>> = Vec::new();
@@ -70,8 +70,9 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
     }
 }
 
-/// Requests tasks in the `open` slots. In an update, the first `turns` slots get the new version at once; the
-/// remaining slots start with the version that is known to run.
+/// Requests tasks in the `open` slots. During an update, `former` is the service with its previous template. The
+/// first `turns` slots then get the new template at once, and the remaining slots start with the previous
+/// template.
 fn create_missing<'a>(
     round: &mut Round<'a, '_>,
     open: Vec<u32>,

@@ -2,7 +2,8 @@
 //! retry needs a permit, and gets one only if no first attempt needs that permit. The number of new tasks that run
 //! alongside old tasks therefore never exceeds the update's parallelism.
 //!
-//! In slots without a running task, only the restart policy decides; such slots do not wait for the update.
+//! A slot without a running task does not wait for a permit. The restart policy alone decides when such a slot
+//! gets a new task.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::rule::{SlotState, Step, step};
 use super::slot::{self, Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};
 
-/// The state of the slots after this round has chosen the slots to update.
+/// The state of the slots, after the current `reconcile` has given out the permits for first attempts.
 #[derive(Default)]
 struct Found<'p, 'a> {
     /// Number of slots that are being updated.
@@ -75,7 +76,7 @@ fn look<'p, 'a>(
 ) {
     let (facts, service) = (round.facts, round.service);
     match stage(facts, service, update, plan) {
-        // A slot whose turn has come gets its new task now.
+        // If the slot has just received a permit, it gets its new task now and counts as being updated.
         Stage::Old => found.taken += usize::from(plan.turn.is_none()),
         Stage::Done | Stage::Unplaced => {}
         Stage::Moving { until, .. } => {
@@ -122,7 +123,7 @@ fn look<'p, 'a>(
         Stage::Failed => {
             let Some(keep) = plan.keep.filter(|_| follows_at_last(update, plan)) else { return };
             let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
-            // If the task takes longer than this to start, the other slots stop waiting for it.
+            // If the task does not start within the update's start timeout, the other slots stop waiting for it.
             if let Some(at) = over_at(facts, keep.meta.updated_at, patience) {
                 found.taken += 1;
                 found.later.push(at);

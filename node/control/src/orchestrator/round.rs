@@ -1,5 +1,5 @@
-//! One service's part of a round: the input for the decisions about the service, and the code that carries out
-//! those decisions.
+//! One service's part of a round, which is one call of `reconcile`. This file has the input for the decisions
+//! about the service, and the code that adds those decisions to the plan.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,8 @@ use crate::scheduler::Wish;
 pub(super) struct Round<'a, 'b> {
     pub(super) facts: RoundContext<'a>,
     pub(super) service: &'a Service,
-    /// Tasks that record which nodes rejected which version.
+    /// The newest rejected task for each node and template version. These tasks are the record of which node has
+    /// rejected which version.
     pub(super) rejections: BTreeSet<TaskId>,
     pub(super) needs: &'b mut PlacementRequests<'a>,
     pub(super) draft: &'b mut Draft,
@@ -95,7 +96,8 @@ impl<'a> Round<'a, '_> {
         }
     }
 
-    /// Handles one task of a slot that continues to exist.
+    /// Cleans up after a task that is no longer active, in a slot that is still wanted. Does nothing for an active
+    /// task.
     fn settle(&mut self, task: &Task, has_successor: bool) {
         if task.is_active() {
             return;

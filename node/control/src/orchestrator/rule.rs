@@ -1,16 +1,16 @@
 //! The rule of updates as one table. The table gives the next step in a slot, based on the slot's state and the
 //! phase of the update.
-//!
-//! | the slot | rolling | paused | completed |
+//! | state of the slot | the update is rolling | the update is paused | the update is completed |
 //! |---|---|---|---|
-//! | was not updated yet | a turn | stays | a turn |
-//! | its new task starts, or has to prove itself | stays | stays | stays |
-//! | the new version runs | stays | stays | stays |
-//! | its task of the new version must be replaced | new version | previous version | new version |
-//! | the new version failed, and the old task runs | a retry | a retry | a retry |
-//! | the new version failed, and no task runs | previous version | previous version | new version |
-//!
-//! `update` and `retry` decide how many slots may be in a turn or a retry at the same time.
+//! | it was not updated yet | update it | do nothing | update it |
+//! | its new task is starting, or is still monitored | do nothing | do nothing | do nothing |
+//! | the new version runs | do nothing | do nothing | do nothing |
+//! | its task of the new version must be replaced | start new | start previous | start new |
+//! | the new version failed, and the old task runs | retry | retry | retry |
+//! | the new version failed, and no task runs | start previous | start previous | start new |
+//! "Start new" creates a task of the new version, and "start previous" creates a task of the previous version. The
+//! first attempt to update a slot is called the slot's *turn*. The modules `update` and `retry` decide how many
+//! slots may have a turn or a retry at the same time.
 
 use swarm_model::update::UpdatePhase;
 
@@ -19,7 +19,7 @@ use swarm_model::update::UpdatePhase;
 pub(crate) enum SlotState {
     /// The slot has not had its turn yet. Its tasks have the previous version.
     Waiting,
-    /// The slot's new task is starting, or has to prove itself.
+    /// The slot's new task is starting, or has not yet run for the monitor time of the update policy.
     Trying,
     /// The new version is running in the slot.
     Done,
@@ -42,8 +42,8 @@ pub(crate) enum Step {
     New,
     /// A task of the previous version is created.
     Former,
-    /// The new version is tried again alongside the old task, as soon as there is a permit that no first attempt
-    /// needs.
+    /// The new version is tried again alongside the old task, as soon as a permit is free. Slots that wait for
+    /// their turn get permits first.
     Retry,
 }
 

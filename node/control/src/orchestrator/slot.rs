@@ -1,7 +1,8 @@
 //! The decision for one slot: which task keeps running, which tasks are stopped, and whether the slot needs a new
 //! task.
 //!
-//! Each slot is decided independently; `update` limits how many slots may change at the same time.
+//! Each slot is decided independently; the module `update` limits how many slots may change at the same time.
+//! Here, a version of a service means one of its templates.
 
 use swarm_model::meta::Revision;
 use swarm_model::restart::RestartRecord;
@@ -31,15 +32,15 @@ pub(super) enum Next {
     Finished {
         /// Whether that task failed.
         failed: bool,
-        /// The update under which the slot failed, if any.
+        /// The id of the update during which the slot failed, if any.
         under: Option<Revision>,
     },
     /// A new task.
     Create {
-        /// Its restart data.
+        /// The new task's seed: its restart record and the end of its restart delay.
         seed: Seed,
-        /// Whether the new task can be postponed, because the current task works and only the template has
-        /// changed.
+        /// Whether the new task can be postponed, because the current task works and is replaced only for a new
+        /// template or for a move that a user requested.
         voluntary: bool,
     },
 }
@@ -60,11 +61,13 @@ pub(super) struct SlotPlan<'a> {
     pub(super) keep: Option<&'a Task>,
     /// A running task that stays until its replacement runs. The replacement is `keep`, or the next new task.
     pub(super) old: Option<Old<'a>>,
-    /// Running tasks that must leave a drained node now. As many of these tasks are stopped as the budget allows.
+    /// Running tasks that must leave a drained node now. They are stopped only as far as the service's
+    /// `--min-available` allows.
     pub(super) overdue: Vec<&'a Task>,
     /// Tasks to stop now.
     pub(super) stop: Vec<&'a Task>,
-    /// Whether an unreachable node holds the slot.
+    /// Whether the slot's task is on an unreachable node, and the slot waits for that node instead of getting a
+    /// new task.
     pub(super) held: bool,
     /// Whether a task of the slot is being stopped and has not ended yet.
     pub(super) ending: bool,
@@ -72,7 +75,8 @@ pub(super) struct SlotPlan<'a> {
     pub(super) overlap: Overlap,
     /// The next step.
     pub(super) next: Next,
-    /// The role of the needed task in an update.
+    /// Whether the slot's new task is part of an update and, if so, whether it is the first attempt or a later
+    /// one.
     pub(super) trial: Trial,
 }
 
@@ -81,7 +85,8 @@ pub(super) fn runs(task: &Task) -> bool {
     task.status.runs()
 }
 
-/// Whether the update of `service` created a task in the slot of `tasks`.
+/// Whether the slot of `tasks` has had its turn, which means that the update of `service` has created a task
+/// there.
 pub(super) fn had_its_turn(service: &Service, tasks: &[&Task]) -> bool {
     let update = service.update.as_ref().map(|update| update.id);
     let is_this = |other: Option<Revision>| other.is_some() && other == update;
@@ -117,8 +122,9 @@ pub(super) fn assess_as<'a>(
             }
         }
     }
-    // If the slot has several tasks on an unreachable node, keep the newest task that was running. Also keep a new
-    // task that was not yet reported as running, because that task may have started since the last report.
+    // If the slot has several tasks on an unreachable node, keep one of those that were running: prefer the
+    // current template, then the newest task. If that task is outdated, also keep the tasks that were not yet
+    // reported as running, because they may have started since the last report.
     let best = held.iter().copied().filter(|task| runs(task));
     let best = best.max_by_key(|task| (is_current(task, service), recency(task)));
     held.retain(|task| {
@@ -176,8 +182,9 @@ impl<'a> SlotPlan<'a> {
         }
     }
 
-    /// Keeps `old` if it is running, its deadline has not passed, and no better task is running. A task of a new
-    /// version counts as better only after it has proven itself.
+    /// Keeps `old` if it is running and no other task has taken over the slot. A task of a new version takes over
+    /// from an outdated task only after it has run for the update's monitor time. If `old` is kept although the
+    /// drain deadline of its node has passed, it is also added to `overdue`.
     fn offer_old(&mut self, old: Old<'a>, facts: RoundContext<'_>, service: &Service) {
         let expired = match old.stance {
             Stance::Drained { deadline } => deadline.is_some_and(|at| at <= facts.now),
@@ -203,7 +210,8 @@ impl<'a> SlotPlan<'a> {
     }
 
     /// Whether an update has to wait for this slot before changing the next slot. The update does not wait for a
-    /// slot whose only task has no node yet, because continuing the update does not harm any slot.
+    /// slot whose only task has no node yet, because continuing the update does not harm any slot. The exception
+    /// is a task that is still in its restart delay.
     pub(super) fn in_progress(&self) -> bool {
         if let Some(keep) = self.keep {
             let moves = keep.node.is_some() || keep.desired == DesiredState::Ready;
@@ -213,7 +221,7 @@ impl<'a> SlotPlan<'a> {
             Next::Nothing => false,
             Next::Wait => true,
             Next::Finished { failed, .. } => failed,
-            // A task that starts at once is counted when it is placed.
+            // A new task that starts at once makes the slot count as in progress only when the task gets a node.
             Next::Create { seed, voluntary } => {
                 !voluntary && (seed.not_before.is_some() || self.old.is_some())
             }
@@ -221,7 +229,7 @@ impl<'a> SlotPlan<'a> {
     }
 }
 
-/// The next step for a slot without a good task.
+/// The next step for a slot that has no task to keep. `old` is the task that runs until it is replaced, if any.
 fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_>>) -> Next {
     let mut newest: Option<&Task> = None;
     let waits_for_old = service.update_order() == Some(Order::StopFirst);
@@ -299,9 +307,9 @@ fn took_over(service: &Service, tasks: &[&Task]) -> bool {
     before.is_some_and(|before| before.status.state == ObservedState::Shutdown)
 }
 
-/// Whether the slot's last task was preempted. The caller has found that all tasks in the slot are outdated. A
-/// task that was only waiting for a node when the template changed does not count as preempted, so its replacement
-/// is not marked as `displaced`.
+/// Whether the slot's last task was preempted. Called only if all tasks in the slot are outdated. The replacement
+/// of a preempted task is marked as `displaced`, which forbids it to preempt other tasks. A task that was only
+/// waiting for a node when the template changed does not count as preempted.
 fn lost_its_place(tasks: &[&Task], old: Option<Old<'_>>) -> bool {
     let kept = tasks.iter().filter(|task| task.desired != DesiredState::Remove);
     let last = kept.max_by_key(|task| recency(task));

@@ -1,4 +1,7 @@
 //! The progress of one slot in an update, derived from its tasks.
+//!
+//! A new task is *proven* once it has run for the monitor time of the update policy. In this file, a *version* is
+//! a template of the service.
 
 use std::time::Duration;
 
@@ -18,8 +21,8 @@ use crate::round_context::{Gate, RoundContext, is_current};
 
 /// How long a rollback waits for a task to get a node, if the task's slot has no running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
-/// How long a new task waits if all suitable nodes are drained or paused. The delay gives the scheduler time to
-/// record why the task has no node.
+/// How long a new task waits for a node before its slot fails, if all suitable nodes are drained, paused or
+/// tainted. The delay gives the scheduler time to record why the task has no node.
 const ALL_CLOSED: Duration = Duration::from_secs(1);
 
 /// The progress of one slot.
@@ -36,8 +39,8 @@ pub(super) enum Stage {
     },
     /// The slot is updated, or nothing can be done for it.
     Done,
-    /// During a rollback, there is no node for the slot's new task. A missing node does not count as a failure of
-    /// the version.
+    /// During a rollback, there is no node for the slot's new task. This does not count as a failure of the
+    /// version that the rollback restores.
     Unplaced,
     /// The slot's new task ended too early, or does not reach Running.
     Failed,
@@ -147,7 +150,9 @@ fn proof(
     if let Some(at) = over_at(facts, ran_at, monitor) {
         return Stage::Moving { until: Some(at), proven: false };
     }
-    // The target of a rollback has already proven itself.
+    // An old task on the same node may answer the new task's health command. The new task must then also stay
+    // healthy for some time after the old task has ended. A rollback skips this wait, because the version that it
+    // restores has already proven itself.
     let alone = time_alone(task).filter(|_| update.kind == UpdateKind::Update);
     let until = match (alone, plan.overlap) {
         (None, _) | (_, Overlap::None) => None,
@@ -171,7 +176,7 @@ fn start(
 ) -> Stage {
     let own = task.update == Some(update.id);
     let made_at = if own { task.meta.created_at } else { update.started_at };
-    // Time spent waiting for other services does not count.
+    // Time spent waiting for other services does not count towards the start time-out.
     let open_since = match facts.gates.get(&service.id) {
         Some(Gate::Shut { .. }) => return Stage::Moving { until: None, proven: false },
         Some(Gate::Open { since }) => *since,

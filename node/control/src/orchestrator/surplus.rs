@@ -15,10 +15,11 @@ use swarm_model::view::View;
 /// A node's value for each attribute over which tasks are spread, the outermost first.
 type Path<'v> = Vec<Option<Cow<'v, str>>>;
 
-/// Chooses `count` of `slots`. The slots are sorted, and each slot is paired with the node of its running task.
-/// Slots without a running task are chosen first. The other slots are chosen one by one, each from the fullest
-/// group at every level. An example is the zone with the most tasks of the service, then the fullest rack in that
-/// zone, then the fullest node in that rack. In a tie, the slot with the highest number is chosen.
+/// Chooses `count` slots to free. `slots` must be in ascending order, and pairs each slot with the node of its
+/// running task. Slots without a running task are chosen first. The other slots are chosen one by one, each from
+/// the group of nodes that has the most tasks of the service. For example, if tasks are spread over zones and
+/// racks, the choice goes to the fullest zone, then to the fullest rack in that zone, then to the fullest node in
+/// that rack. In a tie, the slot with the highest number is chosen.
 pub(super) fn surplus(
     view: &View,
     service: &Service,

@@ -1,8 +1,9 @@
 //! Chooses the template for the tasks of a slot during an update. The choice is between the new version and the
 //! previous version, which is known to run.
 //!
-//! Before a slot's turn, its tasks have the previous version. A replacement task also gets the previous version if
-//! the new version has failed in the slot, or if the update is paused.
+//! A slot's *turn* comes when the update creates the first task in that slot. Until then, the slot's tasks have
+//! the previous version. A replacement task also gets the previous version if the new version has failed in the
+//! slot, or if the update is paused.
 
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -16,7 +17,7 @@ use super::stage::{Stage, is_served_as_before, stage};
 use crate::enforcer::meets_constraints;
 use crate::round_context::{Host, RoundContext, is_current};
 
-/// Decides for one slot.
+/// Decides which tasks of one slot are kept, stopped or created, and which version a new task gets.
 pub(super) fn assess<'a>(
     facts: RoundContext<'a>,
     service: &'a Service,
@@ -45,8 +46,9 @@ pub(super) fn assess<'a>(
     let mut plan = assess_as(facts, service, slot, &left);
     plan.stop.extend(gone);
     if let (Next::Create { seed, .. }, Some(keep)) = (&mut plan.next, before.keep) {
-        // The update's tasks are placed like any new task. The exception is a slot whose task was preempted after
-        // the update began: its new task is placed last.
+        // The update's task is normally placed like any new task. However, the slot may still be waiting for a
+        // node because its task was preempted after the update began. The update's task is then marked as
+        // `displaced`: it is placed last, and cannot preempt other tasks.
         let since = service.update.as_ref().map(|update| update.started_at);
         let lately = since.is_some_and(|since| keep.meta.created_at >= since);
         seed.record.displaced |= lately && keep.restart.displaced && keep.node.is_none();
@@ -56,9 +58,9 @@ pub(super) fn assess<'a>(
         before.fell_back = true;
         match &mut before.next {
             Next::Create { seed, .. } => mark(&mut seed.record, service),
-            // Do not stop a task of the new version that has no node. Such a task would leave no history, and it
-            // is the only record of the failure. The task is kept until a replacement can carry the failure mark
-            // (see `mark`).
+            // Do not stop a task of the new version that has no node. That task is the only record of the failure,
+            // and would leave no history if it were stopped. The task is kept until a replacement can carry the
+            // failure mark (see `mark`).
             Next::Wait => {
                 before.stop.retain(|task| task.node.is_some() || !is_current(task, service))
             }
@@ -68,7 +70,7 @@ pub(super) fn assess<'a>(
     before
 }
 
-/// Decides for one slot with the previous template of its service.
+/// Decides for one slot as if there were no update. `former` is the service with its previous template.
 pub(super) fn assess_as_before<'a>(
     facts: RoundContext<'a>,
     former: &'a Service,

@@ -21,11 +21,11 @@ pub(super) struct UnmetConstraints {
     pub(super) until: Option<Timestamp>,
 }
 
-/// Checks whether the new version's constraints leave no node for the `wanted` tasks. If no node meets the
-/// constraints, the update fails at once, for both replicated and global services. If some nodes meet the
-/// constraints but none of these nodes accepts tasks at the moment, the result depends on the mode. The update of
-/// a global service waits until the start time-out and then fails. For a replicated service, this function reports
-/// nothing.
+/// Checks whether the new version's constraints leave no node for the service's tasks. `wanted` is the number of
+/// tasks that the service should have. If no node meets the constraints, the update fails at once, for both
+/// replicated and global services. If some nodes meet the constraints but none of these nodes accepts tasks at the
+/// moment, the result depends on the mode. The update of a global service waits until the start time-out and then
+/// fails. For a replicated service, this function reports nothing.
 pub(super) fn unmet_constraints(
     round: &Round<'_, '_>,
     update: &UpdateState,

@@ -1,5 +1,8 @@
 //! Rolling updates: which slots with an outdated running task are replaced now, and what happens when new tasks
 //! fail.
+//! A *round* is one call of `reconcile`. A slot has its *turn* when the update moves it to the new version, which
+//! is the service's new template. A replacement is *voluntary* if it can be postponed, because the current task
+//! still works.
 //!
 //! This module keeps no state, so any leader can continue an update. The progress of a slot is derived from the
 //! slot's tasks, and the progress of the whole update is derived from the service. A pause, a rollback or the
@@ -31,10 +34,10 @@ use crate::holds;
 /// policies.
 const PARALLELISM: usize = 1;
 
-/// Whether the round continues with a service.
+/// Whether this round makes further decisions for the service.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Steering<'a> {
-    /// It continues.
+    /// The round continues with the service.
     GoOn {
         /// The service with its previous template, for slots that the update has not reached. `None` unless the
         /// update is still active after this plan.
@@ -54,7 +57,7 @@ pub(super) fn steer<'a>(
     missing: Missing,
 ) -> Steering<'a> {
     let service = round.service;
-    // Tasks that will be stopped anyway are counted before other tasks are considered.
+    // First record the tasks that this plan stops anyway, so that the decisions below take them into account.
     for stopped in slots.iter().flat_map(|slot| &slot.plan.stop) {
         round.draft.expect_end(stopped);
     }
@@ -137,8 +140,8 @@ fn roll<'a>(
         return Some(Turns { over: true, ..Turns::default() });
     }
     let free = free_permits(round, update, &count, all);
-    // If the update has a hold, a new slot first gets the previous version. The hold may cover the new slot, but
-    // that depends on the slot's number, which is not known here.
+    // A hold excludes the slots up to some number from the update. The number of a new slot is not known here, so
+    // a new slot first gets the previous version whenever the update has a hold.
     let open = if holds::holds_update(service) { 0 } else { missing.open };
     Some(assign_permits(round, slots, open, free))
 }
@@ -209,7 +212,7 @@ fn tally(round: &mut Round<'_, '_>, update: &UpdateState, slots: &[PlannedSlot<'
     for (at, slot) in slots.iter().enumerate() {
         match stage(round.facts, round.service, update, slot.plan) {
             Stage::Old => count.old += 1,
-            // A slot in which nothing can be done has no turn.
+            // A slot that has no task and cannot get one does not count as having had its turn.
             Stage::Done if slot.plan.next == Next::Nothing && slot.plan.keep.is_none() => {}
             Stage::Done => count.turned += usize::from(slot.plan.turn.is_none()),
             Stage::Failed => {
@@ -243,7 +246,8 @@ struct Free {
     turns: usize,
 }
 
-/// Computes how many more slots may be updated. If the canary has been tried, also records that in the plan.
+/// Computes how many more slots may be updated. Once the canary's slots have had their turn and no new task still
+/// has to prove itself, also records in the plan that the canary has been tried.
 fn free_permits(
     round: &mut Round<'_, '_>,
     update: &UpdateState,
@@ -289,8 +293,8 @@ fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usiz
 }
 
 /// Gives the `free` permits to the slots that wait for a permit. Slots without a running task come first, and the
-/// rest follow in the order of their numbers. Slots that get no permit keep the previous version. The `missing`
-/// slots, which have no task, may get permits as well.
+/// rest follow in the order of their numbers. Slots that get no permit keep the previous version. `missing` is the
+/// number of empty slots, which may get permits as well.
 fn assign_permits<'a>(
     round: &mut Round<'a, '_>,
     slots: &mut [PlannedSlot<'_, 'a>],

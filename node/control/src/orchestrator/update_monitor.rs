@@ -1,4 +1,5 @@
-//! Decides whether a task of the new version has proven itself or failed during an update.
+//! Decides whether a task that an update has created counts as a success or as a failure. The task has to keep
+//! running for the monitor time, which is a setting of the update policy.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ pub(super) struct End {
     /// An outdated task ran until the new task was created. In that case, exit code 0 is not a success, because
     /// the service is expected to keep running.
     pub(super) served: bool,
-    /// The task ended shortly after its predecessor did, or it will not be restarted.
+    /// The task failed, and either it will not be restarted, or it was itself a restart and did not stay healthy
+    /// for long.
     pub(super) again: bool,
     /// Whether the old task on the same node may have answered the new task's health command.
     pub(super) overlap: Overlap,
@@ -55,8 +57,8 @@ pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<R
     (counts && task.update == Some(id) && !ended_well).then_some(id)
 }
 
-/// Whether `task` ended so soon after the old task that the old task may have been responding to the health
-/// command of `task`. `ended_at` is the time at which `task` ended.
+/// Whether `task` ended shortly after the old task on the same node. If so, `task` may only have seemed healthy
+/// because the old task was answering its health command. `ended_at` is the time at which `task` ended.
 fn ended_once_alone(task: &Task, ended_at: Timestamp, overlap: Overlap) -> bool {
     let (Overlap::Ended { at }, Some(alone)) = (overlap, time_alone(task)) else { return false };
     let stop = Duration::from_millis(task.template.stop_grace_ms).saturating_add(END_NOTED_WITHIN);

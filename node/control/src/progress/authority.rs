@@ -48,7 +48,9 @@ mod tests {
 
     use super::*;
 
-    /// A cluster after replacement 2 began. Nodes a and b can be reached, node c cannot.
+    /// A cluster after replacement 2 began. Nodes a and b can be reached, node c cannot. `is_trusted` says whether
+    /// the previous CA is still valid. `certificates` has, for each node, the number of the CA that signed its
+    /// certificate.
     fn view(is_trusted: bool, certificates: [u64; 3]) -> View {
         let former = FormerAuthority { certificate: vec![1], bridge: vec![2], trusted: is_trusted };
         let authority = Authority { number: 2, former: vec![former] };
@@ -82,7 +84,7 @@ mod tests {
         check(&view(false, [2, 2, 2]), 1, ended, "the CA was replaced");
         let absent = "the CA was replaced; nodes that get their certificates when they are back: c";
         check(&view(false, [2, 2, 1]), 2, ended, absent);
-        // The replica is behind.
+        // The replica is behind: it does not know of replacement 3 yet.
         check(
             &view(false, [2, 2, 2]),
             3,

@@ -43,7 +43,8 @@ pub(super) enum Verdict {
     Rejected(Reason),
 }
 
-/// Judges the tasks of `service`. A service has converged after its tasks have run for `expect.monitor`.
+/// Judges the tasks of `service`. A service has converged after its tasks have run for the monitor time,
+/// `expect.monitor`. `seen` remembers between calls since when each task has been running.
 pub(super) fn judge(
     service: &Service,
     counts: Counts,
@@ -56,7 +57,8 @@ pub(super) fn judge(
         let ended = matches!(summary.outlook, Outlook::Done | Outlook::GivenUp { .. });
         ended || summary.task.desired <= DesiredState::Running
     };
-    // While an update waits for a decision, tasks of both versions count as running.
+    // While an update waits for a user's decision or is on hold, tasks of both the old and the new version are
+    // counted.
     let both = service.update.as_ref().is_some_and(UpdateState::awaits_user)
         || crate::holds::holds_update(service);
     let (counted, old): (Vec<&TaskSummary>, Vec<_>) =
@@ -74,7 +76,8 @@ pub(super) fn judge(
         seen.running_since.entry(*id).or_insert(now);
     }
     let desired = match service.spec.mode {
-        // A node that is suitable for only one of the two versions may or may not have a task.
+        // Count the slots that have a wanted task, because the number cannot be derived from the nodes: a node
+        // that is suitable for only one of the two versions may or may not have a task.
         ServiceMode::Global {} if both => count(&slots(&wanted)),
         ServiceMode::Replicated { .. }
         | ServiceMode::Global {}
@@ -101,12 +104,13 @@ pub(super) fn judge(
         Outlook::Open | Outlook::Done | Outlook::GivenUp { .. } => None,
     });
     let next = next.min();
-    // Tasks that ended before the update are ignored, even if they have the same version.
+    // The reasons ignore tasks that ended before the update began, even if these tasks have the current version.
     let since = service.update.as_ref().map(|update| update.started_at);
     let told = counted.into_iter().filter(|summary| {
         summary.task.is_active() || since.is_none_or(|since| summary.task.meta.updated_at >= since)
     });
-    // Old tasks that are still stopping are included, because their successors wait for them.
+    // The reasons include tasks of the old version that are still stopping, because their successors wait for
+    // them.
     let stopping = old.into_iter().filter(|summary| {
         let task = &summary.task;
         task.desired > DesiredState::Running && task.status.state == ObservedState::Running
@@ -115,8 +119,8 @@ pub(super) fn judge(
     Verdict::Waiting { running: there, desired, reasons, next }
 }
 
-/// The time until the next running task reaches the monitor time, or until the grace period of a global service
-/// ends, whichever comes first.
+/// The time after which `judge` may give another verdict even if no task changes. That happens when a task has run
+/// for the monitor time, or when a global service without tasks is assumed to need none.
 pub(super) fn settles_in(service: &Service, expect: Expect, seen: &Seen) -> Option<Duration> {
     let grace =
         (service.spec.mode == (ServiceMode::Global {})).then(|| expect.monitor.max(EMPTY_GRACE));

@@ -1,4 +1,5 @@
-//! Tests of [`judge`] with constructed services, tasks and times.
+//! Tests of [`judge`], which decides whether a service has converged. The tests construct their own services,
+//! tasks and times.
 
 use std::sync::Arc;
 
@@ -73,7 +74,8 @@ fn on_alpha(mut summary: TaskSummary) -> TaskSummary {
     summary
 }
 
-/// Judges after `elapsed`.
+/// The verdict once the caller has waited for `elapsed`. `monitor` is how long each task must have run. `seen`
+/// holds the observations of earlier calls.
 fn judged(
     (service, counts): &(Service, Counts),
     tasks: &[TaskSummary],
@@ -155,7 +157,8 @@ fn tasks_of_the_old_template_do_not_count() {
     assert_eq!(judge(&[old, running(1, 2)]), Verdict::Converged { tasks: 1 });
 }
 
-/// A service whose update is paused or waits for the promotion of its canary, so that tasks of two versions run.
+/// A service with an update in `phase`. If the update is paused or waits for the promotion of its canary, tasks of
+/// two versions run.
 fn standing(replicas: u32, phase: UpdatePhase, canary: Option<Canary>) -> (Service, Counts) {
     let (mut service, counts) = replicated(replicas);
     service.update = Some(UpdateState {
@@ -186,8 +189,8 @@ fn tasks_of_both_versions_count_while_an_update_waits_for_a_user() {
     }
     let mut global = paused(2);
     Arc::make_mut(&mut global.0.spec).mode = ServiceMode::Global {};
-    // Nodes that the new version excludes keep their tasks. Nodes that only the new version includes get no task
-    // yet.
+    // The desired number of a global service does not matter while its update is paused. A node that suits only
+    // the old version keeps its task, and a node that suits only the new version gets no task yet.
     for desired in [0, 1, 7] {
         global.1.desired = desired;
         assert_eq!(judge(&global, &tasks[..2]), Verdict::Converged { tasks: 2 });

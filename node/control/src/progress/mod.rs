@@ -28,7 +28,8 @@ use crate::counts::{Counts, counts};
 use crate::holds::{is_overdue, waits_for_nodes};
 use crate::summary::{Summaries, TaskSummary};
 
-/// Reports the progress of `service`, for a caller that waits for `expect`.
+/// Reports the progress of `service`. `expect` says what the caller waits for, and `seen` holds the caller's
+/// observations from earlier views.
 pub fn progress(
     view: &View,
     service: &Service,
@@ -113,7 +114,8 @@ fn of_service(
     progress
 }
 
-/// The newest task of the expected update whose program failed.
+/// The newest task whose program failed, among the tasks of the update that the caller waits for and of later
+/// updates.
 fn last_crash(tasks: &[TaskSummary], expect: Expect) -> Option<&TaskSummary> {
     let since = expect.since?;
     let crashed = tasks.iter().filter(|it| {

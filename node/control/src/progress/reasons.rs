@@ -10,8 +10,8 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use super::report::{Cause, Ended, Reason, Seen};
 use crate::summary::TaskSummary;
 
-/// Why tasks do not run. Tasks are grouped by name. If the newest task of a group is not running, the group's
-/// newest known reason is returned.
+/// Why tasks do not run. Tasks are grouped by name, so that a task and its replacements form one group. If the
+/// newest task of a group is not running, the group's newest known reason is returned.
 pub(super) fn reasons<'a>(
     tasks: impl IntoIterator<Item = &'a TaskSummary>,
     condition: RestartCondition,
@@ -115,7 +115,7 @@ pub(super) fn end(summary: &TaskSummary, seen: &Seen) -> Reason {
     Reason { last_line, ..of_task(summary, cause, text) }
 }
 
-/// The key under which the last output line of a task is stored, if its program failed.
+/// The key under which [`Seen`] stores the last output line of a task; `None` unless the task's program failed.
 pub(super) fn ended(summary: &TaskSummary) -> Option<Ended> {
     let status = &summary.task.status;
     status

@@ -10,7 +10,7 @@ use swarm_model::units::Timestamp;
 /// What a caller waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expect {
-    /// Only updates that began at this version or later count towards success. With `None`, no update counts.
+    /// The caller waits only for updates that began at this version or later. With `None`, it waits for no update.
     pub since: Option<Version>,
     /// Whether a rollback was requested. A rollback that was not requested is a failure.
     pub back: bool,
@@ -214,7 +214,8 @@ pub enum Cause {
     Pulling,
     /// An old task cannot be replaced yet, in an update or a drain.
     HeldBack,
-    /// An earlier update is paused, or the update is on hold.
+    /// An earlier update is paused, or the update is on hold, which means that it leaves some slots unchanged on
+    /// purpose.
     UpdatePaused,
     /// The canary of an update waits for a decision.
     CanaryWaits,

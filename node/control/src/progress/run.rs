@@ -28,7 +28,7 @@ pub fn tally(succeeded: u32, completions: u32, running: Option<u32>, failures: u
     text
 }
 
-/// The progress of the run that the change started.
+/// The progress of the run that a user's change to the job started. `expect` identifies that change.
 pub(super) fn progress(
     view: &View,
     service: &Service,

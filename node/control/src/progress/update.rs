@@ -14,12 +14,13 @@ use crate::holds;
 pub(super) enum UpdateProgress {
     /// There is no relevant update, or it is completed.
     Free,
-    /// An earlier update waits for a decision, or the update is on hold. Tasks of both versions run in the
-    /// meantime.
+    /// An earlier update waits for a user's decision, or the update is on hold because the spec excludes slots
+    /// from updates. Old and new tasks both run in the meantime.
     Stands(Cause, String),
     /// The update is in progress.
     Rolling(Phase, String),
-    /// The canary runs, and the update waits for a decision, as requested.
+    /// The canary runs, and the update waits for a user to promote it or roll it back. This is the requested
+    /// result.
     Waits(String),
     /// The update did not end as requested.
     Failed(Ending, String),
@@ -65,7 +66,7 @@ pub(super) fn update_progress(service: &Service, counts: Counts, expect: Expect)
             UpdateProgress::Failed(Ending::UpdatePaused, message)
         }
         (UpdateKind::Rollback, UpdatePhase::Completed) if !expect.back => {
-            // Only a rollback that a user requested has no reason.
+            // The reason is empty only if a user requested the rollback.
             let reason = if reason.is_empty() { "a user asked for it" } else { reason.as_str() };
             let message = format!(
                 "service {name} was rolled back: {reason}; it runs as before, see `swarm service ps {name}` \

@@ -1,4 +1,4 @@
-//! Tests of [`update_progress`] with constructed updates.
+//! Tests of [`update_progress`] with update states that the tests set directly.
 
 use std::time::Duration;
 
@@ -105,12 +105,12 @@ fn a_paused_or_rolled_back_update_failed_and_says_why() {
     assert_eq!(
         of(&back, expect(0, true)),
         UpdateProgress::Free,
-        "the update was already being rolled back"
+        "a caller that resumed a rollback treats its completion as success"
     );
     assert_eq!(
         why(of(&back, expect(0, false))).1,
         said,
-        "the rollback ends the update that was resumed"
+        "a caller that resumed an update treats its rollback as a failure"
     );
     let on_its_way = web(UpdateKind::Rollback, UpdatePhase::Rolling, reason);
     let said = "rolling back web: 1 of 3 tasks: 1 of 3 tasks failed".to_owned();

@@ -16,16 +16,16 @@ use super::node_info::NodeSet;
 use super::preferences::Level;
 use crate::round_context::RoundContext;
 
-/// The smallest difference that justifies a move.
+/// The smallest difference in the number of tasks that justifies a move.
 const WORTH: u64 = 2;
 
 /// The benefit of a move for a service. A greater value is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Gain {
-    /// The criterion that improves. More important criteria compare as greater, and the outermost preference is
-    /// the greatest.
+    /// The criterion that improves. More important criteria compare as greater. The service's first placement
+    /// preference is the most important one.
     what: What,
-    /// The difference before the move.
+    /// How much the old node and the new node differ in this criterion before the move.
     pub(crate) gap: u64,
 }
 
@@ -36,7 +36,8 @@ enum What {
     Tasks,
     /// Tasks of the service on a node.
     Service,
-    /// A preference, counted from the innermost one.
+    /// A placement preference of the service. The preferences are numbered backwards, so the last one has the
+    /// number 1.
     Level(usize),
 }
 
@@ -55,7 +56,7 @@ pub(crate) struct Pair {
 pub(crate) struct Balance<'a> {
     facts: RoundContext<'a>,
     nodes: NodeSet<'a>,
-    /// Services with moved tasks.
+    /// For each service that has moved a task, the scheduler's data on that service, such as its tasks per node.
     classes: BTreeMap<ServiceId, Class<'a>>,
     /// Number of tasks that leave each node.
     leaving: BTreeMap<usize, u32>,
@@ -101,7 +102,9 @@ struct Weighing<'n, 'a> {
     nodes: &'n NodeSet<'a>,
     class: &'n Class<'a>,
     leaving: &'n BTreeMap<usize, u32>,
-    /// For each relevant node, the groups that contain the node, the outermost first.
+    /// The path of each node that has a task of the service or could take one. Each placement preference divides
+    /// the nodes into groups, for example into zones and then into racks. A path lists the groups that contain the
+    /// node, in the order of the preferences.
     paths: BTreeMap<usize, Vec<i64>>,
     /// Number of tasks of the service in each group, by the group's path.
     sums: BTreeMap<Vec<i64>, u64>,
@@ -116,7 +119,8 @@ impl<'n, 'a> Weighing<'n, 'a> {
         leaving: &'n BTreeMap<usize, u32>,
     ) -> Self {
         let (mut paths, mut sums, mut open) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        // With `binpack`, full nodes are preferred, so an uneven distribution needs no correction.
+        // With the placement preference `binpack`, full nodes are preferred, so an uneven distribution needs no
+        // correction.
         let count = if class.preferences.packs { 0 } else { nodes.len() };
         for at in 0..count {
             let share = &class.shares[at];
@@ -141,7 +145,8 @@ impl<'n, 'a> Weighing<'n, 'a> {
 
     fn best(&self) -> Option<Pair> {
         let staying = |at: &&usize| self.class.shares[**at].staying > 0;
-        // Among equal benefits, choose the move that also improves the next criteria most.
+        // If moves have the same benefit, choose the one whose nodes differ most in their tasks of this service,
+        // and then in their total number of tasks.
         let rank = |gain: Gain, from: usize, to: usize| {
             let staying = |at: usize| i64::from(self.class.shares[at].staying);
             let tasks = |at: usize| i64::try_from(self.tasks(at)).unwrap_or(i64::MAX);

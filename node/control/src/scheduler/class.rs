@@ -1,7 +1,9 @@
-//! A class stands for all tasks of one service. Each node is filtered and scored once for the class, and nodes are
-//! then picked for the tasks.
+//! A class stands for all tasks of one service that use the same template. Each node is filtered and scored once
+//! for the class, and nodes are then picked for the tasks.
 //!
-//! A class exists for one round.
+//! A class exists for one round, which is one call of `reconcile`. A node has rejected a version of the service if
+//! a task with that template version ended as `Rejected` on the node. A parameter `at` is the position of a node
+//! in the round's `NodeSet`.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -30,7 +32,7 @@ use crate::taints::{self, Effect};
 /// A node is the last choice if this many tasks of the service failed there within [`FAILURES_WITHIN`]. (The
 /// values are swarmkit's.)
 const FAILURES_MAX: u32 = 5;
-/// Older failures do not count.
+/// Failures that are older than this do not count.
 const FAILURES_WITHIN: Duration = Duration::from_secs(300);
 /// Once this many nodes have rejected a version, further nodes are tried only as the restart policy allows.
 pub(crate) const REJECTIONS_MAX: usize = 32;
@@ -52,7 +54,8 @@ pub(super) struct Share {
     pub(super) staying: u32,
     /// Number of recent failures.
     pub(super) failures: u32,
-    /// If the node has rejected this version of the service: the object version of the task that it rejected last.
+    /// Set if the node has rejected the current version of the service. The value is the `meta.version` of the
+    /// last rejected task, so it shows which of two rejections is older.
     pub(super) rejected: Option<Version>,
     /// The effect of the taints that the service does not tolerate.
     pub(super) taint: Option<Effect>,
@@ -121,7 +124,7 @@ pub(super) fn shares(
     shares
 }
 
-/// All tasks of one service.
+/// All tasks of one service that use the same template.
 #[derive(Debug)]
 pub(super) struct Class<'a> {
     facts: RoundContext<'a>,
@@ -136,11 +139,13 @@ pub(super) struct Class<'a> {
     rules: Vec<usize>,
     /// Maximum number of tasks to place in this round.
     demand: usize,
-    /// Built for the first task that may run on any node.
+    /// The nodes, ordered by preference. The tree is built when the class first places a task that is not bound to
+    /// a specific node.
     tree: Option<Tree>,
     /// Whether the tree holds only a sample of the suitable nodes.
     sampled: bool,
-    /// The total number of picks that the round had made when this class last picked a node.
+    /// The number of the round's placements that the tree accounts for. If the round has made more, another class
+    /// has placed a task since the tree was built.
     seen: usize,
     /// Why no node is suitable. Cached once known, and valid until resources are released.
     refusal: Option<Rc<str>>,
@@ -154,8 +159,9 @@ pub(super) struct Class<'a> {
 
 /// What a new task of `service` needs to find on its node.
 ///
-/// Tasks share an ingress port, so it is normally no resource. But an old task may still have the same port in
-/// host mode, and the state machine refuses to put the new task on that task's node.
+/// Tasks share an ingress port, so such a port normally does not count as a resource. It does count while an old
+/// task still has the same port in host mode, because the state machine refuses to put the new task on that task's
+/// node.
 fn needs<'a>(view: &View, service: &'a Service) -> Cow<'a, Resources> {
     let mut needs = service.template.needs();
     for port in service.template.ports.iter().filter(|port| port.is_ingress()) {
@@ -204,8 +210,8 @@ impl<'a> Class<'a> {
     }
 
     /// Whether all suitable nodes have rejected the version. If so, nodes with an unsupported platform are tried
-    /// as well. These nodes must be tried because some code reads only the view and does not know the platforms.
-    /// That code would count the nodes as untried forever.
+    /// as well. Otherwise, code that reads only the view would count those nodes as untried forever, because the
+    /// view does not show which platforms an image supports.
     fn is_rejected_by_all(&self, nodes: &NodeSet<'_>) -> bool {
         let mut suitable = (0..nodes.len()).filter(|at| self.may_use(nodes, *at)).peekable();
         !self.lacks.is_empty()
@@ -243,7 +249,8 @@ impl<'a> Class<'a> {
         }
     }
 
-    /// Places a task on `node`. No other node is tried.
+    /// Places a task on `node`. No other node is tried. If the node is not suitable, `say` turns the reason into
+    /// the error message.
     pub(super) fn place_on(
         &mut self,
         nodes: &mut NodeSet<'_>,
@@ -319,9 +326,9 @@ impl<'a> Class<'a> {
         candidate(nodes, (self.service, &self.needs, &self.lacks), &self.shares, at)
     }
 
-    /// Like `candidate`, for a task that can run on this node only. Platforms are ignored here. If the image does
-    /// not support the node's platform, the node then rejects the task with an error. If the node were filtered
-    /// out instead, the task would wait forever.
+    /// Like `candidate`, but for a task that can run only on this node. Platforms are ignored, because the task
+    /// would wait forever if its only node were filtered out. Instead, the node rejects the task with an error if
+    /// the image does not support its platform.
     fn own_place<'n>(&'n self, nodes: &NodeSet<'n>, at: usize) -> Candidate<'n> {
         const NOTHING: &Lacks<&str> = &Lacks::new();
         Candidate { lacks: NOTHING, ..self.candidate(nodes, at) }
@@ -344,7 +351,8 @@ impl<'a> Class<'a> {
         rejected.filter(|(_, at)| fits(*at)).min().map(|(_, at)| at)
     }
 
-    /// Whether at least one suitable node has not rejected the version.
+    /// Whether at least one suitable node has not rejected the version. Always false once [`REJECTIONS_MAX`] nodes
+    /// have rejected it.
     pub(super) fn has_untried(&self, nodes: &NodeSet<'_>) -> bool {
         let rejected = self.shares.iter().filter(|share| share.rejected.is_some()).count();
         let fits = |at: usize| filter::check(&self.candidate(nodes, at)).is_ok();
@@ -368,8 +376,7 @@ impl<'a> Class<'a> {
         self.shares[at].staying == 0 && !self.shares[at].is_last_choice()
     }
 
-    /// Examines nodes and adds them to the tree. If a sample is sufficient, stops after finding `enough` suitable
-    /// nodes.
+    /// Builds the tree anew. If a sample of the nodes is sufficient, stops after finding `enough` suitable nodes.
     fn grow(&mut self, nodes: &NodeSet<'_>, enough: usize) {
         let count = nodes.len();
         let few = count > SAMPLE_FROM && self.demand <= FEW && self.preferences.is_plain();
@@ -415,7 +422,8 @@ impl<'a> Class<'a> {
         nodes.at(at).node.id
     }
 
-    /// Counts the placements that this round has already made for another template of the service.
+    /// Counts the placements that `other` has already made in this round. `other` is the class for another
+    /// template of the same service.
     pub(super) fn catch_up(&mut self, other: &Self) {
         for (own, other) in self.shares.iter_mut().zip(&other.shares) {
             // Tasks occupy their node regardless of their template.
@@ -474,7 +482,7 @@ fn candidate<'a>(
     }
 }
 
-/// The rank of the node at `at`.
+/// The rank of the node at `at`. `packs` is set for the `binpack` preference, which puts the fullest node first.
 pub(super) fn rank(nodes: &NodeSet<'_>, shares: &[Share], at: usize, packs: bool) -> Rank {
     let (info, share) = (nodes.at(at), &shares[at]);
     let (first, second) = if packs {

@@ -1,5 +1,5 @@
-//! Explains placement: why one more task fits on a node, or fits on no node. Task lists get one line, and
-//! `explain` gets one result per node.
+//! Explains placement: why one more task fits on a node, or fits on no node. The explanation has a one-line
+//! summary for task lists, and a result per node for `swarm service explain`.
 //!
 //! This module uses the same filters and the same ranking as the scheduler.
 
@@ -22,7 +22,8 @@ use super::preferences::{self, Level};
 use crate::node_names::NodeNames;
 use crate::round_context::RoundContext;
 
-/// The rank of a node in one level of preferences; lower is better.
+/// The rank of a node in one level of the placement preferences; lower is better. A level either spreads tasks
+/// over a node attribute or prefers the nodes with the highest score. Earlier levels take precedence.
 type LevelRank = (i64, u64, String);
 
 /// The result for one more task of a service.
@@ -37,8 +38,8 @@ pub(crate) struct OneMore {
     pub(crate) nodes: Vec<NodeVerdict>,
 }
 
-/// The result for one more task of `service`; `may` says whether the service's dependencies allow the task to
-/// start.
+/// The result for one more task of `service`. The parameter `may` says whether the service's dependencies allow
+/// the task to start.
 pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) -> OneMore {
     let view = facts.view;
     let mut nodes = NodeSet::new(view, &BTreeSet::new());
@@ -98,8 +99,8 @@ fn rejections<'v>(view: &'v View, service: &Service) -> BTreeMap<NodeId, &'v str
     tasks.iter().filter_map(|task| Some((task.node?, task.status.error.as_str()))).collect()
 }
 
-/// The rank of each node in each level of the class's preferences. Only the tasks on the `counted` nodes count
-/// towards the total of their group.
+/// The rank of each node in each level of the service's preferences. Each level divides the nodes into groups,
+/// such as zones. A node's tasks count towards the total of its group only if the node is marked in `counted`.
 fn level_ranks(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Vec<LevelRank>> {
     let count = nodes.len();
     let mut level_ranks = vec![Vec::<LevelRank>::new(); count];

@@ -9,14 +9,14 @@ use swarm_model::resources::Resources;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
-/// A waiting task does not count on the resources of a stopping task whose grace period is longer than this. The
-/// limit does not apply to a task that was stopped to make room.
+/// If a stopping task has a longer grace period than this, its resources are not treated as free for waiting
+/// tasks. The limit does not apply to a task that was stopped to make room.
 const GRACE_MAX: Duration = Duration::from_secs(60);
 
 /// The effect of the plan under construction on a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// Nothing yet.
+    /// The plan does not change the task so far.
     Open,
     /// The plan changes the task, and cannot change it a second time.
     Settled,

@@ -1,8 +1,8 @@
 //! The scheduler: filters, scores and picks nodes for classes of identical tasks.
 //!
-//! All tasks of a service are alike, so each node is filtered and scored once per service, and a pick then costs
-//! one heap operation. Each pick takes the earlier picks of the round into account. Nodes are not examined until
-//! the first task needs a node.
+//! A class consists of the tasks of one service that have the same template. Each node is filtered and scored once
+//! per class, and a pick then costs one heap operation. A round is one call of `reconcile`. Each pick takes the
+//! earlier picks of the round into account. Nodes are not examined until the first task needs a node.
 
 mod balance;
 mod class;
@@ -92,7 +92,8 @@ fn templates_of(service: &Service) -> (ClassKey, ClassKey) {
     ((service.id, Version(0)), (service.id, Version(u64::MAX)))
 }
 
-/// Whether some node is suitable for one more task of `service` and has not rejected the service's version.
+/// Whether some node is suitable for one more task of `service` and has not rejected a task with the service's
+/// current template.
 pub(crate) fn is_untried(facts: RoundContext<'_>, service: &Service) -> bool {
     let mut nodes = NodeSet::new(facts.view, &BTreeSet::new());
     Class::new(facts, &mut nodes, service, 1).has_untried(&nodes)
@@ -111,14 +112,16 @@ pub(crate) struct Scheduler<'a> {
     /// for other services.
     gone: BTreeSet<TaskId>,
     preemption: Preemption,
-    /// Computed when a reason has to name the node on which room is being made.
+    /// Computed only when the message of a waiting task has to name the node on which room is being made for it.
     node_names: OnceCell<NodeNames<'a>>,
-    /// Computed when a task has a volume without data.
+    /// The nodes on which tasks are about to create the data of volumes. Computed only when a task has a volume
+    /// without data.
     first_uses: Option<VolumeColocation>,
 }
 
 impl<'a> Scheduler<'a> {
-    /// A scheduler for the nodes of the view. No room is reserved for the tasks in `gone`.
+    /// A scheduler for the nodes of the view. `demand` says how many tasks of each service the round places. No
+    /// room is reserved for the tasks in `gone`.
     pub(crate) fn new(
         facts: RoundContext<'a>,
         demand: BTreeMap<ServiceId, usize>,
@@ -129,7 +132,7 @@ impl<'a> Scheduler<'a> {
         Self { facts, nodes, classes, demand, gone, preemption, node_names, first_uses: None }
     }
 
-    /// The facts of the round.
+    /// The inputs of the round, such as the view and the time.
     pub(crate) fn facts(&self) -> RoundContext<'a> {
         self.facts
     }
@@ -172,7 +175,8 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// Records a placement in the class for the other template of the same service.
+    /// Records that a task of `service` was placed on the node `taken`. During an update, the service has a second
+    /// class for its other template, and this function updates that class.
     fn tell_of(&mut self, service: &Service, taken: NodeId) {
         let Some(at) = self.nodes.as_ref().and_then(|nodes| nodes.position(taken)) else { return };
         let (first, last) = templates_of(service);
@@ -216,7 +220,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Finds tasks of lower priority that must be stopped to make room for `task`, a waiting task that found no
-    /// node. `fate` gives the plan's effect on other tasks.
+    /// node. `fate` tells whether the plan so far stops or changes a given task.
     pub(crate) fn make_room(
         &mut self,
         task: &Task,
@@ -282,7 +286,7 @@ impl<'a> Scheduler<'a> {
         class.map_or_else(|| "".into(), |class| class.refusal(nodes, wish.only, &say))
     }
 
-    /// Whether a task of `service` would fit in the place of `old`.
+    /// Whether a task of `service` would fit on the node of `old` if `old` were stopped.
     pub(crate) fn fits_in_place(&self, service: &Service, old: &Task) -> bool {
         let class = self.classes.get(&key(service));
         class.zip(self.nodes.as_ref()).is_some_and(|(class, nodes)| class.fits_in_place(nodes, old))

@@ -1,8 +1,10 @@
 //! The total and used resources of each node, and the node's attribute values.
 //!
 //! This module only keeps counts. A task uses its reservation from the time it is assigned to the node until it
-//! has ended. Room that is reserved for one task is not available to other tasks. The counts are valid for one
-//! round.
+//! has ended. The counts are valid for one *round*, which is one call of `reconcile`.
+//!
+//! *Room* means resources on a node. The scheduler can stop tasks to make room for a waiting task. That room is
+//! reserved for the waiting task, and is not available to other tasks.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,16 +68,17 @@ struct HeldResources {
     holds: Vec<Hold>,
     /// The total resources that the tasks in `holds` need.
     needs: Resources,
-    /// Resources that become free without further changes.
+    /// The resources that will soon be free, because the tasks that use them are already being stopped.
     comes: Resources,
 }
 
-/// The nodes that meet one constraint.
+/// The result of one constraint for all nodes.
 #[derive(Debug)]
 struct Verdicts<'a> {
     rule: &'a Constraint,
     answers: Arc<Answers>,
-    /// Whether each value of the attribute is allowed, indexed by the value's number.
+    /// For each distinct value of the constraint's attribute, whether the constraint allows the value. The index
+    /// is the number that `answers` gives to the value.
     allowed: Vec<bool>,
 }
 
@@ -99,7 +102,8 @@ pub(crate) struct NodeSet<'a> {
 }
 
 impl<'a> NodeSet<'a> {
-    /// All nodes of `view` with their used resources. No room is reserved for tasks in `gone`.
+    /// All nodes of `view` with their used resources. `gone` lists the waiting tasks for which no room is reserved
+    /// any more.
     pub(crate) fn new(view: &'a View, gone: &BTreeSet<TaskId>) -> Self {
         let roster = view.nodes.roster();
         let mut usages = view.usage.iter().peekable();
@@ -134,7 +138,7 @@ impl<'a> NodeSet<'a> {
     }
 
     /// Reserves the room that is being made for waiting tasks, but only on nodes that accept tasks. Room on a node
-    /// that has become unreachable or closed cannot be used.
+    /// that has become unreachable, paused or drained cannot be used.
     fn find_holds(&mut self, view: &View, gone: &BTreeSet<TaskId>) {
         let mut pairs = view.making_room.iter().peekable();
         while let Some((by, first)) = pairs.next() {
@@ -164,8 +168,8 @@ impl<'a> NodeSet<'a> {
         }
     }
 
-    /// Reserves `needs` for `task` on the node at `at`, where `ending` tasks are being stopped to make room.
-    /// `comes` is the total that will become free on the node.
+    /// Reserves the resources `needs` for `task` on the node at `at`. `ending` is the number of tasks that are
+    /// being stopped to make this room. `comes` is the total of the resources that will become free on the node.
     pub(crate) fn hold(
         &mut self,
         at: usize,
@@ -209,8 +213,8 @@ impl<'a> NodeSet<'a> {
         }
     }
 
-    /// The resources that the node at `at` would lack for one more task with `needs`, even after `comes` has
-    /// become free. Room that is reserved for other tasks counts as used. Empty if the task will fit.
+    /// The resources that the node at `at` would lack for one more task with `needs`, even after the resources in
+    /// `comes` have become free. Room that is reserved for other tasks counts as used. Empty if the task will fit.
     pub(crate) fn lacks(&self, at: usize, needs: &Resources, comes: &Resources) -> Resources {
         let mut short = self.used(at, needs).plus(needs);
         if let Some(kept) = self.kept.get(&at) {
@@ -251,7 +255,7 @@ impl<'a> NodeSet<'a> {
         self.left(at, needs, None, Some(task))
     }
 
-    /// The resources that could be reserved if the task `gone` on the node at `at` had ended.
+    /// Like `free`, but assumes that one task on the node, `gone`, has ended.
     pub(crate) fn free_without(&self, at: usize, needs: &Resources, gone: &Task) -> Resources {
         self.left(at, needs, Some(gone), None)
     }

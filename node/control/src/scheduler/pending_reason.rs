@@ -18,12 +18,13 @@ pub(super) fn room_is_made(place: &NodeName, ending: usize) -> String {
     }
 }
 
-/// Why the only acceptable node is not suitable.
+/// Why a task that can run on only one node does not fit on that node.
 pub(super) fn node_does_not_fit(refusal: &Refusal<'_>) -> String {
     format!("its node does not fit ({refusal})")
 }
 
-/// Why none of the `nodes` nodes is suitable, in one line. Nodes with the same reason are counted together.
+/// Why no node is suitable, in one line. `nodes` is the number of nodes in the cluster. Nodes with the same reason
+/// are counted together.
 pub(super) fn no_suitable_node<'a>(
     refused: impl Iterator<Item = Refusal<'a>>,
     nodes: usize,

@@ -3,6 +3,8 @@
 //! Preemption is used only if no node is suitable. To prevent cascades, the replacement of a preempted task never
 //! preempts other tasks. No more tasks are stopped than necessary: if room will become free anyway, the new task
 //! waits for that room. The freed room is reserved for the new task.
+//!
+//! A `Class` stands for all tasks of one service. A round is one call of `reconcile`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -57,7 +59,7 @@ type Harm = (Priority, u32, usize, usize);
 pub(super) struct Asker<'t> {
     /// The waiting task; `None` if the search is for a hypothetical further task of a service.
     pub(super) task: Option<&'t Task>,
-    /// The effect of the plan on other tasks.
+    /// The effect that the plan under construction has on other tasks.
     pub(super) fate: &'t dyn Fn(&Task) -> Fate,
 }
 
@@ -154,7 +156,7 @@ impl Preemption {
     }
 }
 
-/// Reserves room on the node that `harm` names, and returns `tasks` as the victims.
+/// Reserves room on the node whose position is the last field of `harm`, and returns `tasks` as the victims.
 fn made<'a>(
     facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
@@ -173,7 +175,8 @@ fn made<'a>(
     if tasks.is_empty() { PreemptionResult::None } else { PreemptionResult::Victims(tasks) }
 }
 
-/// Transfers the room that was being made for `before` to one more task of `class`, if that room is sufficient.
+/// The plan replaces the waiting task `before` by a new task of `class`. Keeps the room that was being made for
+/// `before` reserved for the new task, if that room is sufficient.
 pub(super) fn pass_on<'a>(
     facts: RoundContext<'a>,
     nodes: &mut NodeSet<'a>,
@@ -323,7 +326,8 @@ fn victims<'a>(
     Some(chosen)
 }
 
-/// Whether `more` contains a resource that is still missing.
+/// Whether `more` contains a resource that is still missing. `short` is the amount that must be freed, and `freed`
+/// is the amount that is freed so far.
 fn helps(more: &Resources, short: &Resources, freed: &Resources) -> bool {
     more.cpu.0 > 0 && freed.cpu < short.cpu
         || more.memory.0 > 0 && freed.memory < short.memory

@@ -10,7 +10,7 @@ use swarm_model::task::Task;
 use super::node_info::NodeSet;
 use crate::round_context::RoundContext;
 
-/// One level.
+/// One level of the nested preferences.
 #[derive(Debug)]
 pub(super) enum Level {
     /// Spread evenly over the values of this attribute (an index from [`NodeSet::attribute`]).
@@ -63,7 +63,7 @@ impl Preferences {
         preferences
     }
 
-    /// Whether nodes differ only in the number of their tasks.
+    /// Whether the service has no preferences, so that nodes are ranked only by their number of tasks.
     pub(super) fn is_plain(&self) -> bool {
         self.levels.is_empty() && !self.packs
     }

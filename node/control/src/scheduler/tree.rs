@@ -1,10 +1,10 @@
-//! Picks nodes from a tree. The tree groups the nodes by the preferences of a service, with the best node at the
-//! top.
+//! Picks nodes from a tree. The tree groups the nodes by the placement preferences of a service, with the best
+//! node at the top.
 //!
-//! At a `spread` level, the attribute value with the fewest tasks of the service comes first. At an affinity
-//! level, the highest score comes first. Within a group, the node with the lowest rank comes first. The tree does
-//! not track resources. Instead, the caller reports whether a node is still suitable, and gives the node's current
-//! rank.
+//! At a `spread` level, nodes are grouped by the value of an attribute, and the group with the fewest tasks of the
+//! service comes first. At an affinity level, nodes are grouped by score, and the highest score comes first.
+//! Within a group, the node with the lowest rank comes first. The tree does not track resources. Instead, the
+//! caller reports whether a node is still suitable, and gives the node's current rank.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -54,8 +54,8 @@ pub(super) enum Tree {
 /// The nodes that are equal in one preference.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// Lower is better. For a `spread` level, the rank is the result of `load`. For an affinity level, the rank is
-    /// the negated score.
+    /// Lower is better. For a `spread` level, the rank is the pair that [`load`] returns. For an affinity level,
+    /// the rank is the negated score.
     rank: (i64, u64),
     /// The group's position in its branch, in the order of attribute values. Used to break ties.
     at: usize,
@@ -65,7 +65,7 @@ pub(super) struct Group {
 }
 
 impl Tree {
-    /// The tree of `entries` by `levels`, outermost first.
+    /// Builds a tree by grouping `entries` once for each of `levels`. The first level is the outermost.
     pub(super) fn new(nodes: &NodeSet<'_>, entries: Vec<Entry>, levels: &[Level]) -> Self {
         let Some((level, inner)) = levels.split_first() else {
             let fitting = entries.into_iter().filter(|entry| entry.fits);
@@ -134,8 +134,8 @@ fn load(entries: &[Entry]) -> (i64, u64) {
 }
 
 /// Picks the best of `nodes`. The heap is updated lazily: when a node reaches the top, its rank is corrected, or
-/// the node is removed permanently if it is full. Lazy updates require that ranks only increase. The only
-/// exception is the rank of the node that this function has just picked.
+/// the node is removed permanently if it is full. Lazy updates require that ranks only increase. Only the rank of
+/// the node that was just picked may decrease, because that node is already at the top.
 fn pick_node(nodes: &mut BinaryHeap<Reverse<Rank>>, look: &Look<'_>) -> Option<usize> {
     let mut picked = None;
     while picked.is_none()

@@ -1,8 +1,8 @@
-//! Keeps slots that share a new volume on one node.
+//! If slots of different services share a new volume, places these slots on the same node.
 //!
-//! The state machine records the location of data only once a program has run. Until then, the data is assumed to
-//! be on the node of the first placed task. Without this assumption, services that start together could be placed
-//! on different nodes, and each service would get its own copy of the volume.
+//! The state machine records the location of a volume's data only after a program has run. Until then, the data is
+//! assumed to be on the node of the first placed task. Without this assumption, services that start together could
+//! be placed on different nodes, and each service would get its own copy of the volume.
 
 use std::collections::BTreeMap;
 

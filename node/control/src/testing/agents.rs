@@ -1,7 +1,8 @@
 //! Simulated agents that follow their assignments.
 //!
 //! The name of a program determines its behaviour: `ok` runs, `fail` fails, `reject` cannot be started, `once`
-//! completes, `flaky` runs and fails, `slow` never starts running, `stubborn` fails twice and then completes.
+//! completes, `flaky` runs and then fails, `slow` stays in the state Starting, and `stubborn` fails twice and then
+//! completes.
 
 use swarm_model::command::{Op, StatusReport};
 use swarm_model::id::TaskId;
@@ -47,7 +48,7 @@ impl Cluster {
         self.agents_where(&|_| true)
     }
 
-    /// Like [`Self::agents`], but only for tasks for which `will` is true.
+    /// Like [`Self::agents`], but reports only the tasks that pass the filter `will`.
     pub(crate) fn agents_where(&mut self, will: &dyn Fn(&Task) -> bool) -> bool {
         let view = self.view();
         let mut seen = Vec::new();

@@ -71,7 +71,8 @@ impl Cluster {
         !view.services[&service].spec.depends_on.iter().all(is_up)
     }
 
-    /// Checks that new tasks have the version that the update rule prescribes for their slot.
+    /// Checks that each new task has the template version that the table in `orchestrator/rule.rs` prescribes for
+    /// its slot.
     pub(super) fn check_versions(&self, plan: &Plan) {
         for change in &plan.changes {
             let Change::CreateTask(new) = change else { continue };
@@ -117,12 +118,13 @@ impl Cluster {
         all.into_iter().flatten().find(made_from).expect("a template of the service").template
     }
 
-    /// The invariants after every plan.
+    /// Checks the invariants that must hold after every plan.
     pub(crate) fn check(&self) {
         self.check_but(&BTreeSet::new());
     }
 
-    /// Like `check`, except that the services in `turned` may have slots with too many tasks.
+    /// Like `check`, except that the services in `turned` may have slots with too many tasks. These services were
+    /// just rolled back, and only the next plan adjusts their tasks.
     pub(super) fn check_but(&self, turned: &BTreeSet<ServiceId>) {
         let mut slots: BTreeMap<_, Vec<&Task>> = BTreeMap::new();
         for task in self.view().tasks.values() {
@@ -133,7 +135,7 @@ impl Cluster {
         for (slot, tasks) in slots {
             let starting =
                 tasks.iter().filter(|task| task.status.state != ObservedState::Running).count();
-            // A new version runs beside the old one until it has proven itself.
+            // During an update, the new task runs beside the old one until the new task has proven to work.
             let versions =
                 tasks.iter().filter(|it| it.template_version != tasks[0].template_version);
             let is_job = tasks[0].slot.run().is_some();

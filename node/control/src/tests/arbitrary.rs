@@ -1,4 +1,4 @@
-//! Arbitrary views, even impossible ones: a round always ends with a bounded plan.
+//! Checks that `reconcile` returns a plan of limited size for any view, even for a view that cannot occur.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -181,7 +181,7 @@ proptest! {
                 | Change::Fire { .. }
                 | Change::Scale { .. } => continue,
             };
-            prop_assert!(touched.insert(task), "a task is changed twice: {change:?}");
+            prop_assert!(touched.insert(task), "each task is changed at most once: {change:?}");
             prop_assert!(node.is_none_or(|node| view.nodes[&node].takes_tasks()), "{change:?}");
         }
         for service in view.services.keys() {

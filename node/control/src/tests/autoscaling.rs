@@ -1,4 +1,4 @@
-//! Example-based tests of autoscaling. `autoscaling_property` uses random loads.
+//! Example-based tests of autoscaling. The tests with random loads are in `autoscaling_property`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,8 @@ pub(super) fn scale(min: u32, max: u32, window_ms: u64) -> Autoscale {
     Autoscale { min, max, cpu_percent: 50, window_ms }
 }
 
-/// A cluster with one autoscaled service, and the observations of its leader.
+/// A cluster with one autoscaled service. `lull` is the period of low CPU use that the leader has observed, but
+/// has not yet recorded in the replicated state.
 pub(super) struct World {
     pub(super) cluster: Cluster,
     pub(super) web: ServiceId,
@@ -109,7 +110,7 @@ fn number_of_tasks_follows_the_ratio_of_use_and_target() {
         (&[Some(46), Some(45), Some(46)], None),
         (&[Some(60), Some(60)], Some(3)),
         (&[Some(100), Some(90), Some(20)], Some(5)),
-        // At most twice as many tasks, or four more; never above the maximum.
+        // One step at most doubles the tasks or adds four, whichever gives more. It never exceeds the maximum.
         (&[Some(900), Some(900)], Some(6)),
         (&[Some(400); 5], Some(10)),
         (&[Some(400); 10], None),
@@ -202,7 +203,7 @@ fn window_that_a_wrong_clock_started_in_the_future_starts_again() {
     while world.replicas() == 8 {
         assert!(
             world.cluster.now.since(now) <= Duration::from_secs(90),
-            "the service is never scaled down"
+            "the service must be scaled down within 90 s"
         );
         world.look(AIM);
     }
@@ -234,7 +235,11 @@ fn tasks_without_a_node_do_not_prevent_scaling_down() {
     let mut world = World::new(scale(1, 10, 0), 8, half);
     assert_eq!(world.cluster.running(world.web).len(), 6, "two on each of three nodes");
     while world.replicas() > 1 {
-        assert!(world.look(0).is_some(), "the number of tasks stays at {}", world.replicas());
+        assert!(
+            world.look(0).is_some(),
+            "the number of tasks must fall below {}",
+            world.replicas()
+        );
     }
 }
 
@@ -264,7 +269,7 @@ fn slots_that_fail_repeatedly_or_have_finished_do_not_prevent_scaling_down() {
         while world.replicas() > 1 {
             assert!(
                 world.look(0).is_some(),
-                "{condition}: the number of tasks stays at {}",
+                "{condition}: the number of tasks must fall below {}",
                 world.replicas()
             );
         }

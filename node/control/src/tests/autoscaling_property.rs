@@ -1,5 +1,6 @@
 //! Tests autoscaling under any load, while leaders, agents and users make changes. Autoscaling must respect its
-//! limits and its window, settle, and behave the same under any leader.
+//! limits, settle, and behave the same under any leader. It must also respect its *window*: it never scales down
+//! below the highest number of tasks that was needed within that time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +74,8 @@ impl Watched {
         Self { world: World::new(scale, begin, change), scale, needs: Vec::new() }
     }
 
-    /// One measurement of `load`; returns whether it changed the replicated state.
+    /// Lets the leader measure the total CPU `load` once and decide, while `act` happens. Returns whether the
+    /// leader planned a change or the number of tasks changed.
     fn look(&mut self, load: u64, act: Act) -> bool {
         let (web, was) = (self.world.web, self.world.replicas());
         let mut used = self.world.shared(load);
@@ -126,7 +128,8 @@ impl Watched {
         }
     }
 
-    /// Checks the invariants. The service had `was` tasks until now, and `serving` of them are running.
+    /// Checks the invariants. `was` is the number of tasks before the leader's decision, and `serving` is how many
+    /// of them were running.
     fn check(&self, was: u32, serving: usize) {
         let (service, now) = (self.world.service(), self.world.cluster.now);
         let replicas = self.world.replicas();
@@ -143,11 +146,17 @@ impl Watched {
             "scaled down while {serving} of {was} run: {service:#?}"
         );
         let share = service.spec.min_available.map_or(0, |share| share.of(was as usize));
-        assert!(replicas as usize >= share, "{replicas} of {was} are below the budget {share}");
+        assert!(
+            replicas as usize >= share,
+            "scaled down from {was} to {replicas} tasks, but `min_available` requires {share}"
+        );
         let window = self.scale.window();
         let of_late = self.needs.iter().filter(|(at, _)| at.after(window) > now);
         let most = of_late.map(|(_, need)| *need).max().unwrap_or(0);
-        assert!(replicas >= most.min(was), "{most} were needed, and {replicas} are left of {was}");
+        assert!(
+            replicas >= most.min(was),
+            "scaled down from {was} to {replicas} tasks, but {most} were needed within the window"
+        );
     }
 
     /// Number of slots that failed repeatedly and have no running task now.

@@ -1,4 +1,5 @@
-//! `--min-available`: planned changes never reduce a service below its minimum.
+//! `--min-available`: planned changes never reduce a service below its minimum of running tasks. This setting is
+//! also called the service's budget.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -265,7 +266,7 @@ fn tasks_that_a_drain_stops_count_before_an_update_stops_more() {
     cluster.drain(cluster.nodes[2]);
     cluster.round();
     cluster.agents();
-    // The slot now has two running tasks: the one on the drained node, and its replacement.
+    // One slot now has two running tasks: a task on the drained node, and its replacement.
     cluster.round();
     assert_eq!(served(cluster.view(), web), (3, 3));
 }
@@ -365,7 +366,8 @@ proptest! {
                 prop_assert!(after >= before.0 || after >= least, "{plan:#?}");
             }
             cluster.hand_in(&plan, base);
-            // The leader timed out too early, and decided again on the same view.
+            // Simulate a leader that wrongly assumes that its plan was lost, and makes a second plan from the same
+            // view.
             if *twice {
                 let before = served(cluster.view(), web).0;
                 cluster.hand_in(&late, base);

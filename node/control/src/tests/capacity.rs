@@ -1,4 +1,5 @@
-//! Room is made only once for a task, and tasks wait for room that will become free anyway.
+//! Tests of preemption. Room is made only once for a task. If enough room will become free anyway, a task waits
+//! for that room and preempts no other task.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use swarm_model::task_state::ObservedState;
 use crate::explain;
 use crate::testing::{Cluster, OFFERED_MEMORY, spec, template};
 
-/// A service of `replicas` tasks, each of which reserves `quarters` quarters of a node's memory.
+/// A service of `replicas` tasks, each of which reserves a part of a node's memory. `quarters` is the size of that
+/// part: 4 is the whole memory.
 fn service(name: &str, priority: u8, replicas: u32, quarters: u64) -> ServiceSpec {
     let mut template = template("ok");
     template.resources.reservations.memory.0 = OFFERED_MEMORY.0 / 4 * quarters;
@@ -140,7 +142,11 @@ fn tasks_wait_for_the_room_of_a_task_that_the_same_plan_removes() {
 fn task_of_higher_priority_waits_for_the_room_of_a_replaced_task() {
     let (mut cluster, web, vital) = crowd_of_two();
     cluster.update(web, |spec| spec.task_template.force_update += 1);
-    assert_eq!(ended(&cluster.round()), [], "the successor is placed after the other task");
+    assert_eq!(
+        ended(&cluster.round()),
+        [],
+        "vital is placed before the successor of web's task, and waits for the room that is being made"
+    );
     cluster.settle();
     assert_eq!((cluster.running(web).len(), cluster.running(vital).len()), (1, 1));
 }
@@ -164,9 +170,12 @@ fn room_of_a_replaced_task_is_not_given_to_a_lower_priority() {
     assert_eq!((cluster.running(web).len(), cluster.running(small).len()), (1, 0));
 }
 
-/// Room is being made for a task, and half of that room is already free. The task's template then changes to need
-/// a different amount. At the same time, a second task is created that needs a quarter of a node. Returns whether
-/// the second task is placed.
+/// Room is being made for a task, and a part of that room is already free. The task's template then changes to
+/// need a different amount. At the same time, a second task is created that needs a quarter of a node. Returns
+/// whether the second task is placed.
+///
+/// The arguments are in quarters of the node's memory. `ends` has the sizes of two tasks of low priority that can
+/// be preempted. `from` and `to` are the sizes of the first task before and after the change.
 fn placed_beside_one_that_changes(ends: [u64; 2], from: u64, to: u64) -> bool {
     let mut cluster = Cluster::new(1);
     for (number, quarters) in ends.into_iter().enumerate() {
@@ -289,17 +298,21 @@ fn task_that_was_preempted_during_its_update_preempts_no_others() {
     let task = |id: &TaskId| cluster.view().tasks[id].clone();
     let (of_mid, others): (Vec<_>, Vec<_>) =
         victims.iter().map(task).partition(|task| task.service == mid);
-    assert_eq!(of_mid.len(), 2, "the update stops a third task");
+    assert_eq!(
+        of_mid.len(),
+        2,
+        "only two tasks of mid are preempted, because the update already stops a third one"
+    );
     assert_eq!(
         others.len(),
         1,
-        "the update's new task lost its place, so room is made for it elsewhere"
+        "top takes the room of the update's new task, so room is made for that task elsewhere"
     );
     let slots: Vec<_> = of_mid.iter().map(|task| task.slot).collect();
     let more = displaced(&mut cluster, low);
     assert!(
         more <= 1,
-        "only a task that lost its place to an older one may preempt another: {more}"
+        "replacements of preempted tasks preempt no others, so low loses at most one task: {more}"
     );
     let waits = |task: &&Task| slots.contains(&task.slot) && task.node.is_none();
     for task in cluster.active(mid).into_iter().filter(waits) {

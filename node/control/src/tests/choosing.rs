@@ -94,7 +94,7 @@ fn service(number: u64, chance: &mut Chance) -> Service {
         placement.constraints.extend(chance.of(&CONSTRAINTS).parse().ok());
     }
     while chance.one_in(2) {
-        // The first service is the target of affinities.
+        // The first service gets no affinities, because the affinities of the other services refer to it.
         let preference = chance.of(if number == 0 { &PREFERENCES[..4] } else { &PREFERENCES });
         placement.preferences.extend(preference.parse::<Preference>().ok());
     }
@@ -137,7 +137,8 @@ fn task(service: &Service, number: u32, node: NodeId) -> Task {
     }
 }
 
-/// Some nodes and services. Some of each service's tasks run on permitted nodes, and the others are missing.
+/// A random view with a few nodes and services. Some replicas of each service already run on nodes that meet its
+/// constraints. The other replicas have no task yet.
 fn cluster(chance: &mut Chance) -> View {
     let mut view = View { revision: Revision(2), ..View::default() };
     for number in 0..=chance.below(8) {
@@ -211,7 +212,7 @@ impl<'a> Model<'a> {
         let mut left: Vec<&Node> =
             nodes.iter().copied().filter(|node| self.fits(node, service)).collect();
         let preferences = &service.template.placement.preferences;
-        // All nodes that are tied so far. Unsuitable nodes are included, because their tasks count.
+        // All nodes that are tied so far. Unsuitable nodes are included, because their tasks count for `spread`.
         let mut alike = nodes;
         let mut at = 0;
         while at < preferences.len() {

@@ -1,5 +1,5 @@
-//! Updates that change constraints. Tasks that run under the old constraints are not stopped until the new version
-//! has proven itself.
+//! Updates that change constraints. Tasks that run under the old constraints are not stopped until a task of the
+//! new version has run without failing for the update's monitoring period.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn only_in(zone: &str, program: &str) -> TaskTemplate {
     template
 }
 
-/// A settled service with the default update and rollback policies.
+/// Creates a service with the default update and rollback policies, and runs the cluster until nothing changes.
 fn service(cluster: &mut Cluster, replicas: Option<u32>, template: TaskTemplate) -> ServiceId {
     let mut spec = spec("web", replicas, template);
     (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
@@ -45,8 +45,8 @@ fn running_of(cluster: &Cluster, service: ServiceId, name: &str) -> usize {
     cluster.running(service).iter().filter(|task| program(task) == name).count()
 }
 
-/// Runs rounds and agents, and advances the time, until the update is no longer rolling. `holds` checks an
-/// invariant after every step.
+/// Runs the leader's reconciliation and the agents in turn, and advances the time, until the update is no longer
+/// rolling. After every step, this function calls `holds` to check an invariant.
 fn until_over(cluster: &mut Cluster, service: ServiceId, holds: impl Fn(&Cluster)) -> UpdateState {
     for _ in 0..500 {
         let idle = cluster.round().changes.is_empty();
@@ -118,8 +118,8 @@ fn tasks_move_to_another_zone_and_back_by_the_update_policy() {
     cluster.update(web, |spec| spec.task_template = only_in("z1", "ok"));
     assert_eq!(until_over(&mut cluster, web, at_least(4)).kind, UpdateKind::Update);
     cluster.settle();
-    // There is barely room for a rollback, so the rollback proceeds slot by slot: each new task uses the room of
-    // an ended task.
+    // The service `filler` reserves all memory of the nodes in z0. The rollback to z0 must still complete, with at
+    // least four tasks running at all times.
     let mut filler = spec("filler", None, only_in("z0", "ok"));
     filler.task_template.resources.reservations.memory = OFFERED_MEMORY;
     cluster.create(filler);

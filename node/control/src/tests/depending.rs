@@ -28,7 +28,7 @@ fn after(mut spec: ServiceSpec, others: &[&str]) -> ServiceSpec {
     spec
 }
 
-/// The reasons of the tasks of `service` that have no node.
+/// For each task of `service` that has no node, the reason why the task waits.
 fn reasons(cluster: &Cluster, service: ServiceId) -> Vec<String> {
     let waits = cluster.active(service).into_iter().filter(|task| task.node.is_none());
     waits.map(|task| task.status.error.clone()).collect()
@@ -222,7 +222,7 @@ fn old_task_is_not_stopped_for_a_new_one_that_waits_for_other_services() {
     assert_eq!(
         cluster.running(web).len(),
         1,
-        "the new task would now fit in the place of the old one"
+        "db is down, so the old task stays, although the new task would fit in its place"
     );
     cluster.scale(db, 1);
     cluster.settle();
@@ -303,7 +303,11 @@ fn start_time_out_counts_from_the_time_when_the_dependencies_are_up() {
         };
         pass(&mut cluster, 3600);
         cluster.settle();
-        assert_eq!(phase(&cluster), UpdatePhase::Rolling, "the update only waits");
+        assert_eq!(
+            phase(&cluster),
+            UpdatePhase::Rolling,
+            "an update that waits for db does not time out"
+        );
         cluster.create(spec("db", Some(1), template("ok")));
         cluster.settle_now();
         pass(&mut cluster, 29);

@@ -18,7 +18,8 @@ fn pauses(policy: &mut UpdatePolicy) {
     (policy.parallelism, policy.failure_action) = (0, Some(FailureAction::Pause));
 }
 
-/// A service whose update to `bad` failed in all of its four slots and is paused; the old tasks are still running.
+/// Creates a service with four slots, and updates it to the program `bad`. The update fails in all slots and is
+/// paused. The old tasks are still running.
 fn failed_update(bad: &str) -> (Cluster, ServiceId) {
     let mut cluster = Cluster::new(4);
     let web = service(&mut cluster, 4, |policy| {

@@ -72,7 +72,8 @@ impl Case {
     }
 }
 
-/// Runs rounds on the current view or on an old one, until nothing is left to do.
+/// Calls `reconcile` in rounds until nothing is left to do. Each of the first rounds has one of the `faults`.
+/// `past` holds earlier views, for the rounds in which the leader plans from an outdated view.
 fn rest(cluster: &mut Cluster, mut past: Vec<View>, faults: &[Fault]) {
     for round in 0..2000 {
         past.push(cluster.view().clone());

@@ -1,4 +1,4 @@
-//! Example-based tests that compare forecasts with what really happens afterwards.
+//! Examples and a property test that compare forecasts with what really happens afterwards.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -100,7 +100,7 @@ fn new_service_has_a_step_for_each_slot_and_the_slots_without_a_node_wait() {
     assert_eq!(kinds(&told), expect);
     assert!(told.steps[2].reason.contains("insufficient memory"), "{told:#?}");
     assert!(!told.is_well() && told.services[0].waiting == 1);
-    assert!(cluster.view().services.is_empty(), "the forecast changed the state");
+    assert!(cluster.view().services.is_empty(), "the forecast leaves the state unchanged");
     let web = cluster.create(spec("web", Some(3), heavy));
     cluster.settle();
     let runs: Vec<_> = cluster.running(web).iter().map(|task| task.node).collect();
@@ -432,7 +432,8 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// A job with this number of completions and concurrent tasks. Without `size`, a job with a task on every node.
+/// A job. `size` gives the number of completions and the maximum number of concurrent tasks. If `size` is `None`,
+/// the job has a task on every node.
 fn batch(name: &str, size: Option<(u32, u32)>, template: TaskTemplate) -> ServiceSpec {
     let (completions, max_concurrent) = size.unwrap_or((1, 0));
     let mut spec = job(name, completions, max_concurrent, "");
@@ -444,7 +445,8 @@ fn batch(name: &str, size: Option<(u32, u32)>, template: TaskTemplate) -> Servic
 }
 
 impl Act {
-    /// The action as an `Op`; `None` if there is no object for it. `work` is the program of jobs.
+    /// The action as an `Op`; `None` if the cluster has no object that the action can apply to. `work` names the
+    /// program that jobs run.
     fn op(self, cluster: &Cluster, id: ServiceId, work: &str) -> Option<Op> {
         let view = cluster.view();
         let runtime = template(work).runtime;
@@ -522,7 +524,7 @@ impl Act {
     }
 }
 
-/// A view without times, revisions and ended tasks.
+/// The parts of a view that are compared with a forecast. Times, revisions and ended tasks are left out.
 fn rest(view: &View) -> Rest {
     let line = |task: &Task| {
         let Task { service, slot, node, desired, .. } = task;
@@ -592,7 +594,8 @@ proptest! {
         let mut cluster = Cluster::new(nodes);
         for (act, rounds) in past {
             let id = ServiceId::draw(&mut cluster.ids);
-            // Active tasks of earlier runs keep running, and those of new runs succeed.
+            // These earlier jobs run the program "ok", which never ends. The jobs of the forecast below run
+            // "once", which succeeds.
             let Some(op) = act.op(&cluster, id, "ok") else { continue };
             let _refused = cluster.apply(op);
             for _ in 0..rounds {
@@ -632,7 +635,7 @@ proptest! {
             }
             (foretold, outcome) => panic!("forecast: {foretold:#?}, actual outcome: {outcome:?}"),
         };
-        // Acts like a leader that runs one round over everything.
+        // Act like a leader that reconciles all objects once, and not only those that changed.
         cluster.scope = Scope::everything();
         cluster.settle();
         prop_assert!(told.finished);

@@ -1,4 +1,4 @@
-//! Settings that make updates and runs wait.
+//! Tests of the settings that make an update or a job's run wait.
 
 use std::time::Duration;
 

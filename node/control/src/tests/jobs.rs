@@ -134,12 +134,12 @@ fn reason_of_a_run_that_could_start_nothing_until_its_deadline_is_kept() {
     cluster.settle_now();
     cluster.apply(Op::StopRun { id, run: None }).expect("the run is active");
     cluster.apply(Op::StartRun { id }).expect("no run is active");
-    // The program of the stopped run ignores the signal.
+    // The program of the stopped run ignores the stop signal.
     cluster.round();
     cluster.now = cluster.now.after(Duration::from_secs(5));
     cluster.lead_anew(cluster.now);
     cluster.round();
-    assert!(cluster.run(id).is_active(), "the task may have ended in time");
+    assert!(cluster.run(id).is_active(), "a new leader first waits for the nodes' reports");
     cluster.now = cluster.now.after(Duration::from_secs(3));
     cluster.round();
     let said = "its deadline has passed, and 1 of 1 tasks have not succeeded: it waited for the end of \

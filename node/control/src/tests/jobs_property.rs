@@ -1,6 +1,6 @@
-//! Tests jobs with changing and faulty leaders, while versions, nodes and the time change. A run must have exactly
-//! the requested number of successes, one per slot. A run must never have more concurrent tasks than allowed, and
-//! two runs must never be active at once.
+//! Tests jobs with changing and faulty leaders, while the job is updated, nodes fail or are drained, and time
+//! passes. A run must have exactly the requested number of successes, one per slot. A run must never have more
+//! concurrent tasks than allowed, and two runs must never be active at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use swarm_model::view::View;
 use crate::testing::{Cluster, job, times};
 use crate::{Scope, reconcile};
 
-/// A fault or an event in one round.
+/// A fault or an event in one round. A round is one call of `reconcile`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
@@ -131,7 +131,8 @@ impl World {
                 cluster.drain_by(node, deadline, |spec| spec.availability = other);
             }
             Fault::Replace => cluster.update(id, |spec| spec.task_template.force_update += 1),
-            // The command may be refused: a start if a run is active, a stop if none is.
+            // Ignore the outcome, because a start is refused if a run is active, and a stop is refused if no run
+            // is active.
             Fault::Ask(true) => drop(cluster.apply(Op::StartRun { id })),
             Fault::Ask(false) => drop(cluster.apply(Op::StopRun { id, run: None })),
             Fault::Elapse(millis) => cluster.now = cluster.now.after(Duration::from_millis(millis)),
@@ -196,7 +197,7 @@ impl World {
         let view = &self.before;
         let most = usize::try_from(self.shape.keep_runs).expect("small");
         let ended = view.runs_of(self.job).filter(|run| !run.is_active()).count();
-        assert!(ended <= most, "too many ended runs are kept: {ended}");
+        assert!(ended <= most, "at most `keep_runs` ended runs are kept, but found {ended}");
         let mut taken: BTreeMap<Slot, usize> = BTreeMap::new();
         let mut there: BTreeSet<Option<u64>> = BTreeSet::new();
         for task in view.tasks_of(self.job) {
@@ -215,11 +216,11 @@ impl World {
         let permits = usize::try_from(self.shape.max_concurrent).expect("small");
         assert!(
             permits == 0 || taken.len() <= permits,
-            "{} slots are taken: {taken:?}",
+            "at most `max_concurrent` slots are taken, but found {}: {taken:?}",
             taken.len()
         );
         assert!(taken.values().all(|active| *active <= 1), "{taken:?}");
-        assert!(self.silence || there.len() <= 1, "runs overlap: {there:?}");
+        assert!(self.silence || there.len() <= 1, "runs do not overlap: {there:?}");
     }
 
     /// Checks that a run counts exactly those slots that succeeded while the run was active.

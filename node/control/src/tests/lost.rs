@@ -61,7 +61,11 @@ fn a_service_that_is_never_rescheduled_waits_for_its_node() {
     assert_eq!(cluster.running_on(db, lost), 1);
     cluster.apply(Op::RemoveNode { id: lost, force: true }).expect("the node is a worker");
     cluster.settle();
-    assert_eq!(cluster.running(db).len(), 2, "a removed node never comes back");
+    assert_eq!(
+        cluster.running(db).len(),
+        2,
+        "the task is replaced, because a removed node never comes back"
+    );
 }
 
 #[test]
@@ -107,7 +111,7 @@ fn service_that_was_removed_while_its_node_was_away_is_deleted_when_the_node_ret
     cluster.apply(Op::RemoveService { id: web }).expect("the service exists");
     cluster.settle_now();
     let left: Vec<_> = cluster.view().tasks_of(web).cloned().collect();
-    assert_eq!(left.len(), 1, "the lost node may still run it");
+    assert_eq!(left.len(), 1, "one task remains, because the lost node may still run it");
     assert_eq!(left[0].desired, DesiredState::Remove);
     cluster.reach(lost, Reachability::Ready);
     cluster.settle();

@@ -1,4 +1,5 @@
-//! Example-based tests of `reconcile`. `property` generates random cases.
+//! Tests of `reconcile`. Most modules test examples. The modules with `property` in their name generate random
+//! cases.
 
 mod arbitrary;
 mod autoscaling;

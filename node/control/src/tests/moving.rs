@@ -75,7 +75,7 @@ fn tasks_leave_a_node_that_no_longer_meets_their_constraints() {
     };
     relabel(&mut cluster, left, "z9");
     cluster.round();
-    assert_eq!(cluster.running(web).len(), 2, "start-first");
+    assert_eq!(cluster.running(web).len(), 2, "the old task runs until its replacement does");
     cluster.settle();
     assert_eq!((cluster.running_on(web, left), cluster.running_on(web, stays)), (0, 2));
     relabel(&mut cluster, stays, "z9");

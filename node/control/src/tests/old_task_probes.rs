@@ -48,7 +48,8 @@ fn version_that_is_unhealthy_without_the_old_task_is_rolled_back() {
         UpdatePhase::Rolling,
         "the new task must stay healthy after the end of the old one"
     );
-    // Advance to the third consecutive failure of the probe, just before the new task would count as proven.
+    // Advance to the time of the probe's third consecutive failure, just before the update would accept the new
+    // task as healthy.
     cluster.now = cluster.now.after(Duration::from_millis(3400));
     let new = cluster.running(web)[0].id;
     cluster.settle_now();

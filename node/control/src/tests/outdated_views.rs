@@ -1,5 +1,5 @@
-//! Plans from leaders that were unaware of other decisions. Outdated changes are refused, and the decision is made
-//! again.
+//! Tests plans that a leader made from an outdated view, which lacks other leaders' decisions. Outdated changes
+//! are refused, and the decision is made again.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ fn failure_is_counted_although_another_leader_already_replaced_the_task() {
     );
 }
 
-/// An event before a leader decides.
+/// Something that happens in the cluster before a leader makes its next plan.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Create(Option<u32>, Shape, u8),
@@ -73,8 +73,8 @@ fn step() -> impl Strategy<Value = Step> {
     let at = 0usize..100;
     let replicas = prop_oneof![6 => (1u32..9).prop_map(Some), 1 => Just(None)];
     let reach = prop_oneof![Just(Reachability::Down), Just(Reachability::Ready)];
-    // Some shapes need only generic resources. Without such shapes, memory and CPU would run out before the
-    // devices do.
+    // A shape is a set of properties for a generated service. Some shapes reserve only generic resources, such as
+    // devices, and no memory or CPU. Without such shapes, memory and CPU would run out before the devices do.
     let shape = || {
         let shape = || shape().prop_map(Shape::that_runs);
         prop_oneof![shape(), shape().prop_map(Shape::counted_alone)]

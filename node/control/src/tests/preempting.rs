@@ -1,4 +1,6 @@
-//! Preemption: tasks of higher priority replace others if no node is suitable.
+//! Preemption: if no node has room for a task, tasks of lower priority are stopped to make room for it.
+//!
+//! The stopped tasks are the *victims*. A *round* calls `reconcile` once and applies the plan.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,10 +44,14 @@ fn task_of_high_priority_preempts_others_when_nothing_else_fits() {
     assert_eq!(cluster.active(web)[0].node, None, "the task waits for one round first");
     let plan = cluster.round();
     let ended = plan.changes.iter().filter(|change| matches!(change, Change::Preempt { .. }));
-    assert_eq!(ended.count(), 1, "there is a quarter free on each node: {plan:#?}");
+    assert_eq!(
+        ended.count(),
+        1,
+        "one victim is enough, because a quarter of each node is free: {plan:#?}"
+    );
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 1);
-    assert_eq!(cluster.running(batch).len(), 6, "the other node has room for the task");
+    assert_eq!(cluster.running(batch).len(), 6, "the other node has room for the victim");
     cluster.scale(web, 2);
     cluster.settle();
     assert_eq!((cluster.running(web).len(), cluster.running(batch).len()), (2, 4));
@@ -289,7 +295,8 @@ impl Crowd {
         }
     }
 
-    /// Changes the template; tasks that wait for a node get a new restart record.
+    /// Changes the template of a service. Its waiting tasks may then preempt others again, so their slots are
+    /// removed from `displaced`.
     fn update(&mut self, id: ServiceId) {
         for task in self.cluster.active(id).into_iter().filter(|task| task.node.is_none()) {
             self.displaced.remove(&(id, task.slot));
@@ -303,7 +310,10 @@ impl Crowd {
         for change in &plan.changes {
             match change {
                 Change::Preempt { task, by, .. } => {
-                    assert!(!self.displaced.contains(&slot(by)), "{change:?}: a cascade");
+                    assert!(
+                        !self.displaced.contains(&slot(by)),
+                        "{change:?}: a victim must not preempt others"
+                    );
                     self.displaced.insert(slot(task));
                 }
                 Change::Assign { task, .. } => drop(self.displaced.remove(&slot(task))),
@@ -329,7 +339,7 @@ fn priority(view: &View, task: TaskId) -> Priority {
     view.services[&view.tasks[&task].service].spec.priority
 }
 
-/// The free resources of `node`, computed from the tasks that hold it.
+/// The free resources of `node`, computed from the tasks on that node that have not ended.
 fn free(view: &View, node: NodeId) -> Resources {
     let mut free = whole(offer());
     for task in view.tasks.values().filter(|task| task.node == Some(node) && task.holds_node()) {
@@ -343,8 +353,9 @@ fn free(view: &View, node: NodeId) -> Resources {
 /// preempted.
 fn check_victims(view: &View, plan: &Plan) {
     let mut victims: BTreeMap<TaskId, BTreeSet<TaskId>> = BTreeMap::new();
-    // The nodes on which this plan or an earlier one takes or frees room, with one entry for each cause. The
-    // number of victims is checked only on nodes with a single entry.
+    // A node is listed here once for each decision that takes or frees room on it, in this plan or an earlier one.
+    // The number of victims is checked only on nodes that are listed once, because on the others it also depends
+    // on the other decisions.
     let mut shared: Vec<NodeId> = Vec::new();
     let kept = view.making_room.iter().filter_map(|(_, victim)| view.tasks[victim].node);
     shared.extend(kept);
@@ -372,7 +383,10 @@ fn check_victims(view: &View, plan: &Plan) {
             let node = task.node.and_then(|node| view.nodes.get(&node));
             node.is_some_and(|node| node.takes_tasks())
         };
-        assert!(!view.makers_of_room(by.id).any(|task| open(task)), "preempts twice: {by:#?}");
+        assert!(
+            !view.makers_of_room(by.id).any(|task| open(task)),
+            "a task must not preempt again while room is being made for it: {by:#?}"
+        );
         let on: BTreeSet<_> = victims.iter().filter_map(|id| view.tasks[id].node).collect();
         assert_eq!(on.len(), 1, "{victims:?}");
         shared.extend(on);
@@ -388,13 +402,17 @@ fn check_victims(view: &View, plan: &Plan) {
             for task in tasks.iter().filter(|task| task.id != spared.id) {
                 free.add(&task.template.needs());
             }
-            assert!(!free.covers(needs), "{spared:#?} need not end for {by:#?}");
+            assert!(
+                !free.covers(needs),
+                "each victim must be needed, but {spared:#?} need not end for {by:#?}"
+            );
         }
     }
 }
 
 /// Checks that a task preempts nothing if the task would fit without preemption. The check assumes that the ending
-/// tasks are gone, and that all other waiting tasks have taken their reserved room.
+/// tasks are gone. It also leaves room for each of the other waiting tasks that has at least the same priority, or
+/// that has victims of its own.
 fn check_needed(before: &View, after: &View, plan: &Plan) {
     let by = plan.changes.iter().filter_map(|change| match change {
         Change::Preempt { by, .. } => Some(*by),
@@ -421,13 +439,17 @@ fn check_needed(before: &View, after: &View, plan: &Plan) {
             for other in staying.chain(before_it.map(|id| &after.tasks[id])) {
                 comes.subtract(&other.template.needs());
             }
-            assert!(!comes.covers(needs), "{task:#?} would fit on {node:#?}");
+            assert!(
+                !comes.covers(needs),
+                "a task that fits must not preempt, but {task:#?} would fit on {node:#?}"
+            );
         }
     }
 }
 
-/// The resources of `node` that remain for `task` once all higher-ranked tasks are served. The higher-ranked tasks
-/// use both the room that is free and the room that will become free.
+/// The resources of `node` that remain for `task` after the waiting tasks ahead of it have taken their room. Those
+/// tasks may take both the room that is free and the room that will become free. Waiting tasks are ordered by
+/// priority, then victims' replacements after other tasks, then by age.
 fn left_of(before: &View, after: &View, node: NodeId, task: &Task) -> Resources {
     let now = free(after, node);
     let mut later = now.clone();
@@ -455,8 +477,8 @@ fn left_of(before: &View, after: &View, node: NodeId, task: &Task) -> Resources 
     }
 }
 
-/// Checks that a waiting task gets its reserved room as soon as that room is free, unless a higher-ranked task
-/// took it.
+/// Checks that a waiting task gets a node as soon as its victims have ended, unless a task ahead of it needs the
+/// room.
 fn check_held(before: &View, after: &View) {
     for id in &before.waiting {
         let made = before.tasks.values().filter(|task| {
@@ -477,7 +499,11 @@ fn check_held(before: &View, after: &View) {
         {
             let late = task.node.is_none()
                 && left_of(before, after, node, task).covers(&task.template.needs());
-            assert!(!late, "{} {} has room on {node}: {:#?}", task.id, task.status.error, made);
+            assert!(
+                !late,
+                "{} ({}) must not wait, because it has room on {node}: {:#?}",
+                task.id, task.status.error, made
+            );
         }
     }
 }

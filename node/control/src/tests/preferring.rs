@@ -47,7 +47,7 @@ fn affinity_and_anti_affinity_choose_the_nodes() {
     let zone = cluster.create(spec("zone", Some(4), preferring("affinity=node.labels.zone==z1:1")));
     cluster.settle();
     let counts: Vec<_> = cluster.nodes.iter().map(|node| cluster.running_on(zone, *node)).collect();
-    assert_eq!(counts, [0, 2, 0, 2], "evenly among the best nodes");
+    assert_eq!(counts, [0, 2, 0, 2], "the tasks are spread evenly over the preferred nodes");
 }
 
 #[test]

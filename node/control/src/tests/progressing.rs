@@ -12,7 +12,7 @@ use swarm_model::task_state::ObservedState;
 use crate::progress::{Cause, Ending, Expect, Phase, Progress, Seen, progress};
 use crate::testing::{Cluster, job, spec, template};
 
-/// A client that waits for the change at `since`.
+/// A client that waits for a service, and for any update that began at the version `expect.since` or later.
 struct Waiter {
     service: ServiceId,
     expect: Expect,

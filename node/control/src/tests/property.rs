@@ -335,7 +335,8 @@ impl World {
 
     /// Applies an event to one service.
     fn change(&mut self, id: ServiceId, step: &Step) {
-        // There may be no update to pause, and no earlier version.
+        // Refusals are ignored. For example, there may be no update to pause, or no earlier version to roll back
+        // to.
         match *step {
             Step::Update(_, shape, policy) => self.cluster.update(id, |spec| {
                 spec.task_template = shape.template();
@@ -397,7 +398,7 @@ impl World {
             change if run_ended && of(change).is_some_and(depends) => true,
             // The first plan changed the service's template.
             change if of(change).is_some_and(|service| turned.contains(&service)) => true,
-            // The task became part of the history only through the first plan.
+            // The task can be removed only now, because the first plan orphaned the task or paused its update.
             Change::RemoveTask { task, .. } => {
                 let orphaned =
                     |c: &Change| matches!(c, Change::Orphan { task: t, .. } if t == task);
@@ -442,7 +443,8 @@ impl World {
                     spec.job.deadline_ms = None;
                     return;
                 }
-                // With another failure action, a task that finds no node in time would cause a rollback.
+                // With another failure action, a task that finds no node in time would pause the update or roll it
+                // back.
                 spec.update.failure_action = Some(FailureAction::Continue);
                 (spec.update.canary, spec.update.auto_promote) = (None, false);
             });
@@ -475,7 +477,8 @@ impl World {
                     let rules = &service.template.placement.constraints;
                     let met = view.nodes.values().filter(|n| rules.iter().all(|r| r.allows(n)));
                     let met: BTreeSet<Slot> = met.map(|node| Slot::Node(node.id)).collect();
-                    // On other nodes the previous version stays as long as no task runs under the new constraints.
+                    // Nodes that do not meet the new constraints keep the previous version until a task of the new
+                    // version runs.
                     let elsewhere = slots.difference(&met).count();
                     slots.retain(|slot| met.contains(slot));
                     let current = |task: &&Task| task.template_version == service.template_version;
@@ -506,8 +509,8 @@ impl World {
 }
 
 /// Whether `change` stops a task on a drained node because the task's port is taken on all other nodes. Such a
-/// change follows if `plan` created the task's replacement, and stopping the task is the only way to make room for
-/// the replacement.
+/// change is expected in the round after `plan` created the task's replacement, if only stopping the task can make
+/// room for the replacement.
 fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
     let task = match change {
         Change::SetDesired { task, desired: DesiredState::Shutdown, .. }
@@ -556,8 +559,8 @@ fn service_of(view: &View, change: &Change) -> Option<ServiceId> {
     }
 }
 
-/// Whether `plan` removes the record that a node rejected the version of `service`. The record is lost when `plan`
-/// removes the rejected tasks together with an unwanted slot.
+/// Whether `plan` makes the cluster forget that a node has rejected a version of `service`. Only the rejected
+/// tasks show that fact, and `plan` removes them if their slot is no longer wanted.
 fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     plan.changes.iter().any(|change| match change {
         Change::RemoveTask { task, .. } => before.tasks.get(task).is_some_and(|task| {
@@ -624,8 +627,8 @@ fn leaves_at_last(view: &View, plan: &Plan, change: &Change) -> bool {
 }
 
 impl World {
-    /// Checks the settled state of a job: its newest run is complete, has tasks that wait for a node with a
-    /// reason, or has failed because no node fitted.
+    /// Checks the settled state of a job: its newest run is complete, or has failed because no node fitted, or has
+    /// tasks that wait for a node and say why.
     fn check_done(&self, id: ServiceId) {
         let run = self.cluster.run(id);
         let active = self.cluster.active(id);

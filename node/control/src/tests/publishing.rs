@@ -1,4 +1,4 @@
-//! Ports of nodes: only one task at a time uses each port, however services and nodes change.
+//! Tests that only one task at a time uses each port of a node, no matter how services and nodes change.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ fn server(name: &str, replicas: Option<u32>) -> ServiceSpec {
     spec(name, replicas, template)
 }
 
-/// Settles the cluster. Returns the smallest number of running tasks that `service` had meanwhile.
+/// Runs the cluster until nothing changes any more. Returns the smallest number of running tasks that `service`
+/// had meanwhile.
 fn fewest(cluster: &mut Cluster, service: ServiceId) -> usize {
     let mut fewest = usize::MAX;
     for _ in 0..30 {

@@ -1,4 +1,5 @@
-//! Rebalancing: which moves are proposed, how they are carried out, and that rebalancing eventually stops.
+//! Tests of rebalancing: which moves are proposed, and how they are carried out. The tests also check that
+//! rebalancing eventually stops.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +76,7 @@ fn each_replacement_runs_first_and_one_slot_moves_at_a_time() {
     evict(&mut cluster, &both);
     for _ in 0..20 {
         cluster.round();
-        assert!(cluster.active(web).len() <= 7, "at most one more than wanted");
+        assert!(cluster.active(web).len() <= 7, "at most one extra task is active");
         assert_eq!(cluster.running(web).len().max(6), cluster.running(web).len());
         cluster.agents();
     }
@@ -214,7 +215,8 @@ fn below(chance: &mut Chance, bound: usize) -> usize {
     usize::try_from(chance.below(bound)).expect("small")
 }
 
-/// A settled random cluster that is uneven because nodes were added, or drained for a while.
+/// A random cluster in which no further changes are pending. Its tasks are spread unevenly, because some nodes
+/// were added late or were drained for a while.
 fn world(seed: u64, shapes: Vec<(u32, Shape)>) -> Cluster {
     let mut chance = Chance(seed);
     let mut cluster = Cluster::new(2 + below(&mut chance, 3));

@@ -1,4 +1,5 @@
-//! Nodes that reject a version: all other nodes are tried before a rejecting node is tried again.
+//! Nodes that reject the tasks of a service's version because they cannot start its program. All other nodes are
+//! tried before a rejecting node is tried again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +29,7 @@ fn agents(cluster: &mut Cluster, name: &str, able: &[NodeId]) -> bool {
     cluster.agents() || !rejected.is_empty()
 }
 
-/// Runs rounds at the current time, until nothing changes any more.
+/// Runs `reconcile` and the agents without advancing the clock, until nothing changes any more.
 fn settle_now(cluster: &mut Cluster, name: &str, able: &[NodeId]) {
     for _ in 0..200 {
         let planned = !cluster.round().changes.is_empty();
@@ -67,7 +68,7 @@ fn after_all_nodes_rejected_a_version_they_are_tried_again_in_turn() {
     let mut cluster = Cluster::new(3);
     let web = cluster.create(spec("web", Some(1), template("rare")));
     settle_now(&mut cluster, "rare", &[]);
-    assert_eq!(said(&cluster, web).len(), 1, "no node is left");
+    assert_eq!(said(&cluster, web).len(), 1, "the task waits, because all nodes rejected it");
     let view = cluster.view();
     let why = explain(view, web, cluster.now).expect("the service exists");
     assert!(why.refusal.contains("rejected this version"), "{}", why.refusal);

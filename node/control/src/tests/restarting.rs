@@ -1,4 +1,4 @@
-//! Tests of task ends and restarts in a whole cluster. The delays are tested in `restart`.
+//! Tests how a whole cluster restarts tasks that have ended. `restart_tests.rs` tests the restart delays.
 
 use std::time::Duration;
 
@@ -52,7 +52,8 @@ fn delays_survive_a_new_leader_whose_clock_is_behind() {
     cluster.lead_anew(Timestamp::from_millis(1));
     for streak in 3..8 {
         cluster.settle_now();
-        // The delay that the previous leader set has ended. The next delay is set with the new leader's clock.
+        // By the new leader's clock, the previous leader's delay would last longer than any delay can, so that
+        // delay counts as over. The new leader sets the following delays by its own clock.
         let task = cluster.active(web)[0].clone();
         assert_eq!((task.desired, task.restart.streak), (DesiredState::Ready, streak + 1));
         cluster.now = cluster.wake_at.expect("a delay runs");

@@ -1,4 +1,5 @@
-//! Replicas: the desired number, in the lowest slots; the others are stopped.
+//! Tests of scaling: a service gets the desired number of replicas, new replicas take the lowest free slots, and
+//! surplus replicas are stopped.
 
 use std::collections::BTreeSet;
 

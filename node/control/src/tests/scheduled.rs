@@ -86,7 +86,7 @@ fn overlapping_runs_are_skipped_allowed_or_replaced() {
 fn runs_missed_during_a_day_without_a_leader_follow_the_catch_up_rule() {
     for (catch_up, runs) in [(CatchUp::Last, 1), (CatchUp::None, 0), (CatchUp::All, 24)] {
         let mut cluster = Cluster::new(2);
-        // A moment after midnight, so that no hour is due exactly at the end.
+        // Start two minutes after midnight, so that no run is due exactly at the end of the 24 hours.
         cluster.now = Timestamp::from_millis(1_767_222_000_000 + 120_000);
         let id = cluster.create(scheduled("once", "0 * * * *", Overlap::Skip, catch_up));
         cluster.settle_now();
@@ -115,7 +115,7 @@ fn changed_schedule_catches_up_no_runs_and_a_new_version_waits_for_its_due_time(
     assert_eq!(phases(&cluster, id), ["complete"]);
     cluster.update(id, |spec| spec.schedule = None);
     cluster.settle();
-    assert_eq!(phases(&cluster, id).len(), 1, "a new version does not start a run");
+    assert_eq!(phases(&cluster, id).len(), 1, "removing the schedule does not start a run");
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn wake_up_for_a_due_time_considers_only_that_job() {
     // Run a round over everything, as a new leader and the periodic full round do.
     cluster.scope = Scope::everything();
     cluster.settle_now();
-    // It is 00:16:40.
+    // The clock is at 00:16:40, so the next due times are 00:20, 00:21, 00:25 and 00:28.
     for (seconds, job) in [(200, tick), (60, other), (240, tick), (180, other)] {
         pass(&mut cluster, Duration::from_secs(seconds));
         let scope = cluster.due();
@@ -164,7 +164,7 @@ fn missed_runs_follow_one_another_until_a_due_run_replaces_them() {
     assert_eq!(
         phases(&cluster, id),
         ["complete", "active"],
-        "the active run may have ended in time"
+        "a new leader first waits for reports, because the active run may have ended already"
     );
     pass(&mut cluster, Duration::from_secs(3));
     cluster.settle_now();
@@ -183,8 +183,8 @@ fn story(cluster: &Cluster, id: ServiceId) -> Vec<(u64, &'static str)> {
         .collect()
 }
 
-/// Returns the `story` of a job that is due every twenty seconds and takes three seconds. There is no leader from
-/// midnight until two and a half minutes later.
+/// Returns the due times and results of a job that is due every twenty seconds and takes three seconds. There is
+/// no leader from midnight until two and a half minutes later.
 fn frequent(overlap: Overlap, catch_up: CatchUp) -> Vec<(u64, &'static str)> {
     let mut cluster = Cluster::new(1);
     let midnight = Timestamp::from_millis(1_767_222_000_000);
@@ -220,6 +220,6 @@ fn all_missed_times_run_in_turn_including_those_of_the_last_minute() {
     assert_eq!(
         (replaced[2], replaced[7]),
         ((60, "replaced"), all[7]),
-        "a new due time replaces it"
+        "a new due time replaces the active run"
     );
 }

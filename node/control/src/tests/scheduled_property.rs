@@ -1,5 +1,5 @@
-//! Tests scheduled jobs with changing and faulty leaders whose clocks differ. Each due time must count once, and
-//! the rules for overlaps and missed runs must hold.
+//! Tests scheduled jobs with changing and faulty leaders whose clocks differ. Each due time must be handled
+//! exactly once, and the rules for overlaps and missed runs must hold.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -126,7 +126,8 @@ proptest! {
         overlap in select(vec![Overlap::Skip, Overlap::Allow, Overlap::Replace]),
         catch_up in select(vec![CatchUp::All, CatchUp::Last, CatchUp::None]),
         program in select(vec!["once", "ok", "stubborn"]),
-        // Only the last value makes two clocks differ by more than an hour.
+        // The error of the wrong clocks, in minutes. Only 90 makes two clocks differ by more than an hour, which
+        // is the most that schedules tolerate.
         wrong in select(vec![0u64, 1, 25, 90]),
         steps in vec((fault(), 1u64..40), 1..60),
         sound in prop::bool::weighted(0.3),
@@ -161,7 +162,7 @@ proptest! {
         prop_assert!(found.windows(2).all(|pair| pair[0] < pair[1]), "the due times must increase");
         let spec = view.services[&job].spec.schedule.clone().expect("the job has a schedule");
         let schedule = Schedule::new(&spec).expect("the time zone is known");
-        // A leader whose clock is ahead decides early.
+        // The last run may be due after `now`, because a leader whose clock is ahead starts runs early.
         let until = found.last().map_or(now, |last| now.max(*last));
         let (mut expect, mut at) = (Vec::new(), created);
         while let Some(due) = schedule.next(at).filter(|due| *due <= until) {
@@ -186,7 +187,7 @@ proptest! {
         }
     }
 
-    /// Several times are due at once here, because there is no leader for up to a few minutes.
+    /// Several due times are pending at once here, because there is no leader for up to a few minutes.
     #[test]
     fn due_time_is_skipped_only_if_it_falls_into_an_active_run(
         catch_up in select(vec![CatchUp::All, CatchUp::Last, CatchUp::None]),

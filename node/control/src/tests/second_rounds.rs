@@ -1,4 +1,5 @@
-//! A plan must leave nothing for a second round. These cases were found by `property`.
+//! A round calls `reconcile` once and applies the plan. These tests check that a second round directly after it
+//! has nothing left to decide. The cases come from the random tests in `property.rs`.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use swarm_model::update::{FailureAction, Order};
 use crate::testing::{Cluster, spec, template};
 use crate::{Scope, reconcile};
 
-/// Runs a round, and checks that a second round has nothing left to decide. Returns the changes of the first.
+/// Runs a round, and checks that a second round has nothing left to decide. Returns the changes of the first
+/// round.
 fn decide(cluster: &mut Cluster) -> Vec<Change> {
     let plan = cluster.round();
     let (view, now) = (cluster.view().clone(), cluster.now);
@@ -26,7 +28,8 @@ fn decide(cluster: &mut Cluster) -> Vec<Change> {
     plan.changes
 }
 
-/// Updates to `template` with `parallelism`; a running task counts as proven immediately.
+/// Updates the service to `template`, with `parallelism` slots at a time. The update has no monitoring period and
+/// no delay, so a new task counts as a success as soon as it runs.
 fn update(cluster: &mut Cluster, id: ServiceId, parallelism: u32, template: TaskTemplate) {
     cluster.update(id, |spec| {
         spec.task_template = template;
@@ -106,7 +109,8 @@ fn failure_under_an_earlier_update_does_not_complete_the_slot_in_the_next_one() 
     let paused = Op::PauseUpdate { id: web, paused: true };
     cluster.apply(paused).expect("an update to pause");
     cluster.agents();
-    // A new spec with the same template: a new update to the same version.
+    // The service is global, so `scale` sends the same spec again. That resumes the paused update as a new update
+    // to the same template.
     cluster.scale(web, 0);
     decide(&mut cluster);
 }

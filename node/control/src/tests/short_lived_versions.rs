@@ -1,5 +1,5 @@
-//! Updates to versions whose tasks run at first and then exit, either after the monitor time or with a successful
-//! exit code.
+//! Updates to a version whose tasks run at first and then exit. The tasks either exit successfully, or fail after
+//! the monitor time, during which an update watches a new task for failures.
 
 use std::time::Duration;
 

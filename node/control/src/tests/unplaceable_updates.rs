@@ -1,4 +1,5 @@
-//! Updates while nodes are drained or lost: a task that cannot move is not a failure of any version.
+//! Updates while nodes are drained or lost: if a task finds no node to move to, neither the old nor the new
+//! template is blamed for that.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ fn update_without_a_node_is_rolled_back_although_the_old_version_has_none_either
         let mut spec = spec("web", Some(1), confined);
         (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
         if name == "lost" {
-            // The update waits for a lost node, but not for a drained one.
+            // The update waits for a lost node until the start timeout, so the test shortens that timeout. The
+            // update does not wait for a drained node.
             spec.update.start_timeout_ms = 3000;
         }
         let web = cluster.create(spec);
@@ -58,7 +60,8 @@ fn stuck_drain_causes_no_failure_of_an_update() {
     apart.placement.max_replicas_per_node = 1;
     let mut spec = spec("web", Some(2), apart);
     (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
-    // The second slot has its turn only after the first task's replacement is overdue.
+    // The delay exceeds the start timeout. The second slot is therefore updated only after the replacement for the
+    // drained task has missed its start timeout.
     (spec.update.start_timeout_ms, spec.update.delay_ms) = (1000, 10_000);
     let web = cluster.create(spec);
     cluster.settle();

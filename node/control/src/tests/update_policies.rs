@@ -21,7 +21,8 @@ use swarm_model::update::{
 use crate::held_back;
 use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
 
-/// A settled service of `replicas` tasks with the program `ok` and the default rules, modified by `change`.
+/// Creates a service of `replicas` tasks with the program `ok`, and runs the cluster until nothing changes any
+/// more. The update policy starts as the default, and is passed to `change` for adjustments.
 pub(super) fn service(
     cluster: &mut Cluster,
     replicas: u32,
@@ -53,7 +54,8 @@ pub(super) fn state(cluster: &Cluster, service: ServiceId) -> UpdateState {
     cluster.view().services[&service].update.clone().expect("the service has an update")
 }
 
-/// Runs rounds and agents, and advances the time, until the update is no longer rolling.
+/// Runs the cluster until the update is no longer rolling: calls `reconcile`, lets the agents report, and advances
+/// the time.
 pub(super) fn until_over(cluster: &mut Cluster, service: ServiceId) -> UpdateState {
     for _ in 0..200 {
         cluster.settle_now();
@@ -133,7 +135,7 @@ fn version_that_runs_and_then_fails_replaces_no_task() {
     assert_eq!(before, after);
     let tried = cluster.view().tasks_of(web).filter(|task| program(task) == "flaky");
     let slots: BTreeSet<_> = tried.map(|task| task.slot).collect();
-    assert!(slots.len() <= 2, "more slots were updated than the parallelism allows: {slots:?}");
+    assert!(slots.len() <= 2, "the parallelism limits the updated slots: {slots:?}");
 }
 
 #[test]
@@ -221,7 +223,7 @@ fn paused_update_changes_nothing_until_a_user_decides() {
     assert_eq!((over.kind, over.phase), (UpdateKind::Update, UpdatePhase::Paused));
     assert_eq!(running_of(&cluster, web, "ok"), 4);
     for _ in 0..5 {
-        cluster.now = cluster.wake_at.expect("the restart delay runs");
+        cluster.now = cluster.wake_at.expect("a restart is pending");
         cluster.settle_now();
         let tried = cluster.view().tasks_of(web).filter(|task| program(task) == "fail");
         assert!(tried.map(|task| task.slot.to_string()).all(|slot| slot == "1"));
@@ -302,8 +304,8 @@ fn update_that_continues_after_failures_gives_every_slot_its_turn() {
     assert_eq!(running_of(&cluster, web, "ok"), 3, "the old tasks keep running");
 }
 
-/// Runs the cluster for many wake-ups. Returns how many tasks with the program `name` each slot had. Checks that
-/// there are never more than `most` tasks at once.
+/// Runs the cluster for 400 rounds of `reconcile`. Returns how many tasks with the program `name` each slot had.
+/// Checks that there are never more than `most` active tasks at once.
 fn tried(cluster: &mut Cluster, web: ServiceId, name: &str, most: usize) -> Vec<usize> {
     let mut tried: BTreeMap<Slot, BTreeSet<TaskId>> = BTreeMap::new();
     for _ in 0..400 {
@@ -376,9 +378,9 @@ fn old_tasks_are_stopped_one_at_a_time_if_only_their_own_room_is_left() {
     takes_over_slot_by_slot(OFFERED_MEMORY.0 / 2, 2..=3);
 }
 
-/// Replaces three tasks that reserve `memory` with larger tasks. At first, another service leaves only two thirds
-/// of the memory that the new tasks need. Once that service is removed, the number of tasks with a node must stay
-/// within the range `place`.
+/// Replaces three tasks that reserve `memory` with larger tasks. At first, the new tasks fit on no node, because
+/// another service reserves half of the memory of each node. Once that service is removed, the number of tasks
+/// with a node must stay within the range `place`.
 fn takes_over_slot_by_slot(memory: u64, place: RangeInclusive<usize>) {
     let needs = |spec: &mut ServiceSpec, memory| {
         spec.task_template.resources.reservations.memory.0 = memory;
@@ -648,7 +650,7 @@ fn update_from_before_there_were_policies_continues_slot_by_slot() {
     assert_eq!(cluster.view().services[&web].update, None);
 }
 
-/// Runs rounds and agents, and advances the time, until a canary waits or the update is over.
+/// Like [`until_over`], but also returns when a canary waits to be promoted.
 fn until_a_user_must_decide(cluster: &mut Cluster, service: ServiceId) -> UpdateState {
     for _ in 0..200 {
         cluster.settle_now();

@@ -1,4 +1,4 @@
-//! Rolling updates: the rules for the order of replacements that hold for every update policy.
+//! Rolling updates: the order in which tasks are replaced. These rules apply to every update policy.
 
 use swarm_model::id::ServiceId;
 use swarm_model::task_state::ObservedState;

@@ -1,5 +1,5 @@
-//! Updates while nodes are lost and slots are added. Neither event counts as a failure of the new version, and the
-//! number of slots that try the new version stays within the limit.
+//! Nodes are lost and slots are added during an update. Neither event counts as a failure of the new version. The
+//! number of slots that try the new version at the same time never exceeds the update's parallelism.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Tests updates with any policy and any kind of program, under changing and faulty leaders. The limits must hold
-//! in every view, and a failing update must end as its policy says. The result must not depend on the leaders.
+//! Tests updates with any policy and any kind of program, under changing and faulty leaders. The policy's limits
+//! on changing and unavailable slots must hold in every view, and a failing update must end as its policy says.
+//! The result must be the same with and without faults of the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,7 +33,7 @@ pub(super) enum Fault {
     Lost,
     /// The leader times out too early, and proposes the plan again.
     Twice,
-    /// The leader decides on a view that is this number of rounds old.
+    /// The leader makes its plan from an outdated view. The number is the view's age in rounds.
     Behind(usize),
     /// No agent reports in this round.
     Deaf,
@@ -67,7 +68,7 @@ fn case() -> impl Strategy<Value = Case> {
     let zones = (select(vec![None, Some("z0")]), select(vec![None, Some("z1"), Some(NOWHERE)]));
     (1u32..7, policy_with_canary(), policy(), program, zones).prop_map(
         |(replicas, mut update, mut rollback, program, zones)| {
-            // A monitor time of zero cannot detect anything.
+            // Use at least 1 ms, because an update with a monitor time of zero cannot detect that a task fails.
             update.monitor_ms = update.monitor_ms.max(1);
             if rollback.failure_action == Some(FailureAction::Rollback) {
                 rollback.failure_action = None;
@@ -170,7 +171,11 @@ impl World {
             }
             if state.awaits_promotion() {
                 let clean = !self.case.update.auto_promote || self.case.program != "new";
-                assert!(clean, "the canary was not promoted automatically: {:#?}", self.case);
+                assert!(
+                    clean,
+                    "with auto_promote, a working canary must not wait for a user: {:#?}",
+                    self.case
+                );
                 let id = self.web;
                 self.cluster.apply(Op::PromoteUpdate { id }).expect("a canary waits");
                 continue;
@@ -194,8 +199,8 @@ impl World {
         }
     }
 
-    /// A leader decides on `view` and proposes the plan `times` times. Returns whether there was anything to do,
-    /// and the time of the next wake-up.
+    /// A leader makes a plan from `view` and proposes it. `times` is the number of proposals. Returns whether
+    /// there was anything to do, and the time of the next wake-up.
     fn round_on(
         &mut self,
         view: &View,
@@ -212,8 +217,9 @@ impl World {
         (!plan.changes.is_empty(), plan.wake_at())
     }
 
-    /// Checks two limits. The first limits the number of slots that are being updated. The second limits the
-    /// number of slots that have no running task although no task in the slot has failed.
+    /// Checks that two numbers stay within the parallelism of the update or its rollback. The first is the number
+    /// of active tasks beyond the number of replicas. The second is the number of slots that have no running task
+    /// although no task in the slot has failed.
     fn check(&self, view: &View) {
         let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
         for task in view.tasks_of(self.web) {

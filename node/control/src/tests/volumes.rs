@@ -114,7 +114,7 @@ fn update_stops_a_task_that_writes_to_a_volume_before_the_next_one_starts() {
     for _ in 0..20 {
         cluster.round();
         let holding = cluster.view().tasks_of(db).filter(|task| task.holds_node()).count();
-        assert!(holding <= 1, "two tasks write to the volume at the same time");
+        assert!(holding <= 1, "at most one task writes to the volume at a time");
         cluster.agents();
     }
     assert_eq!(cluster.running(db).len(), 1);

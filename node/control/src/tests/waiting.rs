@@ -1,4 +1,5 @@
-//! The reasons of waiting tasks, and how often they are updated.
+//! A task that cannot be scheduled shows the reason in its status. This test checks how often these reasons are
+//! updated.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! One slot of a run that has not succeeded yet: which task works on the slot, and whether the slot needs another
-//! task.
+//! Decides which task works on one slot of a job's run, and whether the slot needs another task. Only slots that
+//! have not succeeded yet are handled here.
 //!
 //! This module does not enforce the limit on concurrent tasks.
 
@@ -27,7 +27,7 @@ pub(super) fn still_there(view: &View, task: &Task) -> bool {
     })
 }
 
-/// Decides for one slot that has not succeeded yet.
+/// Decides which of the `tasks` of an unfinished slot is kept, which are stopped, and whether one is created.
 pub(super) fn assess<'a>(
     facts: RoundContext<'a>,
     service: &'a Service,
@@ -37,7 +37,8 @@ pub(super) fn assess<'a>(
     let mut plan = SlotPlan::empty(service, slot);
     for task in tasks.iter().copied().filter(|task| task.is_active()) {
         match stance(facts, service, task) {
-            // Users cannot request moves of a job's tasks.
+            // `Evicted` means that a user asked to move the task. A job's tasks cannot be moved, so the task is
+            // kept.
             Stance::Good | Stance::Evicted { .. } => plan.offer(task),
             // The task has an earlier template of the job. The task is kept if it has a node, and is recreated
             // otherwise.
@@ -75,8 +76,8 @@ fn next(facts: RoundContext<'_>, service: &Service, tasks: &[&Task], stop: &[&Ta
     match restart::after_end(last, &service.restart_policy(), facts.now) {
         Verdict::Restart { record, not_before } => create(Seed { record, not_before }),
         Verdict::Finished { failed: true } => Next::Finished { failed: true, under: None },
-        // The task succeeded, but the slot is still open. The success did not count, because the task's run had
-        // not begun, or because another run had the same number.
+        // The task succeeded, but its success was not counted for this run, so the slot needs a new task. This
+        // happens if the task ended before the run began, or belonged to another run with the same number.
         Verdict::Finished { failed: false } => create(Seed::default()),
     }
 }

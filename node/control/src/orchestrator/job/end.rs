@@ -1,4 +1,4 @@
-//! Ends runs that cannot succeed, or that are waiting only for removed nodes.
+//! Ends the runs of a job that cannot succeed, or that are waiting only for removed nodes.
 //!
 //! A successful run needs no decision here: the state machine ends a run when the run's last slot succeeds.
 
@@ -44,8 +44,8 @@ pub(super) fn end_of(
         return Some(failure(format!("task {}{said}; {why}", plan.slot)));
     }
     if run.open_slots().all(|(_, slot)| is_gone(round.facts, slot)) {
-        // All open slots are on removed nodes. The state machine ends a run only when the last slot succeeds, but
-        // these slots can never succeed. The run must therefore be ended here.
+        // All slots that have not succeeded are on removed nodes. The state machine ends a run only when the last
+        // slot succeeds, but these slots can never succeed. The run must therefore be ended here.
         let none = run.succeeded.count() == 0;
         let reason = "all its nodes were removed from the cluster".to_owned();
         return Some(if none { RunPhase::Failed { reason } } else { RunPhase::Complete });
@@ -68,8 +68,8 @@ pub(super) fn end_of(
             "its deadline has passed, and {left} of {of} tasks have not succeeded{why}"
         )));
     }
-    // If the start time is in the future, it was recorded with a different clock. Wait no longer than one deadline
-    // from now.
+    // If the start time is in the future, it was recorded with a different clock. In that case, count the deadline
+    // from now, so that the wake-up is not delayed.
     round.wake(due.min(now.after(deadline)));
     None
 }
@@ -80,7 +80,7 @@ fn failure(mut reason: String) -> RunPhase {
 }
 
 /// Why tasks of an active run have not started yet. The reason is stored with the run, because the waiting tasks
-/// are removed.
+/// are removed when the run ends.
 fn kept_from_starting(round: &Round<'_, '_>, plans: &[(&[&Task], SlotPlan<'_>)]) -> Option<String> {
     if let Some(whom) = waits_for(round.facts.view, round.service) {
         return Some(format!("it waited for {whom}"));

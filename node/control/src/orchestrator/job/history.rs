@@ -1,6 +1,7 @@
 //! The history of a job: which ended tasks are kept.
 //!
-//! Tasks of stored runs are kept. The progress of a run is recorded in the run itself.
+//! The tasks of stored runs are kept up to a limit for each job. Removing an ended task loses no progress, because
+//! each run records its own progress.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -12,11 +13,12 @@ use swarm_model::task_state::DesiredState;
 use super::super::{Round, by_slot, history_limit};
 use crate::round_context::recency;
 
-/// Number of ended tasks kept per job, as a multiple of the cluster's limit per slot.
+/// Number of ended tasks kept per job, as a multiple of the cluster's `task_history_limit`, which is a limit per
+/// slot.
 const KEPT_FACTOR: usize = 40;
 
-/// Removes the oldest ended tasks of all runs. The newest task of each slot in `needed` is kept, because that task
-/// records the number of attempts.
+/// Removes the oldest ended tasks of a job if the job has too many, counted across all runs. For each slot in
+/// `needed`, the newest task is kept, because that task records the slot's number of attempts.
 pub(super) fn trim(round: &mut Round<'_, '_>, tasks: &[&Task], needed: &BTreeSet<Slot>) {
     // A standalone container keeps its last task, because that task holds the exit code.
     let least = u32::from(round.service.template.standalone().is_some());

@@ -1,8 +1,8 @@
 //! Jobs: creates the tasks that active runs still need, and ends runs that cannot succeed.
 //!
-//! The state machine counts a success when it records the task's end. A job's task is never replaced because of a
-//! new template or a drain. The task runs to completion, unless its node is lost or the task is no longer allowed
-//! on that node.
+//! Successful tasks are not counted here: the state machine counts each one when it records the task's end. A
+//! job's task is never replaced because of a new template or a drain. The task runs to completion, unless its node
+//! is lost or the task is no longer allowed on that node.
 
 mod attempt;
 mod end;
@@ -37,7 +37,7 @@ const WAITING_MAX: usize = 256;
 /// A slot of a run and its tasks.
 type Occupied<'t, 'a> = (Slot, &'t [&'a Task]);
 
-/// Decides for a job.
+/// Decides which tasks and runs of a job start, stop or are removed. A *round* is one call of `reconcile`.
 pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
     let view = round.facts.view;
     if fire(round) {
@@ -68,7 +68,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
     history::trim(round, tasks, &needed);
 }
 
-/// Handles due times of the job's schedule; returns whether there were any.
+/// Starts or skips the scheduled runs of the job that are due. Returns whether any were due.
 fn fire(round: &mut Round<'_, '_>) -> bool {
     let service = round.service;
     let (Some(spec), Some(state)) = (&service.spec.schedule, service.schedule) else {
@@ -77,7 +77,7 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
     if round.facts.still || holds::is_suspended(service) {
         return false;
     }
-    // The API refuses unknown time zones.
+    // This is not expected to fail, because the API refuses unknown time zones.
     let Ok(schedule) = Schedule::new(spec) else { return false };
     let active = round.facts.view.runs_of(service.id).filter(|run| run.is_active());
     let busy = active.map(|run| run.started_at).max();
@@ -96,7 +96,7 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
 
 /// Stops the remaining tasks of a slot that no longer needs a task.
 fn finish<'a>(round: &mut Round<'a, '_>, slot: Slot, tasks: &[&'a Task]) {
-    // Nearly all slots of a long job have a single ended task.
+    // A shortcut for the usual case: nearly all slots of a long job have a single task, which has ended.
     if let [task] = tasks
         && task.status.state.is_terminal()
         && task.desired < DesiredState::Remove
@@ -108,8 +108,8 @@ fn finish<'a>(round: &mut Round<'a, '_>, slot: Slot, tasks: &[&'a Task]) {
     round.act(tasks, plan, Wish::default());
 }
 
-/// Decides for one active run. `ending` tells whether tasks of earlier runs may still be working. The run's
-/// unfinished slots that have tasks are added to `needed`.
+/// Decides which tasks of one active run start or stop, and whether the run ends. `ending` tells whether tasks of
+/// earlier runs may still be working. The run's unfinished slots that have tasks are added to `needed`.
 fn plan_run<'a>(
     round: &mut Round<'a, '_>,
     run: &Run,
@@ -164,7 +164,7 @@ fn plan_run<'a>(
 /// Whether `task` may still be working although its run has ended. The run may already have been removed from the
 /// state.
 fn ends_for_next(view: &View, task: &Task) -> bool {
-    // Most tasks of a job have ended.
+    // Check this first, because most tasks of a job have ended.
     if !still_there(view, task) {
         return false;
     }

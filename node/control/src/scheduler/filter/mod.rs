@@ -1,6 +1,6 @@
 //! Filters. Each filter accepts a node for a task, or returns the reason why the node is not suitable.
 //!
-//! A filter considers one node only; `preferences` and `tree` compare nodes.
+//! A filter considers one node only. The scheduler's modules `preferences` and `tree` compare nodes.
 
 mod constraint;
 mod max_per_node;
@@ -25,12 +25,12 @@ pub(crate) fn check<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
     LASTING.iter().chain(&CHANGING).try_for_each(|filter| filter(candidate))
 }
 
-/// Whether the node would be suitable if all its resources were free.
+/// Whether the node would be suitable if resources and the limit of tasks per node were ignored.
 pub(crate) fn check_lasting<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
     LASTING.iter().try_for_each(|filter| filter(candidate))
 }
 
-/// Whether a node that was suitable earlier in the round is still suitable.
+/// Whether a node that was suitable earlier in the same call of `reconcile` is still suitable.
 pub(crate) fn check_again<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
     CHANGING.iter().try_for_each(|filter| filter(candidate))
 }

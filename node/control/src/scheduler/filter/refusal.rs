@@ -1,4 +1,4 @@
-//! The input and the result of a filter.
+//! The input and the result of a filter, which checks whether a node is suitable for a task.
 
 use std::fmt;
 

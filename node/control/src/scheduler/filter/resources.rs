@@ -1,5 +1,5 @@
-//! Accepts a node only if the node has enough unreserved resources for the task, and the task's ports are free. No
-//! resource is reserved twice.
+//! Accepts a node only if the node has enough unreserved resources for the task, and the task's ports are free.
+//! This prevents two tasks from reserving the same resource. Ports are counted as generic resources.
 
 use super::{Candidate, Refusal};
 
