@@ -1,8 +1,9 @@
 //! Chunks: the messages between a user and a program in a task. Chunks carry the program's input and output.
 //!
-//! On byte streams (an upgraded API connection, the pipes of a keeper), a chunk consists of kind (u8), length
-//! (u32, big endian) and body. The mesh frames its messages itself, so a chunk on the mesh has no length field.
-//! This module only encodes and decodes chunks.
+//! On a byte stream, a chunk consists of kind (u8), length (u32, big endian) and body. The byte streams are
+//! upgraded API connections and the pipes of a *keeper*, the process that starts and supervises the program. The
+//! mesh frames its messages itself, so a chunk on the mesh has no length field. This module only encodes and
+//! decodes chunks.
 
 use std::io;
 
@@ -309,7 +310,11 @@ pub(crate) mod fuzz {
     );
 
     fn same(chunk: &Chunk, again: Option<Chunk>) -> bool {
-        assert_eq!(Some(chunk), again.as_ref(), "encoding the chunk again changes it");
+        assert_eq!(
+            Some(chunk),
+            again.as_ref(),
+            "the chunk must survive encoding and decoding unchanged"
+        );
         true
     }
 

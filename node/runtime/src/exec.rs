@@ -1,5 +1,5 @@
-//! Additional actions that run inside a task beside the task's main program, and the sessions that communicate
-//! with these actions.
+//! Actions that run inside a task beside the task's main program: another program, or a copy of files. A session
+//! communicates with an action through messages called chunks.
 
 use std::fmt;
 
@@ -51,13 +51,13 @@ pub enum Entrance {
 }
 
 impl ExecRequest {
-    /// Copies files in the task's working directory, as the task's user.
+    /// A request to copy files from or to the task's working directory, as the task's user.
     pub fn copy(transfer: Transfer) -> Self {
         let input = matches!(transfer, Transfer::Unpack { .. } | Transfer::Restore { .. });
         Self { errand: Errand::Copy(transfer), input, ..Self::run([""; 0]) }
     }
 
-    /// Runs a program with arguments, with default settings.
+    /// A request to run `command` with default settings.
     pub fn run(command: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             errand: Errand::Run(command.into_iter().map(Into::into).collect()),

@@ -9,7 +9,7 @@ use swarm_model::id::TaskId;
 
 use super::HookEnd;
 
-/// An error of a task. Nothing was started unless the variant says so.
+/// An error of a task. The task's program was not started, unless the variant says otherwise.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Failure {
     /// The command is empty.
@@ -262,12 +262,12 @@ impl Failure {
         }
     }
 
-    /// The variant for a system error during `what` on `path`.
+    /// Converts a system error into the matching variant. `what` names the failed operation, and `path` its file.
     pub(crate) fn at(what: &str, path: &Path, source: io::Error) -> Self {
         Self::io(format!("{what} {}", path.display()), source)
     }
 
-    /// The variant for a system error during `what`.
+    /// Converts a system error into the matching variant. `what` describes the failed operation.
     pub(crate) fn io(what: String, source: io::Error) -> Self {
         match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::DiskFull { what },

@@ -29,7 +29,8 @@ const LOG: LogLimits = LogLimits { max_file: Bytes(256 << 10), max_files: 2 };
 /// Maximum size of the writable layer of a container in memory.
 const ROOT: Bytes = Bytes(128 << 20);
 
-/// Two runtimes behind one interface. Clones share the same two runtimes.
+/// Two runtimes behind one interface: one keeps its run directories on the disk, the other in memory. Clones share
+/// the same two runtimes.
 #[derive(Debug, Clone)]
 pub struct Fallback(Arc<Inner>);
 
@@ -63,8 +64,8 @@ impl Fallback {
         *self.in_memory() = tasks.clone();
         for mut adopted in self.0.disk.adopt().await? {
             if !self.0.writable && matches!(adopted.state, AdoptedState::Lost { .. }) {
-                // Treat the loss as a reboot, so that the task runs on this node again. If the loss were reported,
-                // the leader would replace the task.
+                // The task's processes are gone. Pretend that the machine has rebooted, so that the task runs on
+                // this node again. If the task were reported as lost, the leader would replace it.
                 adopted.state = AdoptedState::Lost { rebooted: true };
             }
             if !tasks.contains(&adopted.task) {
@@ -331,13 +332,13 @@ mod tests {
         assert_eq!(
             disk.adopt().await.expect("readable").len(),
             1,
-            "the fallback wrote to the disk"
+            "the read-only disk is unchanged"
         );
 
         let again = life(true);
         let found = again.adopt().await.expect("readable");
         assert!(matches!(found[..], [Adopted { state: AdoptedState::Running { .. }, .. }]));
-        assert!(disk.adopt().await.expect("readable").is_empty(), "the old run was not removed");
+        assert!(disk.adopt().await.expect("readable").is_empty(), "the old run is removed");
         again.stop(task, Signal::KILL, Duration::ZERO).await.expect("the task ends");
         again.remove(task).await.expect("the task has ended");
         assert!(memory.adopt().await.expect("readable").is_empty());

@@ -22,7 +22,8 @@ pub fn json_of<T: Serialize>(value: &T) -> Vec<u8> {
     serde_json::to_vec(value).expect("plain data")
 }
 
-/// Reads JSON. Encoding the result again must give the same text.
+/// Decodes `bytes` as JSON, and returns whether that worked. Asserts that the value's JSON stays the same when it
+/// is decoded and encoded once more.
 pub fn json<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
     let Ok(value) = serde_json::from_slice::<T>(bytes) else { return false };
     let written = json_of(&value);

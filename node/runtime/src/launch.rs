@@ -51,11 +51,12 @@ pub struct Launch {
     /// The task's interface in the networks of the cluster. A task with an interface has its own network
     /// namespace.
     pub interface: Option<Interface>,
-    /// The published ports. A program that listens on the target port is bound to the published port instead.
+    /// The published ports. When the program binds a socket to a target port, the runtime binds that socket to the
+    /// published port instead.
     pub ports: Vec<Port>,
     /// Files in the directory that `SWARM_CONFIGS_DIR` names.
     pub configs: Vec<ConfigFile>,
-    /// Files in the directory that `SWARM_SECRETS_DIR` names. They are only stored in memory.
+    /// Files in the directory that `SWARM_SECRETS_DIR` names. They are stored only in memory.
     pub secrets: Vec<ConfigFile>,
     /// Identifies the versions of the configs and secrets. The runtime treats the value as opaque, and only
     /// compares it.
@@ -124,8 +125,8 @@ pub struct Companion {
     /// Working directory.
     pub workdir: Option<String>,
     /// The companion's own isolation settings, without layers and mounts. If set, the companion shares no files
-    /// with the task's container. Instead, the companion gets the task's mounts below
-    /// [`swarm_model::companion::directory`].
+    /// with the task's container. Instead, the companion gets only those mounts of the task that have a target
+    /// path below [`swarm_model::companion::directory`].
     pub own: Option<Box<Container>>,
 }
 

@@ -59,9 +59,9 @@ pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{CpuTimes, ProcessSample, Samples};
 
-/// One way of running tasks: as processes, as containers, and so on. Calls for one task do not overlap, with three
-/// exceptions. `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with each other. `stop`
-/// may overlap with the start of a task that has a pre hook.
+/// One way of running tasks: as processes, as containers, and so on. The calls that control one task do not
+/// overlap, with three exceptions. `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with
+/// each other. `stop` may overlap with the start of a task that has a pre hook.
 ///
 /// The order of calls is `prepare`, `start`, `wait`, `remove`. `signal` and `stop` are called during `wait`. After
 /// a restart of the daemon, call `adopt` first, and continue from the state that `adopt` reports.
@@ -97,8 +97,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// Safe.
     fn started(&self, task: TaskId) -> BoxFuture<'static, Result<Started, Failure>>;
 
-    /// Provides the launch of an adopted task. If the machine shuts down, the task is stopped with the settings of
-    /// this launch.
+    /// Gives the runtime the [`Launch`] of an adopted task. If the machine shuts down, the task is stopped with
+    /// the stop signal and the grace period in `launch`.
     ///
     /// # Errors
     /// When the launch cannot be stored. The task keeps running.
@@ -109,7 +109,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
 
     /// Replaces the running task's configs and secrets with those of `launch`, and then sends `signal` to its
     /// program. A program that reads a file sees either the old or the new content. Does nothing if the task has
-    /// ended, or has this [`Launch::files_version`] already.
+    /// ended, or if its files already have the [`Launch::files_version`] of `launch`.
     ///
     /// # Errors
     /// When a file cannot be replaced. Other files may already have been replaced. The call can be repeated.
@@ -191,8 +191,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Answer>;
 
-    /// The latest runs of the sidecars `names` of a running task. In a runtime without processes, sidecars are
-    /// always reported as running.
+    /// The latest run of each sidecar of a running task that is listed in `names`. In a runtime without processes,
+    /// sidecars are always reported as running.
     fn sidecar_runs(
         &self,
         task: TaskId,
@@ -219,8 +219,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         grace: Duration,
     ) -> BoxFuture<'static, Result<(), Failure>>;
 
-    /// Stops a task that only the runtime still knows. Uses the stop signal and the grace period of the task's
-    /// launch.
+    /// Like `stop`, but uses the stop signal and the grace period that the runtime has stored for the task. The
+    /// caller therefore needs to know only the task's id.
     ///
     /// # Errors
     /// The same as for `stop`.
@@ -244,8 +244,9 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// When the runtime's directory cannot be read.
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>>;
 
-    /// Mounts each of the Unix `sockets` into the running containers that have an earlier socket with the same
-    /// path mounted. May be repeated, and may overlap with any other call.
+    /// Replaces outdated Unix sockets in running containers. `sockets` has the paths of sockets that were created
+    /// anew. If a container still mounts an old socket from one of these paths, it gets the new socket. May be
+    /// repeated, and may overlap with any other call.
     ///
     /// # Errors
     /// When the runtime's directory cannot be read.
@@ -255,7 +256,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     }
 
     /// The current resource usage of each process in the running `tasks`, collected in one pass. Unknown tasks are
-    /// left out. The result is [`Failure::Unsupported`] if the runtime's tasks have no processes.
+    /// left out. The result for each task is [`Failure::Unsupported`] if the runtime's tasks have no processes.
     fn processes(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, Samples> {
         let runtime = self.name();
         let refused = move |task| (task, Err(Failure::Unsupported { what: "top", runtime }));
@@ -313,7 +314,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         true
     }
 
-    /// Runs an additional action inside a running task. The action ends when the task or the session ends.
+    /// Runs an action inside a running task: an additional program, or a copy of files. The action ends when the
+    /// task or the returned session ends.
     ///
     /// # Errors
     /// Why the action was not started; [`Failure::Unsupported`] if the runtime's tasks cannot be entered.
@@ -327,10 +329,12 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async move { Err(Failure::Unsupported { what: "exec", runtime }) })
     }
 
-    /// Opens a session with the program of a running task, or with an action in another of its containers.
+    /// Depending on `entrance`, either attaches to the input and output of a running task's program, or works like
+    /// `exec` in one of the task's sidecars or init containers.
     ///
     /// # Errors
-    /// The same as for `exec`. Also when the container does not run, or the task has no [`Launch::input`].
+    /// The same as for `exec`. Also when that sidecar or init container does not run, or when the task's
+    /// [`Launch::input`] does not allow attaching.
     fn enter(
         &self,
         task: TaskId,

@@ -1,4 +1,5 @@
-//! The results of a run: started, ended, or found again after a restart of the daemon.
+//! What the runtime reports about a run of a task: its start, its end, and its state after a restart of the
+//! daemon. In this file, a *run* is one execution of a program, not of a job.
 
 use std::fmt;
 use std::time::Duration;
@@ -95,7 +96,7 @@ impl fmt::Display for HookEnd {
 }
 
 impl Exit {
-    /// A lost run, which was discovered at this time.
+    /// The result of a lost run. `at` is the time at which the loss was discovered.
     pub fn lost(at: Timestamp) -> Self {
         Self { code: None, signal: None, oom_killed: false, oom_machine: false, at, post: None }
     }
@@ -155,7 +156,7 @@ pub struct Adopted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AdoptedState {
     /// The program is not running yet: the pre hook is running, or has failed in the meantime.
-    /// [`started`](super::TaskRuntime::started) returns the result.
+    /// Call [`started`](super::TaskRuntime::started) to learn whether the program starts.
     Starting,
     /// The program is running. `wait`, `signal` and `stop` work as if this daemon had started the task.
     Running {

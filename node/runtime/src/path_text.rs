@@ -1,7 +1,7 @@
 //! Paths in JSON records, for `#[serde(with = "path_text")]`: a text, or a list of bytes if the path is not valid
 //! UTF-8.
 //!
-//! The kernel allows any bytes except NUL in a name, and serde refuses to write such a path.
+//! The kernel allows any bytes except NUL in a name, but serde refuses to write a path that is not valid UTF-8.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};

@@ -2,7 +2,7 @@
 //! socket is bound to the published port instead.
 //!
 //! BPF programs of the task's cgroup change the port of each `bind`, so no packet is copied or changed. The kernel
-//! removes these programs together with the group. A task with its own network needs no such programs. See
+//! removes these programs together with the cgroup. A task with its own network needs no such programs. See
 //! docs/design/runtime.md.
 
 use std::fmt;
@@ -18,9 +18,9 @@ use crate::Launch;
 use crate::bpf::{self, Assembler, Hook, Instruction, Label, Memory, Refused, Register};
 use crate::cgroup::Group;
 
-/// The hooks for all protocols. The `bind` hooks are attached last, because the other programs do nothing until a
-/// `bind` to a target port has been translated. If attaching fails halfway, the programs that are already attached
-/// therefore have no effect.
+/// The hooks that both TCP and UDP ports need. The `bind` hooks are attached last, because the other programs do
+/// nothing until a `bind` to a target port has been translated. If attaching fails halfway, the programs that are
+/// already attached therefore have no effect.
 const ALL: [(Hook, Change, Address); 6] = [
     (Hook::Name4, Change::Show, Address::Any),
     (Hook::Name6, Change::Show, Address::Any),
@@ -63,7 +63,8 @@ const ADDRESS_6: i16 = 8;
 const PORT: i16 = 24;
 const SOCKET_TYPE: i16 = 32;
 
-/// Registers: the socket's type, its port, whether the task listens on a target, and a value to store.
+/// The registers hold, in this order: the socket's type, its port, a pointer to the word that records whether the
+/// task listens on that port, and a temporary value.
 const KIND: Register = Register::A;
 const NUMBER: Register = Register::B;
 const MARK: Register = Register::C;
@@ -114,7 +115,7 @@ pub(crate) fn translated(launch: &Launch, group: &Group) -> Vec<Port> {
 }
 
 /// Sets up the translation of `ports` for a cgroup. If a socket binds to a target port, it gets the published port
-/// instead. No two ports have the same target.
+/// instead. No two ports of the same protocol have the same target.
 fn translate(ports: &[Port], group: Option<&Path>) -> Result<(), Obstacle> {
     let group = File::open(group.ok_or(Obstacle::NoGroup)?)?;
     let marks = Memory::new(ports.len())?;
@@ -137,8 +138,9 @@ pub(crate) fn try_in(group: &Path) -> Result<(), Obstacle> {
     translate(&[port(Protocol::Tcp), port(Protocol::Udp)], Some(group))
 }
 
-/// A BPF program that allows every operation, and changes the port of some addresses. `marks` has one word for
-/// each port, which records whether the task listens on that port.
+/// A BPF program that applies `change` to the port of each socket address that matches `address`. The program
+/// never refuses an operation. `marks` has one word for each port, which records whether the task listens on that
+/// port.
 fn program(
     change: Change,
     address: Address,
@@ -189,7 +191,8 @@ fn socket_type(protocol: Protocol) -> u32 {
     }
 }
 
-/// Jumps to `otherwise` unless the address is in 127.0.0.0/8 or is 0.0.0.0, which also connects to this host.
+/// Jumps to `otherwise` unless the address is in 127.0.0.0/8 or is 0.0.0.0. A connection to 0.0.0.0 also reaches
+/// this host.
 fn only_loopback_4(program: &mut Assembler, place: i16, otherwise: Label) {
     let (mask, net) = (Ipv4Addr::new(255, 0, 0, 0), Ipv4Addr::new(127, 0, 0, 0));
     let is_loopback = program.label();

@@ -1,4 +1,5 @@
-//! Black-box tests of the log ring: readers get exactly what a writer wrote, in order and within the limits.
+//! Black-box tests of the log ring, the rotating files that hold a task's output: readers get exactly what a
+//! writer wrote, in order and within the limits.
 #![expect(clippy::unwrap_used, reason = "a test should panic on an unexpected error")]
 
 use std::fs;
@@ -123,7 +124,8 @@ async fn without_follow_lines_written_during_the_read_are_left_out() {
         writer.flush();
         let mut lines = ring.store.query(TASK, LogQuery { tail, ..LogQuery::default() });
         let mut texts = vec![lines.next().await.unwrap().unwrap().text];
-        // This also rotates the log: some of the lines are in the same file, the rest in others.
+        // These writes also rotate the log, so some new lines go into the file that is being read, and the rest
+        // into new files.
         number(&mut writer, 0..3000);
         while let Some(line) = lines.next().await {
             texts.push(line.unwrap().text);
@@ -247,8 +249,8 @@ async fn a_removed_ring_is_gone() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// The same bytes are returned regardless of how the output is split into reads. Long lines are returned in
-    /// marked parts.
+    /// The same bytes are returned regardless of how the output is split into reads. A long line is returned in
+    /// parts, and all parts but the last are marked as `partial`.
     #[test]
     fn lines_do_not_depend_on_how_they_were_read(
         lines in proptest::collection::vec((0usize..3 * MAX_LINE, any::<u8>()), 1..6),

@@ -1,5 +1,5 @@
-//! Tests with real processes under real supervisors: the rules for all runtimes, and the features that only
-//! processes have.
+//! Tests the process runtime with real processes under real supervisors. The tests cover the rules that apply to
+//! every runtime (`conformance`), and the features that only this runtime has.
 #![expect(clippy::unwrap_used, reason = "a test should panic on an unexpected error")]
 
 mod conformance;
@@ -123,7 +123,7 @@ impl ProcessBench {
         let failure = within(self.runtime.prepare(Arc::new(launch))).await.unwrap_err();
         assert!(
             !self.home.path().join("tasks").join(task.to_string()).exists(),
-            "files of the refused task are left"
+            "a refused task should leave no files"
         );
         failure
     }
@@ -154,7 +154,7 @@ impl Drop for ProcessBench {
     }
 }
 
-/// The groups of a task below the group `parent`, one for each cgroup hierarchy.
+/// The cgroups of a task below the cgroup `parent`, one for each hierarchy.
 fn groups(parent: &str, task: TaskId) -> Vec<PathBuf> {
     let root = PathBuf::from("/sys/fs/cgroup");
     let others = fs::read_dir(&root).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -244,7 +244,7 @@ impl Bench for ProcessBench {
         vec!["sh".into(), "-c".into(), format!("exit {code}")]
     }
     fn stubborn(&self) -> Vec<String> {
-        // The executed program inherits the ignored signal.
+        // `sleep` ignores SIGTERM too, because an ignored signal stays ignored after `exec`.
         vec!["sh".into(), "-c".into(), "trap '' TERM; echo deaf; exec sleep 1000".into()]
     }
     async fn until_stubborn(&self, task: TaskId) {
@@ -429,7 +429,7 @@ async fn the_whole_tree_ends_however_far_it_spread() {
 }
 
 async fn end_a_tree(bench: &ProcessBench) {
-    // A child, a process in its own session, an orphan, and a process that ignores signals.
+    // The script starts a child, a process in its own session, an orphan, and a process that ignores signals.
     let launch = shell(
         "sleep 1000 & A=$!; setsid sleep 1000 & B=$!; C=$(sh -c 'setsid sleep 1000 >/dev/null & echo $!'); \
          sh -c 'trap \"\" TERM HUP INT; sleep 1000; sleep 1000' & D=$!; echo $A $B $C $D; wait",
@@ -498,7 +498,7 @@ async fn a_killed_daemon_disturbs_neither_task_nor_log_and_the_next_one_adopts_b
     let seen = bench.output(task, LogStream::Stdout).await.len();
     let query = LogQuery { follow: true, ..LogQuery::default() };
     let more = bench.logs.query(task, query).take(seen + 3).collect::<Vec<_>>();
-    assert_eq!(within(more).await.len(), seen + 3, "the task continues and its output is kept");
+    assert_eq!(within(more).await.len(), seen + 3, "the task should continue to run and to log");
     let adopted = within(bench.runtime.adopt()).await.unwrap();
     assert!(matches!(adopted[0].state, AdoptedState::Running { .. }), "{adopted:?}");
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
@@ -547,7 +547,7 @@ async fn limits_are_enforced_and_out_of_memory_is_reported() {
     assert_eq!(
         exit.describe(&limits).as_deref(),
         Some("exit code 4"),
-        "the program outlives its child"
+        "the program should outlive its child"
     );
     let mut launch = shell("for i in $(seq 50); do sleep 5 & done; wait");
     launch.limits = Limits { pids: Some(10), ..Limits::default() };

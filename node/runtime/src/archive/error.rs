@@ -6,7 +6,7 @@ use std::path::Path;
 /// An error during a copy. All entries before the error were copied, and no later entries.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The path escapes from the directory, through `..` or a link.
+    /// The path uses `..` or a link to leave the directory to which the copy is confined.
     #[error("{path} leads out of the accessible directory")]
     Outside {
         /// The path.

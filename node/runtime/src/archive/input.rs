@@ -9,8 +9,8 @@ use tar::{Archive, Entry};
 
 use super::ArchiveError;
 
-/// Maximum number of bytes between the contents of two entries: headers, long names, attributes, and unread
-/// contents.
+/// Maximum number of bytes that are read to reach the content of the next entry. These bytes are headers, long
+/// names, attributes, and any unread content of the previous entry.
 const HEADS_MAX: u64 = 1 << 20;
 
 /// Calls `each` with every entry of the tar stream `input`.

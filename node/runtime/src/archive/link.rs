@@ -1,4 +1,4 @@
-//! Checks the targets of links in an archive.
+//! Checks the targets of links in an archive. In each function, `shown` is the link's path for error messages.
 
 use std::fmt::Display;
 use std::io::Read;
@@ -33,8 +33,8 @@ pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<Path
 /// target path, now or later.
 ///
 /// # Errors
-/// When the link points outside the directory, or when its target cannot be determined. For example, the target
-/// `b/..` cannot be determined, because it depends on whether `b` is a link.
+/// When the link points outside the directory into which the archive is unpacked, or when its target cannot be
+/// determined. For example, the target `b/..` cannot be determined, because it depends on whether `b` is a link.
 pub(super) fn check(path: &Path, target: &Path, shown: &Path) -> Result<(), ArchiveError> {
     let mut above = path.components().count().saturating_sub(1);
     let mut is_down = false;
@@ -52,7 +52,7 @@ pub(super) fn check(path: &Path, target: &Path, shown: &Path) -> Result<(), Arch
     Ok(())
 }
 
-/// The error for a link that points outside the directory.
+/// The error for a link that points outside the destination directory.
 pub(super) fn outside(shown: &Path, target: &Path) -> ArchiveError {
     refused(shown, target, ", outside")
 }

@@ -1,5 +1,5 @@
-//! Reads the metadata of one file. Unlike the other transfers, this transfer follows absolute links if their
-//! targets are inside the working directory. In a container, all links meet that condition.
+//! Reads the metadata of one file. Unlike the operations that copy files, this operation follows absolute links if
+//! their targets are inside the working directory. In a container, all links meet that condition.
 
 use std::fs;
 use std::io;

@@ -55,7 +55,8 @@ pub enum Transfer {
         /// A file, a directory or a link.
         path: String,
     },
-    /// The same as `Pack`, but a link is packed as a link. Absolute links in its parent path are followed.
+    /// The same as `Pack`, but if `path` is a link, the link itself is packed. Links in the parent directories of
+    /// `path` are followed, even if their targets are absolute.
     PackEntry {
         /// A file, a directory or a link.
         path: String,

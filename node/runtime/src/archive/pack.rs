@@ -62,7 +62,8 @@ pub fn pack_as(
     packer.finish(packed)
 }
 
-/// Packs `path` below the working directory `root`, like [`pack`]. If `path` is a link, the link itself is packed.
+/// Packs `path` like [`pack`], but in the form that Docker's client expects. `root` must be the working directory
+/// of this process. If `path` is a link, the link itself is packed.
 ///
 /// # Errors
 /// At the first file that cannot be read or packed.
@@ -87,8 +88,8 @@ pub(crate) fn pack_entry(
 enum Style {
     /// Pipes and devices are refused.
     Plain,
-    /// Pipes and devices get an entry, and `/proc` and `/sys` are empty. Names keep a leading `./` or `/`, because
-    /// Docker's client replaces that prefix with the name of the copy.
+    /// Pipes and devices get an entry, and `/proc` and `/sys` are packed as empty directories. Names keep a
+    /// leading `./` or `/`, because Docker's client replaces that prefix with the name of the copy.
     Docker,
 }
 
@@ -141,8 +142,8 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Writes `path` unchanged into `field` of the next header. If the path does not fit, an entry of the kind
-    /// `long` is written before the header.
+    /// Writes `path` unchanged into `field` of the next header. If the path does not fit, an additional entry with
+    /// the whole path is written before the header. `long` is the type of that entry.
     fn put_path(&mut self, path: &Path, field: &mut [u8], long: EntryType) -> io::Result<()> {
         let path = path.as_os_str().as_bytes();
         field.iter_mut().zip(path).for_each(|(place, byte)| *place = *byte);

@@ -38,7 +38,8 @@ impl<'a> Part<'a> {
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
         if let Ok(file) = openat(self.dir, ".", flags | OFlags::TMPFILE, mode) {
             let own = format!("/proc/self/fd/{}", file.as_raw_fd());
-            // `/proc` may be hidden from this process.
+            // An unnamed file gets its name through its path in `/proc`. Check that path now, because `/proc` may
+            // be hidden from this process.
             if statat(CWD, &own, AtFlags::empty()).is_ok() {
                 return Ok(NewFile { file: file.into(), nameless: Some(own) });
             }
@@ -47,7 +48,7 @@ impl<'a> Part<'a> {
         Ok(NewFile { file: openat(self.dir, &self.name, flags, mode)?.into(), nameless: None })
     }
 
-    /// Links an unnamed file under this name.
+    /// Gives `new` the temporary name, if the file has no name yet.
     pub(super) fn take(&self, new: &NewFile) -> Result<(), Errno> {
         match &new.nameless {
             Some(own) => linkat(CWD, own, self.dir, &self.name, AtFlags::SYMLINK_FOLLOW),

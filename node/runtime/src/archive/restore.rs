@@ -1,8 +1,8 @@
 //! Unpacks a tar stream into a container as Docker does: with owners, modes, and links to any target.
 //!
 //! Unlike [`unpack`](super::unpack), a restore is confined to the container's root directory, not to the
-//! destination. `walk` opens all directories. The last component of a path is never followed, and owners and modes
-//! are only changed through descriptors.
+//! destination. All directories are opened with the module `walk`, which resolves links inside that root. A link
+//! in the last component of a path is never followed, and owners and modes are only changed through descriptors.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -47,7 +47,8 @@ pub(crate) struct Ownership {
 }
 
 /// Writes the tar stream `input` to the directory `path` of a container. `root` is the container's root
-/// directory. Absolute names in the archive are relative to `path`. Existing files are replaced atomically.
+/// directory. All names in the archive are taken as relative to `path`, even those that begin with `/`. Existing
+/// files are replaced atomically.
 ///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
@@ -92,7 +93,8 @@ impl Rights {
     /// the file, changing its mode needs the capability `FOWNER`.
     fn apply(&self, file: impl AsFd, path: &Path) -> Result<(), ArchiveError> {
         let set_mode = |mode| match fchmod(&file, Mode::from_raw_mode(mode)) {
-            // The file belongs to another user, or its file system has no modes.
+            // `PERM` is ignored. It means that the file belongs to another user, or that its file system has no
+            // modes.
             Ok(()) | Err(Errno::PERM) => Ok(()),
             Err(error) => Err(ArchiveError::at("set the mode of", path, error)),
         };
@@ -164,7 +166,8 @@ impl<Root: AsFd> Restorer<Root> {
         })
     }
 
-    /// Sets the owner and mode of the open directories that do not contain `next`.
+    /// Sets the owner and mode of the directories in `self.open` that do not contain `next`, the path of the next
+    /// entry. These directories are complete.
     fn close_directories(&mut self, next: &Path) -> Result<(), ArchiveError> {
         let above = next.parent().unwrap_or(next);
         while let Some((path, dir, rights)) = self.open.pop_if(|it| !above.starts_with(&it.0)) {
@@ -229,7 +232,8 @@ impl<Root: AsFd> Restorer<Root> {
         symlinkat(target, &dir, part.name()).map_err(failed)?;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let made = openat(&dir, part.name(), flags, Mode::empty()).map_err(failed)?;
-        // A program of the container may have replaced the new link with another file.
+        // Set the owner only if this is still a link, because a program of the container may have replaced the new
+        // link with another file.
         if FileType::from_raw_mode(fstat(&made).map_err(failed)?.st_mode).is_symlink() {
             rights.give(made, path)?;
         }

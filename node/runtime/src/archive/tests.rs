@@ -34,8 +34,8 @@ fn plant(home: &Path) {
     symlink("../a", home.join("tree/inner/link")).unwrap();
 }
 
-/// Packs `from` in a new tree, and unpacks the archive at `to` in another temporary directory. Returns that
-/// directory.
+/// Creates the files of `plant` in a temporary directory, and packs the path `from` there. Unpacks the archive at
+/// the path `to` in a second temporary directory, and returns the second directory.
 fn copied(from: &str, to: &str) -> Result<tempfile::TempDir, ArchiveError> {
     let (source, root) = dir();
     plant(source.path());

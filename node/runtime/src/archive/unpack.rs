@@ -64,7 +64,7 @@ struct Unpacker {
     base: OwnedFd,
     /// The new name of the single file or directory in the archive.
     top: Option<OsString>,
-    /// The name of that file or directory in the archive.
+    /// The original name of that file or directory, taken from the archive's first entry.
     first: Option<OsString>,
     naming: Naming,
     left_out: SkippedFiles,
@@ -106,7 +106,7 @@ impl Unpacker {
         }
     }
 
-    /// The destination of an entry, relative to the base.
+    /// The destination of the entry with the name `shown`, relative to the directory `base`.
     fn renamed(&mut self, shown: &Path) -> Result<PathBuf, ArchiveError> {
         let (here, names) = confined_path::of_archive(shown)?;
         let Some(top) = &self.top else { return Ok(names) };
@@ -164,7 +164,7 @@ impl Unpacker {
         let part = Part::new(&dir).map_err(failed)?;
         symlinkat(target, &dir, part.name()).map_err(failed)?;
         let made = path.with_file_name(part.name());
-        // If the target does not exist or cannot be read, the kernel cannot check it. The check above still
+        // If the target does not exist or cannot be read, the kernel cannot check it. `link::check` still
         // guarantees that the target is inside the directory.
         if confined_path::open(&self.base, &made, OFlags::PATH)
             .is_err_and(|error| error == Errno::XDEV)

@@ -1,8 +1,8 @@
 //! Opens a directory of a container, one component at a time.
 //!
-//! The kernel never follows a link here. This module reads each link itself and resolves it in the container's
-//! root, but only if root owns the link. Otherwise, an unprivileged program could redirect a copy, which runs as
-//! root, to any of the container's files.
+//! The kernel never follows a link here. This module reads each link itself and resolves it within the container's
+//! root directory. Only links that the user root owns are resolved. Copies to and from a container run as root, so
+//! without this rule an unprivileged program could use a link to redirect a copy to any of the container's files.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

@@ -42,7 +42,8 @@ pub(super) mod code {
     pub(crate) const EXIT: u8 = 0x95;
 }
 
-/// `BPF_PSEUDO_MAP_VALUE`: the value is the descriptor of a map, and the register gets the address of the map's
+/// `BPF_PSEUDO_MAP_VALUE`, which a `POINT` instruction has in place of its source register. It means that the
+/// instruction's value is the descriptor of a map. The destination register then gets an address within the map's
 /// first entry.
 pub(super) const OF_MEMORY: u8 = 2;
 

@@ -30,7 +30,7 @@ const LOG_LINES_SHOWN: usize = 3;
 pub(crate) enum Hook {
     /// Use of a device.
     Device = 6,
-    /// `bind` of an IPv4 socket. This and the following hooks each have a counterpart for IPv6.
+    /// `bind` of an IPv4 socket. From here on, the hooks come in pairs: one for IPv4 and one for IPv6.
     Bind4 = 8,
     Bind6 = 9,
     /// `connect`.

@@ -1,10 +1,10 @@
-//! An interpreter that runs the assembler's programs as the kernel would. Tests use it to check the programs'
+//! An interpreter that runs assembled BPF programs as the kernel would. Tests use it to check the programs'
 //! results.
 
 use super::Instruction;
 use super::assembler::{OF_MEMORY, code};
 
-/// The addresses of the context and of the program's memory.
+/// The simulated addresses of the context (the program's input) and of the program's memory (a BPF map).
 const CONTEXT: usize = 1 << 16;
 const MEMORY: usize = 1 << 17;
 

@@ -28,7 +28,8 @@ pub(crate) struct Hierarchies {
     pub(crate) systemd: Option<Hierarchy>,
 }
 
-/// Parses both files; read-only mounts are ignored.
+/// Parses `mounts`, the content of `/proc/mounts`, and `own`, the content of `/proc/self/cgroup`. Read-only mounts
+/// are ignored.
 pub(crate) fn detect(mounts: &[u8], own: &[u8]) -> Hierarchies {
     let mut found = Hierarchies::default();
     for line in lines(mounts) {

@@ -14,13 +14,14 @@ use serde::{Deserialize, Serialize};
 use super::{make, v1, v2, write};
 use crate::path_text;
 
-/// Maximum number of passes that kill or move the listed processes: programs may fork in the meantime.
+/// Maximum number of times that a group's processes are listed and then killed or moved. Once is not enough,
+/// because programs may fork in the meantime.
 const KILL_ROUNDS: usize = 100;
 /// How many times to check whether all processes are frozen, and the pause between the checks.
 const FREEZE_CHECKS: (u32, Timespec) = (1000, Timespec { tv_sec: 0, tv_nsec: 5_000_000 });
 
-/// The directories of one task's groups. This struct is part of the launch record, so its fields are a disk
-/// format.
+/// The directories of one task's groups. This struct is stored in the task's record on disk, so changing its
+/// fields changes the disk format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Group {
     /// The v2 group in which the program is created.
@@ -171,7 +172,7 @@ impl Group {
 
     /// Removes the groups, which must be empty. A missing group is not an error.
     pub(crate) fn remove(&self) -> io::Result<()> {
-        // A keeper or prober that was killed leaves its subgroup behind.
+        // The helper processes for `exec` and for probes leave their subgroups behind if they are killed.
         for part in self.unified.iter().chain(&self.freezer).flat_map(|group| parts(group)) {
             fs::remove_dir(part).ok();
         }
@@ -185,7 +186,8 @@ impl Group {
     }
 }
 
-/// A subgroup of a task's groups for one additional program. It contains only that program and its descendants.
+/// A subgroup of a task's groups for one additional program, such as a program that `exec` starts. It contains
+/// only that program and its descendants.
 #[derive(Debug)]
 pub(crate) struct Part {
     /// The groups that the program is created in or joins. Do not use them to kill the program, because the v1

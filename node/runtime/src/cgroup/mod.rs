@@ -37,7 +37,8 @@ pub struct Cgroups {
     freezer: Option<PathBuf>,
     /// The v2 controllers that are available to tasks.
     controllers: Vec<String>,
-    /// The groups that supervisors join in order to survive when the daemon's service is stopped.
+    /// The groups that the supervisors of tasks join, so that a service manager such as systemd does not kill the
+    /// supervisors when it stops the daemon.
     refuge: Vec<PathBuf>,
 }
 

@@ -11,14 +11,16 @@ use super::{CPU_PERIOD_US, Refused, make, write};
 
 /// The daemon moves itself into this subgroup, so that tasks in the same parent group can have limits.
 pub(super) const DAEMON: &str = "daemon";
-/// Number of passes for moving the processes of a group: programs may fork in the meantime.
+/// Maximum number of passes for moving all processes out of a group. One pass may not be enough, because programs
+/// may fork during the move.
 const MOVE_ROUNDS: usize = 100;
 
 /// Whether `group` may pass its controllers on to its subgroups. The group of a systemd service must not do so,
 /// because systemd would then be unable to restart the daemon in that group while tasks exist below it.
 pub(super) fn can_share(group: &Path) -> bool {
-    // Only the innermost unit counts. This process may be in a subgroup of its service, and an outer unit may also
-    // be a service, such as the user's service manager.
+    // Find the innermost systemd unit in the path. That unit need not be `group` itself, because this process may
+    // be in a subgroup of its service. Outer units do not count, even if one of them is a service, such as the
+    // user's service manager.
     let units = group.ancestors().filter_map(|above| above.extension()?.to_str());
     let mut units = units.filter(|kind| matches!(*kind, "service" | "scope" | "slice"));
     units.next() != Some("service")
@@ -48,12 +50,13 @@ fn hand_down(parent: &Path, controller: &str) -> io::Result<()> {
     write(&switches, &format!("+{controller}"))
 }
 
-/// Moves the processes of `group` itself into a subgroup, because only a group without processes may enable
-/// controllers for its subgroups. The move is necessary if the daemon and its parent process run in a container,
+/// Moves the processes that are directly in `group` into a subgroup, because subgroups can only use controllers if
+/// their parent has no processes. The move is necessary if the daemon and its parent process run in a container,
 /// or in a group that was delegated to their user.
 ///
-/// The processes are moved even if the kernel would enable the controllers without the move. For example, the
-/// kernel enables `cpu` and `pids` in a group that has processes, but no process can then join the subgroups.
+/// The processes are moved without first trying to enable the controllers, because a success would be misleading.
+/// For example, the kernel enables `cpu` and `pids` in a group that has processes, but no process can then join
+/// the subgroups.
 fn vacate(group: &Path) -> io::Result<()> {
     // Only the root group lacks this file. The root group may have both processes and controllers.
     if !group.join("cgroup.type").exists() {

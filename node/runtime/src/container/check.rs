@@ -56,7 +56,7 @@ pub fn check_names(spec: &Container) -> Result<(), String> {
     let sharing = spec.sharing();
     spec.sysctls.keys().try_for_each(|name| {
         limits::check_sysctl(name, spec.network)?;
-        // All other valid parameters belong to the IPC namespace.
+        // Every valid parameter that does not start with `net.` belongs to the IPC namespace.
         let is_shared = if name.starts_with("net.") {
             sharing.network.is_some()
         } else {
@@ -87,7 +87,8 @@ fn layers(spec: &Container) -> Result<(), String> {
     }
 }
 
-/// Whether a word has no character that would end a line or a field of a file.
+/// Whether `word` can be written as one field of `/etc/hosts` or `/etc/resolv.conf`: it is not empty, and has no
+/// character that would end the field or the line.
 fn is_word(word: &str) -> bool {
     !word.is_empty() && !word.contains(|c: char| c.is_whitespace() || c.is_control() || c == '#')
 }

@@ -9,11 +9,12 @@ use super::contents;
 use super::setup_error::{self, Of as _, Part};
 use super::spec::{Mount, Source};
 
-/// A relative bind source with this prefix names a directory that all containers of the task share. The directory
-/// starts empty, and is removed with the task.
+/// If the source of a bind mount is a relative path with this prefix, it names a directory that all containers of
+/// the task share. The directory starts empty, and is removed with the task.
 pub const SHARED: &str = "shared-";
 
-/// Whether a bind source names a [`SHARED`] directory. Such a path is relative to the container's directory.
+/// Whether a bind source names a [`SHARED`] directory. Such a path is relative to the container's directory on the
+/// host.
 pub(super) fn is_shared(path: &Path) -> bool {
     let name = path.strip_prefix("..").unwrap_or(path).to_str();
     name.is_some_and(|name| name.starts_with(SHARED) && !name.contains('/'))

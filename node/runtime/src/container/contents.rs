@@ -1,4 +1,5 @@
-//! Passes file contents that must never be written to disk. The receiver is the process that starts a container.
+//! Passes the contents of mounted files to the process that starts a container. The contents travel in memory,
+//! because they must never be written to disk.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write as _};
@@ -45,7 +46,7 @@ pub(crate) fn pack(mounts: &[Mount]) -> io::Result<OwnedFd> {
     Ok(file.into())
 }
 
-/// Restores the contents that [`pack`] has written.
+/// Reads the contents that [`pack`] has written, and puts them back into `mounts`.
 ///
 /// # Errors
 /// When the contents are incomplete.

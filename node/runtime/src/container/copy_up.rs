@@ -36,8 +36,8 @@ const DIRECTORY: OFlags =
 /// If two processes try at the same time, one of them waits.
 ///
 /// # Errors
-/// [`Errno::NOSPC`] if `room` is used up. In that case, the volume gets none of the files, and the next call tries
-/// again to fill the volume.
+/// [`Errno::NOSPC`] if the free disk space falls below the reserve that `room` sets. In that case, the volume gets
+/// none of the files, and the next call tries again to fill the volume.
 pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) -> io::Result<()> {
     let from = openat(from, ".", DIRECTORY, Mode::empty())?;
     let volume = openat(volume, ".", DIRECTORY, Mode::empty())?;
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         assert!(is_half_filled(&volume));
         assert_eq!(fs::read_dir(&left()[0]).unwrap().count(), 0, "the space is free again");
-        // A few small files always fit.
+        // The reserve is not checked for the first `SMALL` bytes, so a few small files always fit.
         fill(DiskReserve::beyond(SMALL, u64::MAX)).unwrap();
         assert_eq!(left(), [volume.join("deep")]);
         fs::remove_dir_all(volume.join("deep")).unwrap();

@@ -34,8 +34,8 @@ const LINKS: [(&str, &str); 5] = [
     ("pts/ptmx", "ptmx"),
 ];
 
-/// Mounts `/dev`. `terminal` is the program's terminal as a path on the host. `shared_memory` is the
-/// `/dev/shm` of another container. The umask must be 0.
+/// Mounts `/dev`. `terminal` is the program's terminal as a path on the host. If `shared_memory` is given, it is
+/// the `/dev/shm` of another container, and this container shares it. The umask must be 0.
 pub(super) fn mount(
     root: &OwnedFd,
     spec: &Container,

@@ -59,7 +59,8 @@ const COMMON: [Rule; 10] = [
 ];
 
 /// Restricts the processes of `group` to the container's devices. Returns whether the kernel enforces the
-/// restriction, which requires cgroup v2 and BPF.
+/// restriction, which requires cgroup v2 and BPF. A privileged container needs no restriction, so the result is
+/// then `true`.
 pub(crate) fn rule(spec: &Container, group: Option<&Path>) -> bool {
     if spec.privileged {
         return true;

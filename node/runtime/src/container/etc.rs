@@ -39,8 +39,9 @@ pub(super) fn files(
     ]
 }
 
-/// The files for a host program that runs in the cluster's networks. Each file has its `old` contents, with the
-/// necessary changes.
+/// The content of the file at `path` for a task that runs in the cluster's networks without a container. The
+/// result is the host's content `old` with the necessary changes, or empty for an unknown `path`. `name` is the
+/// task's host name.
 pub(crate) fn of_program(interface: &Interface, name: &str, path: &str, old: &str) -> String {
     match path {
         "/etc/hosts" => hosts(&Container::default(), Some(interface), old, name),

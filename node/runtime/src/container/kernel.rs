@@ -45,7 +45,7 @@ impl MountChange {
 /// Changes a mount. With `all`, the mounts below it are changed too.
 pub(super) fn change_mount(mount: impl AsFd, change: MountChange, all: bool) -> io::Result<()> {
     let flags = libc::AT_EMPTY_PATH | if all { libc::AT_RECURSIVE } else { 0 };
-    // SAFETY: path and attributes live through the call, and the size is that of the attributes.
+    // SAFETY: the path and `change` stay valid during the call, and the last argument is the size of `change`.
     done(unsafe {
         libc::syscall(
             libc::SYS_mount_setattr,

@@ -1,8 +1,8 @@
 //! Containers: the root file system of a task, and the isolation of its programs.
 //!
 //! [`crate::process`] starts containers: it forks, creates the namespaces, and handles everything after the start.
-//! This module creates the file system and the restrictions. It never looks up a path that an image could have
-//! replaced with a link. See docs/design/containers.md.
+//! This module creates the file system and the restrictions. An image can put a symbolic link at any path, so this
+//! module never lets such a link lead out of the container. See docs/design/containers.md.
 
 mod binary;
 mod capabilities;
@@ -78,7 +78,7 @@ pub(crate) const SECRETS: &str = "/run/secrets";
 pub(crate) struct Site<'a> {
     /// The task's run directory.
     pub(crate) dir: &'a Path,
-    /// The layer of [`make_mount_points`].
+    /// The lowest layer, which provides the container's mount points. [`make_mount_points`] creates it.
     pub(crate) mount_points: Option<&'a Path>,
     /// The task's cgroups, which are visible inside.
     pub(crate) groups: &'a Group,
@@ -90,7 +90,7 @@ pub(crate) struct Site<'a> {
     pub(crate) has_device_rules: bool,
     /// The task's interface in the networks of the cluster.
     pub(crate) interface: Option<&'a Interface>,
-    /// The `/dev/shm` of the container whose IPC namespace is shared.
+    /// The `/dev/shm` of another container, if this container shares that container's IPC namespace.
     pub(crate) shared_memory: Option<&'a OwnedFd>,
 }
 

@@ -23,8 +23,9 @@ use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Content, Mount, Source};
 use super::{contents, path_lookup, volumes};
 
-/// The name of a mounted file on the container's [`Stage`](super::mounts::Stage). `index` is the file's position
-/// among the container's mounts.
+/// The name of a config or secret on the container's [`Stage`](super::mounts::Stage). The stage is a small tmpfs
+/// that holds the files that are mounted into the container. `index` is the file's position among the container's
+/// mounts.
 pub(super) fn name(index: usize) -> String {
     format!("swarm-file-{index}")
 }
@@ -34,7 +35,7 @@ pub(super) fn name(index: usize) -> String {
 pub(super) enum Spot {
     /// A file of this name on a container's stage.
     File(String),
-    /// The file system at this path.
+    /// The tmpfs that is mounted at this path.
     Directory(PathBuf),
     /// A removed file, identified by its device and by its former path in that device's file system.
     Removed { device: String, path: PathBuf },
@@ -192,7 +193,8 @@ impl Home {
             MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
         match move_mount(new, "", old, "", both | MoveMountFlags::MOVE_MOUNT_BENEATH) {
             Ok(()) => self.unmount(old),
-            // Before Linux 6.5, the old mount stays hidden under the new one.
+            // Linux before 6.5 cannot mount beneath another mount. The new mount goes on top instead, and the old
+            // one stays hidden under it.
             Err(Errno::INVAL) => Ok(attach(new, old)?),
             Err(error) => Err(error.into()),
         }
@@ -200,8 +202,8 @@ impl Home {
 }
 
 /// The mounted configs and secrets in the container of `program`, to be shared with another container. The result
-/// has an entry for each of `mounts`; the entry is `None` for mounts of any other kind. This process must have one
-/// thread.
+/// has an entry for each of `mounts`; the entry is `None` for mounts of any other kind, and for the mounts of
+/// companions. This process must have one thread.
 pub(crate) fn shared(program: &OwnedFd, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
     let home = Home::open().of(Part::Namespaces)?;
     let find = |index: usize| {
@@ -235,14 +237,14 @@ pub(crate) fn shared_memory(namespace: &OwnedFd) -> io::Result<OwnedFd> {
 pub(crate) struct Replacement {
     home: Home,
     stage: Stage,
-    /// For each part: the mount that it replaces, its name on the stage, and the attributes of its new mount. An
-    /// empty name stands for the whole stage.
+    /// An entry for each mount to replace: how the old mount is recognised, the name of the new file on the stage,
+    /// and the attributes of the new mount. An empty name stands for the whole stage.
     parts: Vec<(Spot, String, MountChange)>,
 }
 
 impl Replacement {
-    /// The new configs and secrets of a container, as in `mounts`. They are prepared at `dir`, which may be any
-    /// existing directory.
+    /// A replacement with the configs and secrets in a container's `mounts`. The files are written to a new stage,
+    /// which is mounted at `dir`. Any existing directory may serve as `dir`.
     pub(crate) fn of_container(dir: &Path, mounts: &[Mount]) -> io::Result<Self> {
         let on = open(dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
         let stage = Stage::open(on, contents::size(mounts))?;
@@ -257,7 +259,8 @@ impl Replacement {
         Ok(Self { home: Home::open()?, stage, parts })
     }
 
-    /// The whole file system that is mounted at `dir` in the namespace of this process.
+    /// A replacement for a whole directory. The file system that is mounted at `dir` in this process's namespace
+    /// replaces the one at `dir` in other namespaces.
     pub(crate) fn of_directory(dir: &Path) -> io::Result<Self> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let stage = Stage::found(open(dir, flags, Mode::empty())?);

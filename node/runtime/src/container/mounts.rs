@@ -1,4 +1,4 @@
-//! Creates and attaches mounts by descriptor, so that the paths in an image cannot redirect them.
+//! Creates and attaches mounts by descriptor, so that symlinks in an image cannot redirect the mounts.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -14,7 +14,7 @@ pub(super) const PLAIN: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID
     .union(MountAttrFlags::MOUNT_ATTR_NODEV)
     .union(MountAttrFlags::MOUNT_ATTR_NOEXEC);
 
-/// A new file system that is not attached yet. An option without a value is a flag.
+/// A new file system that is not attached yet. An option with an empty value is set as a flag.
 pub(super) fn fresh(
     kind: &str,
     options: &[(&str, &str)],
@@ -33,14 +33,14 @@ pub(super) fn fresh(
     fsmount(context.as_fd(), FsMountFlags::FSMOUNT_CLOEXEC, attributes)
 }
 
-/// Attaches a mount on top of `on`.
+/// Attaches `mount` at the mount point `on`.
 pub(super) fn attach(mount: impl AsFd, on: impl AsFd) -> Result<()> {
     let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     move_mount(mount, "", on, "", both)
 }
 
-/// A new mount of the directory or file at `path`, or of `at` itself if `path` is empty. It is not attached yet.
-/// Links are never followed.
+/// A new bind mount of the directory or file at `path`, which is relative to the descriptor `at`. An empty `path`
+/// means the descriptor itself. The mount is not attached yet. Links are never followed.
 pub(super) fn again(at: impl AsFd, path: &str) -> Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
@@ -49,7 +49,7 @@ pub(super) fn again(at: impl AsFd, path: &str) -> Result<OwnedFd> {
     open_tree(at, path, flags)
 }
 
-/// Whether `of` is a directory.
+/// Whether the descriptor refers to a directory.
 pub(super) fn is_directory(of: impl AsFd) -> Result<bool> {
     Ok(FileType::from_raw_mode(fstat(of)?.st_mode) == FileType::Directory)
 }
@@ -68,10 +68,11 @@ const EMPTY: &str = "empty";
 const SPARE: u64 = 1 << 20;
 
 impl Stage {
-    /// Attaches a stage with space for `room` bytes on top of `on`.
+    /// Creates a stage with space for `room` bytes, and attaches it at the mount point `on`.
     pub(super) fn open(on: impl AsFd, room: u64) -> Result<Self> {
         let size = (room + SPARE).to_string();
-        // Secrets must not reach a disk. Before Linux 6.4 they may be swapped out.
+        // `noswap` keeps secrets off the disk. Linux before 6.4 lacks this option, so secrets may be swapped out
+        // there.
         let options = [("mode", "700"), ("size", size.as_str()), ("noswap", "")];
         let mount =
             fresh("tmpfs", &options, PLAIN).or_else(|_old| fresh("tmpfs", &options[..2], PLAIN))?;
@@ -82,13 +83,13 @@ impl Stage {
         Ok(stage)
     }
 
-    /// The stage that [`Stage::open`] has already attached at `on`.
+    /// The stage that [`Stage::open`] has already attached at the mount point `on`.
     pub(super) fn found(on: OwnedFd) -> Self {
         Self { mount: on }
     }
 
-    /// Whether `place` is on the stage. The stage is attached at the mount point of `/proc`, so a path can reach
-    /// the stage only through a link in an image.
+    /// Whether `place` is on the stage. While a container is set up, the stage is attached at the mount point of
+    /// `/proc`, so a path can reach the stage only through a link in an image.
     pub(super) fn has(&self, place: impl AsFd) -> Result<bool> {
         Ok(fstat(place)?.st_dev == fstat(&self.mount)?.st_dev)
     }
@@ -104,7 +105,7 @@ impl Stage {
         again(&self.mount, name)
     }
 
-    /// Hides `on` under an empty, read-only file or directory.
+    /// Hides the file or directory `on` by mounting an empty, read-only one over it.
     pub(super) fn cover(&self, on: impl AsFd) -> Result<()> {
         let name = if is_directory(&on)? { NOTHING } else { EMPTY };
         // Refuse a link as a precaution. Only a process with the right to mount could have replaced the stage's

@@ -1,8 +1,8 @@
 //! Resolves paths in a container's file system, starting from a descriptor for its root.
 //!
-//! An image may contain any links. The container's own directories (`/proc`, `/dev`, …) are never reached through
-//! a link. Paths from a user are resolved as a program in the container would resolve them. Neither kind of path
-//! can escape from the container's root.
+//! An image may contain symbolic links to any target. The container's own directories (`/proc`, `/dev`, …) are
+//! never reached through a link. Paths from a user are resolved as a program in the container would resolve them.
+//! Neither kind of path can escape from the container's root.
 
 use std::ffi::OsStr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -36,8 +36,8 @@ fn find(root: impl AsFd, path: &Path, how: ResolveFlags) -> Result<OwnedFd> {
     open(root, path, OFlags::PATH, how)
 }
 
-/// Opens `path` below `root`. The kernel refuses a path with `..` if anything on the machine is renamed or mounted
-/// at that moment. In that case, the call is retried.
+/// Opens `path` below `root`. The kernel refuses a path that contains `..` if anything on the machine is renamed
+/// or mounted during the lookup. In that case, the call is retried.
 pub(super) fn open(
     root: impl AsFd,
     path: &Path,

@@ -38,8 +38,8 @@ impl PendingFilter {
         self.0.map_or(Ok(()), |filter| kernel::load_filter(&filter).of(Part::Walls))
     }
 
-    /// Loads the filter now, unless that would prevent this process from forking. A user's profile may forbid
-    /// forks.
+    /// Loads the filter now if the container uses the default seccomp profile. Any other filter is returned
+    /// without being loaded, because a user's profile may forbid the fork that this process is about to make.
     pub(crate) fn load_before_fork(self, spec: &Container) -> Result<Self> {
         if spec.seccomp == Seccomp::Default {
             self.load()?;
@@ -49,7 +49,7 @@ impl PendingFilter {
     }
 }
 
-/// Drops all privileges except those of the container's programs, and changes the user to `who`.
+/// Drops all privileges except those that the container's programs may have, and changes the user to `who`.
 pub(crate) fn drop_privileges(
     spec: &Container,
     has_device_rules: bool,
@@ -58,7 +58,8 @@ pub(crate) fn drop_privileges(
     let invalid = |_why: String| std::io::ErrorKind::InvalidInput;
     let mut keep = kept::of(spec).map_err(invalid).of(Part::Walls)?;
     if !has_device_rules {
-        // A program that can create device nodes could open any disk.
+        // Without rules that restrict access to devices, a program that can create device nodes could open any
+        // disk.
         keep.remove(CapabilitySet::MKNOD);
     }
     let filter = seccomp::filter(spec, keep).map_err(invalid).of(Part::Walls)?;
@@ -75,7 +76,7 @@ pub(crate) fn drop_privileges(
     clear_ambient_capability_set().of(Part::Walls)?;
     let mut last = PendingFilter(filter);
     if !spec.no_new_privileges {
-        // Load the filter now, because loading needs privileges that are dropped next.
+        // Load the filter now. Without `no_new_privs`, loading needs a capability that is dropped next.
         last.load()?;
         last = PendingFilter(None);
     }

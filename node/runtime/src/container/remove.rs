@@ -19,8 +19,8 @@ const BELOW: ResolveFlags =
 const OPEN: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
-/// Number of subdirectory names that are remembered per level. This way, a large directory is read a few times
-/// instead of once for each subdirectory.
+/// Maximum number of subdirectory names that are remembered per level. Remembering them means that a large
+/// directory does not have to be read again for each subdirectory.
 const AT_ONCE: usize = 100;
 
 /// Removes a directory with everything in it; a missing directory is not an error.
@@ -100,7 +100,8 @@ fn clear(here: &OwnedFd) -> Result<Left> {
         if name == c"." || name == c".." {
             continue;
         }
-        // Some file systems do not report the type.
+        // Some file systems do not report the type, so any entry that is not known to be a directory is first
+        // tried as a file.
         let taken = match entry.file_type() {
             FileType::Directory => Err(Errno::ISDIR),
             _ => take(here, name, AtFlags::empty()),
@@ -196,13 +197,13 @@ mod tests {
                 fs::rename(&inner, elsewhere.join("inner")).ok();
                 remover.join().unwrap()
             });
-            assert!(elsewhere.join("kept").exists(), "a file beside the moved directory is gone");
+            assert!(elsewhere.join("kept").exists(), "a file beside the moved directory must stay");
             was_moved = removed.is_err();
             if was_moved {
                 break;
             }
         }
-        assert!(was_moved, "no directory was moved in time");
+        assert!(was_moved, "one of the attempts must move the directory during the removal");
         remove(&tree).unwrap();
     }
 }

@@ -35,8 +35,8 @@ pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> 
         // A `volatile` mount leaves a marker here, and the kernel refuses to mount a layer with that marker.
         return remove(&work.join("work/incompat"));
     }
-    // `work` is created last. If `work` is missing, any existing layer is the empty leftover of an interrupted
-    // attempt, so removing the layer is safe.
+    // The work directory is created last. If it is missing, any existing layer is the empty leftover of an
+    // interrupted attempt, so removing the layer is safe.
     remove(&dir.join(UPPER))?;
     make_writable(dir, container)
 }
@@ -71,7 +71,7 @@ fn own_root(upper: &Path, container: &Container) -> io::Result<()> {
     fs::set_permissions(upper, fs::Permissions::from_mode(mode & 0o7777))
 }
 
-/// The same as [`prepare`] for a container that may have run before. The container gets a new writable layer,
+/// Like [`prepare`], but for a container that may have run before. The container gets a new writable layer,
 /// because each layer is mounted only once.
 pub(crate) fn prepare_anew(dir: &Path, container: &Container) -> io::Result<()> {
     remove(dir)?;

@@ -39,7 +39,7 @@ pub(crate) enum Part {
     Program,
     /// The capabilities or the system call filter.
     Walls,
-    /// The time limit for the whole container.
+    /// No particular part: creating the container exceeded its time limit.
     Time,
     /// The interface in the networks of the cluster.
     Interface,
@@ -75,7 +75,7 @@ pub(super) fn place(index: usize) -> u16 {
 }
 
 impl Part {
-    /// The attempted operation, for a message that ends with the kernel's error.
+    /// Describes the operation that failed. The caller puts this text into a message, before the kernel's error.
     pub(crate) fn describe(self, spec: &Container) -> String {
         let at = |place: u16| usize::from(place);
         match self {

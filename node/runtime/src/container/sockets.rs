@@ -20,7 +20,8 @@ use super::{path_lookup, volumes};
 /// Maximum number of mounts of one socket in a mount namespace.
 const MOUNTS_MAX: usize = 16;
 
-/// A socket of the host. This process must have one thread.
+/// The new socket on the host. Only a single-threaded process can use this type, because it switches mount
+/// namespaces.
 #[derive(Debug)]
 pub(crate) struct NewSocket {
     home: Home,

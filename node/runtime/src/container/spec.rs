@@ -56,7 +56,8 @@ pub struct Container {
     pub dns: Dns,
     /// Size of `/dev/shm`; 64 MiB when `None`.
     pub shm_size: Option<Bytes>,
-    /// The container's network; [`Network::None`] for a task with an [`Interface`](crate::Interface).
+    /// The container's network. A task in networks of the cluster has [`Network::None`] here, because its
+    /// [`Interface`](crate::Interface) connects it.
     pub network: Network,
     /// Set for a standalone container, whose files outlive the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -194,7 +195,8 @@ pub struct Mount {
 pub enum Source {
     /// A file or a directory of the host, including all mounts below it.
     Bind {
-        /// An absolute path, or a name that starts with [`SHARED`](crate::SHARED).
+        /// An absolute path, or a name that starts with [`SHARED`](crate::SHARED). Such a name stands for a
+        /// directory that all containers of the task share.
         #[serde(with = "path_text")]
         path: PathBuf,
         /// The subpath that is mounted. It never resolves outside of `path`.

@@ -22,8 +22,8 @@ use super::path_lookup::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
 
-/// If the image's files for a volume take up less than this size, they are copied even to a nearly full disk, so
-/// that services can still be restarted.
+/// A new volume is filled with the files that the image has at the mount target. Up to this many bytes are copied
+/// even if the disk is nearly full, so that services can still be restarted.
 const SMALL: u64 = 16 << 20;
 /// The mode of a directory to which all users may write.
 const OPEN: u32 = 0o777;
@@ -51,7 +51,8 @@ pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>>
     mounts.iter().enumerate().map(open).collect()
 }
 
-/// The directory in `dir` for the [`Source::Own`] at a position among the mounts.
+/// The directory in `dir` for a mount of the kind [`Source::Own`]. `position` is the mount's index in the
+/// container's list of mounts.
 pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
     dir.join(format!("volume-{position}"))
 }
@@ -172,8 +173,8 @@ pub(super) fn file_change(mode: u32) -> MountChange {
     if is_program { change.without(MountAttrFlags::MOUNT_ATTR_NOEXEC) } else { change }
 }
 
-/// The space allowed for the image's files in a new volume. `in_memory` says whether the task's own directories
-/// are in memory, where a separate limit applies.
+/// The disk space that must stay free while the image's files are copied into a new volume. `in_memory` says
+/// whether the task's own directories are in memory, where a separate limit applies.
 fn room(source: &Source, in_memory: bool) -> DiskReserve {
     match source {
         Source::Own {} if in_memory => DiskReserve::new(0),
@@ -210,7 +211,7 @@ pub(super) fn change(read_only: bool, propagation: Propagation, has_devices: boo
     MountChange::default().and(attributes, propagation.bits().into())
 }
 
-/// Writes a file on the stage.
+/// Writes a file to the stage: the in-memory file system from which single files are mounted into the container.
 pub(super) fn write(
     stage: &Stage,
     name: &str,

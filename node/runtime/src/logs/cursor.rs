@@ -1,7 +1,7 @@
-//! Reads one ring of log files from a given position. The cursor follows rotations, and works while the ring is
-//! being written.
+//! Reads a task's log from a given position. The log is a ring of numbered files, called segments. The cursor
+//! follows rotations, and works while the ring is being written.
 //!
-//! Reads are synchronous. `query` calls the cursor repeatedly.
+//! Reads are synchronous. The module `query` calls the cursor repeatedly.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;

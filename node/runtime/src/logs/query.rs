@@ -1,6 +1,7 @@
-//! Reads a task's lines as a stream, selected by time and number, with an option to follow.
+//! Reads the lines of a task's log as a stream. A query selects lines by time and by count, and can follow the log
+//! as it grows.
 //!
-//! The consumer controls the speed: at most one chunk is read in advance, and no task is spawned.
+//! The consumer controls the speed: at most one chunk is read in advance, and no background task is spawned.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -38,7 +39,7 @@ struct Reader {
     lines: VecDeque<LogLine>,
 }
 
-/// The lines of the ring in `dir`, in the order of writing.
+/// The lines of the log files in `dir`, in the order of writing.
 pub(super) fn run(dir: PathBuf, query: LogQuery) -> BoxStream<'static, Result<LogLine, Error>> {
     let reader = Reader { dir, query, cursor: None, lines: VecDeque::new() };
     stream::try_unfold(reader, |mut reader| async move {

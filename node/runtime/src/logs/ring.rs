@@ -1,7 +1,8 @@
-//! The files of one task's ring. A file is named `<sequence>.log` while it is being written, and
-//! `<sequence>.log.gz` afterwards. The file `end` exists once the task has ended.
+//! The files of one task's log. They form a ring: the oldest file is removed to make room for a new one. A file is
+//! named `<sequence>.log` while it is being written, and `<sequence>.log.gz` afterwards. The file `end` exists
+//! once the task has ended.
 //!
-//! This module only handles file names; the writer and the cursor know the contents.
+//! This module only handles file names; the modules `writer` and `cursor` write and read the contents.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -24,8 +25,8 @@ impl Segment {
         dir.join(format!("{:08}.{suffix}", self.sequence))
     }
 
-    /// The position of a reader that has not reached this segment yet. The subtraction saturates, because a file
-    /// that the writer did not create may have number 0.
+    /// The previous sequence number, which is the position of a reader that reads this segment next. The
+    /// subtraction saturates, because a file that the writer did not create may have number 0.
     pub(super) fn before(self) -> u64 {
         self.sequence.saturating_sub(1)
     }
@@ -70,7 +71,7 @@ pub(super) fn has_ended(dir: &Path) -> bool {
     end_mark(dir).exists()
 }
 
-/// Tells followers that no more lines follow.
+/// Tells the readers that wait for new lines that the log has ended.
 pub(super) fn mark_end(dir: &Path) -> io::Result<()> {
     create(&end_mark(dir)).map(drop)
 }

@@ -1,4 +1,5 @@
-//! The rings of all tasks of a node, in one directory.
+//! The logs of all tasks of a node, in one directory. A task's log is a *ring* of files: the oldest file is
+//! removed to make room for a new one.
 //!
 //! The caller decides which rings are old enough to be removed.
 
@@ -75,14 +76,14 @@ impl LogStore {
         }
     }
 
-    /// The same store, but its maintenance runs on the calling thread. For simulations.
+    /// Makes the store remove and measure rings on the calling thread. For simulations.
     #[must_use]
     pub fn inline(self) -> Self {
         Self { work: Blocking::Inline, ..self }
     }
 
-    /// The same store, with additional rings below `memory`. Those rings take precedence over the rings on the
-    /// disk.
+    /// Makes the store also look for rings in the in-memory directory `memory`. Those rings take precedence over
+    /// the rings on the disk.
     #[must_use]
     pub fn beside(self, memory: &Path) -> Self {
         Self { memory: Some(memory.into()), ..self }
@@ -110,8 +111,8 @@ impl LogStore {
         query::run(self.ring(task), query)
     }
 
-    /// Tells followers that the task has ended, if the writer could not do so. Blocking. If this fails, a
-    /// follower waits until its client disconnects.
+    /// Marks the task's log as ended, if the log's writer could not do so. Queries with `follow` stop at this
+    /// mark. If marking fails, such a query waits until its client disconnects. Blocking.
     pub(crate) fn mark_end(&self, task: TaskId) {
         ring::mark_end(&self.ring(task)).ok();
     }

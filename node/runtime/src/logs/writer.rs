@@ -1,9 +1,9 @@
-//! Writes one task's output into the task's ring: splits the output into lines, adds timestamps, and rotates and
-//! compresses the files.
+//! Writes one task's output into the task's ring, which is a directory of rotated log files. The writer splits the
+//! output into lines, adds timestamps, and rotates and compresses the files.
 //!
 //! The writer is synchronous and runs in the supervisor. Lines are lost only if the disk refuses them, and lost
 //! lines are counted. A task that writes too much is slowed down by back-pressure. Only compressed files are
-//! synced: a power cut may lose the last lines.
+//! synced, so a power cut may lose the last lines.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -181,7 +181,7 @@ impl LogWriter {
         }
     }
 
-    /// Starts the next file and compresses the current one. If the new file cannot be created, writing continues
+    /// Compresses the current file and starts the next one. If the new file cannot be created, writing continues
     /// in the current file. If compressing fails, the uncompressed file stays.
     fn rotate(&mut self) {
         let old = Segment { sequence: self.sequence, packed: false };

@@ -1,4 +1,4 @@
-//! The simulated machine: its programs, and the state of each task. Synchronous.
+//! The simulated machine: its programs, and the state of each task. This file has no async code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub(super) struct Task {
     pub(super) files_version: String,
     /// When its program started.
     pub(super) started_at: Timestamp,
-    /// Why the program did not start, if only the pre hook was started.
+    /// Why the program did not start. Set only if the pre hook was started.
     refusal: Option<Failure>,
     /// Whether the task was stopped, so that its program must not start.
     unwanted: bool,
@@ -189,7 +189,7 @@ impl Machine {
         self.change(id, State::NotStarted);
     }
 
-    /// Prevents the start of a program that waits for its pre hook.
+    /// Marks a task as stopped, so that its program does not start when the pre hook ends.
     pub(super) fn unwant(&mut self, id: TaskId) {
         if let Some(task) = self.tasks.get_mut(&id) {
             task.unwanted = true;

@@ -43,7 +43,7 @@ pub enum Behaviour {
         /// Its exit code.
         code: i32,
     },
-    /// Runs until it is killed.
+    /// Runs, and ignores every signal except `SIGKILL`.
     Stubborn,
     /// Cannot be prepared.
     Rejected(Failure),
@@ -353,8 +353,8 @@ impl MockRuntime {
     }
 }
 
-/// Waits until the task ends by itself, or something changes. The caller then checks the state again. A closed
-/// sender means that the task was removed.
+/// Waits until the time `ends`, at which the task or its hook ends by itself, or until `changed` reports that the
+/// task has changed or was removed. The caller then checks the task's state again.
 async fn until<T>(ends: Option<Instant>, changed: impl Future<Output = T>) {
     let end = async {
         match ends {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Maximum size of a probe's output that is read.
+/// Maximum number of bytes that are read from a probe's output.
 pub(crate) const OUTPUT_MAX: usize = 4096;
 
 /// The result of one probe.
@@ -174,8 +174,8 @@ mod tests {
     #[tokio::test]
     async fn a_task_that_does_not_listen_or_answer_is_unhealthy() {
         // Test refused connections first, before the socket listens. Testing them after closing a listener would
-        // be unreliable. The listener would still accept connections while a fork of another test holds its
-        // descriptor, and another test could take the freed port.
+        // be unreliable for two reasons. A child process of another test could still hold the listener's
+        // descriptor, which keeps the listener open. Also, another test could take the freed port.
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a port");
         let address = socket.local_addr().expect("bound");

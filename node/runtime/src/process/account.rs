@@ -15,7 +15,7 @@ struct User<'a> {
     home: &'a [u8],
 }
 
-/// An account, and the variables that describe its user.
+/// An account, and the values for the environment variables that describe its user.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Found {
     pub(super) account: Account,
@@ -142,7 +142,7 @@ fn memberships<'a>(user: &'a [u8], group: &'a [u8]) -> impl Iterator<Item = u32>
 mod tests {
     use super::*;
 
-    // One entry has an old encoding.
+    // One entry is encoded in Latin-1, so it is not valid UTF-8.
     const PASSWD: &[u8] = b"root:x:0:0:root:/root:/bin/sh\nbroken\njo:x:9:9:J\xf6rg:/srv/j\xf6:\n\
         web:x:33:34::/srv/web:/bin/false\n";
     const GROUP: &[u8] =

@@ -1,4 +1,5 @@
-//! The daemon's side of attaching to the program of a task. For standalone containers, see `container_dirs`.
+//! Attaches a client to the input and output of a task's program. This is the daemon's side of the connection.
+//! `container_dirs` attaches clients to standalone containers.
 
 use std::sync::Arc;
 

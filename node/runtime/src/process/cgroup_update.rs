@@ -34,7 +34,8 @@ pub(super) fn set_paused(inner: &Inner, task: TaskId, is_paused: bool) -> Result
     launch.group.set_frozen(is_paused).map(|()| true).map_err(failed)
 }
 
-/// Sets new limits. With cgroup v1, a new kind of limit needs another group, which is added to the launch record.
+/// Sets new limits. With cgroup v1, each kind of limit has its own cgroup. If the task needs a new cgroup, that
+/// cgroup is added to the launch record in the task's run directory.
 pub(super) fn limit(
     inner: &Inner,
     task: TaskId,

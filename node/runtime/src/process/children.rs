@@ -36,8 +36,8 @@ pub(super) enum Wake {
 pub(super) enum Reach {
     /// Only the supervisor.
     Supervisor,
-    /// The task's program received SIGTERM too, because the machine, the container or the session is shutting
-    /// down.
+    /// The task's program received SIGTERM too, because the machine, the container or the login session is
+    /// shutting down.
     Everyone,
 }
 
@@ -94,7 +94,7 @@ impl Children {
     }
 }
 
-/// Determines which processes got a SIGTERM from `sender`. When a machine or a session shuts down, all its
+/// Determines which processes got a SIGTERM from `sender`. When a machine or a login session shuts down, all its
 /// processes get SIGCONT after SIGTERM, so that stopped processes exit too. A SIGCONT therefore indicates a
 /// shutdown. The init of busybox sends no SIGCONT, so a SIGTERM from process 1 also counts as a shutdown.
 fn reach(sender: libc::pid_t) -> Reach {

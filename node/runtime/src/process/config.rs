@@ -7,7 +7,7 @@ use swarm_model::clock::Clock;
 
 use crate::logs::LogStore;
 
-/// The subdirectory of a data directory that contains the run directories.
+/// The subdirectory for run directories in a node's data directory. A run directory holds the files of one task.
 pub(super) const TASKS: &str = "tasks";
 
 /// The directory of the data plane in a data directory.
@@ -24,16 +24,18 @@ pub struct ProcessConfig {
     pub supervisor: PathBuf,
     /// Name of the cgroup that contains all tasks of this machine.
     pub cgroup: String,
-    /// Parent directory of the tasks' config files. If the daemon runs as root, it is in memory and accessible to
-    /// all users.
+    /// Parent directory of the tasks' config files. If the daemon runs as root, this directory is in memory and
+    /// accessible to all users.
     pub files: PathBuf,
-    /// Parent directory of the tasks' secrets: in memory, and accessible to all users of tasks.
+    /// Parent directory of the tasks' secrets: in memory, and accessible to every user that a task runs as.
     pub secrets: PathBuf,
-    /// The lowest layer of all containers, on the same file system as the run directories.
+    /// A directory with the mount points that every container needs. It is the lowest layer of each container's
+    /// file system, and is on the same file system as the run directories.
     pub mount_points: PathBuf,
     /// The directory of the data plane for the networks of containers.
     pub data_plane: PathBuf,
-    /// The clock that timestamps lost runs. For all other runs, the supervisor records the time of the end.
+    /// The clock that gives the end time of a task whose supervisor has not recorded an exit. For all other tasks,
+    /// the supervisor records the end time.
     pub clock: Arc<dyn Clock>,
 }
 

@@ -66,7 +66,8 @@ pub(super) struct Way {
     at: SocketAddr,
 }
 
-/// The possible connections to `port` of a running task. Blocking.
+/// The possible connections to `port` of a running task. `hidden` says how to treat a process whose sockets the
+/// daemon is not allowed to see. This function blocks.
 ///
 /// # Errors
 /// [`Failure::NotListening`] if no connection is possible. After any other error, it is unknown whether the task

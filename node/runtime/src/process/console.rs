@@ -1,8 +1,9 @@
-//! The supervisor's side of attached clients: sends a container's output to the clients, and forwards their input
-//! to the container's program. Standalone containers have a console, and so do tasks with an open input.
+//! The *console* is the part of the supervisor that serves attached clients. It sends a container's output to the
+//! clients, and forwards their input to the container's program. Both directions use messages that are called
+//! *chunks*. Standalone containers have a console, and so do tasks with an open standard input.
 //!
-//! Nothing here blocks; `pump` polls. If a client does not read, the program is slowed down, so that no output is
-//! lost.
+//! Nothing here blocks: the module `pump` polls the console's file descriptors. If a client does not read, the
+//! program is slowed down, so that no output is lost.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -103,7 +104,8 @@ impl Console {
             early: has_one_client.then(Early::default),
         };
         for waiting in fs::read_dir(dir.path(WAITING))?.flatten() {
-            // Ignore a failed connection: the daemon that was waiting on this socket may be gone.
+            // For each client that attached before the start, the daemon listens on a socket in this directory.
+            // Ignore a failed connection, because that daemon may be gone.
             UnixStream::connect(waiting.path()).into_iter().for_each(|it| console.add(it));
             fs::remove_file(waiting.path()).ok();
         }
@@ -222,7 +224,8 @@ impl Console {
     }
 }
 
-/// The directory for the socket of a task's console, and the task's input; `None` if the task has no console.
+/// The directory for the socket of a task's console, and the mode of the task's standard input; `None` if the task
+/// has no console.
 fn place(launch: &LaunchRecord) -> io::Result<Option<(PathBuf, Input)>> {
     if let Some(kept) = launch.kept() {
         return Ok((!kept.is_idle).then(|| (kept.dir.clone(), kept.input)));

@@ -1,7 +1,8 @@
 //! The directories of standalone containers, and the daemon's side of attaching to their programs.
 //!
-//! `D/containers/<service>/` contains the writable layer and the running task's socket, `console`. Its
-//! subdirectory `waiting/` has a socket for each client that waits for the next start. Only root has access.
+//! In the data directory, `containers/<service>/` contains a container's writable layer and the running task's
+//! socket, `console`. Its subdirectory `waiting/` has a socket for each client that waits for the next start. Only
+//! root has access.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -27,8 +28,8 @@ pub(super) const CONSOLE: &str = "console";
 /// The directory with the sockets on which the daemon listens.
 pub(super) const WAITING: &str = "waiting";
 
-/// Sets the directories of a standalone container and of the volumes that it borrows. `tasks` is the parent of the
-/// run directories.
+/// Sets the paths in `spec` for a standalone container: its own directory, and the directories of the volumes that
+/// it mounts from other containers. `tasks` is the directory that has a subdirectory for each task.
 pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
     let Some(kept) = &mut spec.kept else { return Ok(()) };
     if spec.memory.is_some() {
@@ -47,7 +48,8 @@ pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
             mount.source = Source::Volume { path, subpath: None, read_only: borrowed.read_only };
         }
     }
-    // The first process of the shared pid namespace already reaps orphans.
+    // A container in a shared pid namespace needs no init process, because the namespace's first process already
+    // reaps orphans.
     spec.init &= kept.sharing.pid.is_none();
     Ok(())
 }
@@ -190,7 +192,7 @@ impl Attachment {
         self.waiting.set_nonblocking(true)?;
         let running = UnixStream::connect(self.dir.path(CONSOLE)).await;
         // If the program has started in the meantime, its supervisor has connected to `waiting`. Prefer the
-        // supervisor's connection, because the other connection lacks the program's first output.
+        // supervisor's connection, because the connection `running` lacks the program's first output.
         let stream = match (self.waiting.accept(), running) {
             (Ok((called, _unnamed)), _) => {
                 called.set_nonblocking(true)?;

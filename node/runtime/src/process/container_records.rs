@@ -1,4 +1,5 @@
-//! The additional records of a container task.
+//! Builds the launch records of a task that runs in a container. A launch record has everything that a supervisor
+//! needs to start a program.
 
 use std::fs::DirBuilder;
 use std::io;
@@ -228,8 +229,8 @@ fn environment(
     env
 }
 
-/// The record for a program that a keeper starts in a container. `env` is complete, except for values from the
-/// image.
+/// The record for an additional program that `exec` or `cp` runs in the task's container. `own` is the task's
+/// record. `env` is the program's whole environment, except for values from the image.
 pub(super) fn for_exec(
     own: LaunchRecord,
     request: &ExecRequest,
@@ -264,7 +265,7 @@ impl Inside {
         RunDir::new(above.unwrap_or(&self.dir).to_owned())
     }
 
-    /// The error message for the user.
+    /// The error for the user when `part` of the container's setup has failed.
     pub(super) fn failure(&self, part: Part, launch: &LaunchRecord, source: io::Error) -> Failure {
         let program = launch.arguments.first().cloned().unwrap_or_default();
         let is_missing = source.kind() == io::ErrorKind::NotFound;

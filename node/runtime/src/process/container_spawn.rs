@@ -42,17 +42,18 @@ use super::{copy, descriptors, isolate, network, resolve};
 use crate::container::{self, Of as _, Part, Site, Who};
 use crate::{Failure, Network};
 
-/// The supervisor's time limit is this much shorter than the daemon's, so that the supervisor can still report why
-/// a start failed.
+/// The supervisor's time limit for a start is this much shorter than the daemon's, so that the supervisor can
+/// still report why a start failed.
 const AHEAD: Duration = Duration::from_secs(2);
-/// The marker byte that precedes a program's process id in the report. The supervisor's child forks the program as
-/// its own sibling, and then sends this byte.
+/// The marker byte that precedes a program's process id in the *report*, the data that the supervisor reads from a
+/// pipe during a start. When a program joins a running container, the supervisor's child forks the program as its
+/// own sibling, and then sends this byte and the id.
 const SIBLING: u8 = u8::MAX;
 
 /// Starts the program, and returns once the program has been executed. The calling process must have one thread.
 ///
 /// # Errors
-/// The part that could not be created; no child is left in that case.
+/// When a step of the start fails. The error names the step, and no child process is left.
 pub(super) fn spawn(
     launch: &LaunchRecord,
     inside: &Inside,
@@ -71,13 +72,14 @@ pub(super) fn spawn(
         report.map(|report| File::from(report).write_all(&error.to_bytes()));
         leave(127)
     };
-    // A process that joins a container has no volumes to fill.
+    // Only a process that creates a task's container needs extra time to copy files into new volumes.
     let patience = if options.beside.is_none() { launch.patience() } else { START_DEADLINE };
     drop((options, write));
     hear(read, child, now() + patience.saturating_sub(AHEAD))
 }
 
-/// Forks into the task's cgroup. The `first` process of a container also gets its pid namespace.
+/// Forks into the task's cgroup. If `first` is set, the child is the first process of a container. It then starts
+/// in a new pid namespace, or in the one that the container shares with another container.
 fn fork(launch: &LaunchRecord, inside: &Inside, first: bool) -> Result<Forked, StartError> {
     let is_new = first && inside.spec.sharing().pid.is_none();
     let namespaces = if is_new { libc::CLONE_NEWPID.unsigned_abs().into() } else { 0 };
@@ -146,8 +148,8 @@ fn hear(read: OwnedFd, child: Pid, until: Instant) -> Result<Pid, StartError> {
     }
 }
 
-/// Splits the report into two parts: the process id that the first fork wrote, and the error that the program
-/// wrote. Both processes write to one pipe, so either part may come first.
+/// Splits the report into two parts: the program's process id, which the supervisor's child wrote, and the error,
+/// which the program's process wrote. Both processes write to one pipe, so either part may come first.
 fn told(said: &[u8]) -> (Option<Pid>, &[u8]) {
     let program = |word: &[u8]| {
         let pid = word.strip_prefix(&[SIBLING])?.first_chunk::<4>()?;
@@ -164,9 +166,9 @@ fn told(said: &[u8]) -> (Option<Pid>, &[u8]) {
     }
 }
 
-/// Runs in the child, and performs every step before the program is executed. `late` is the v2 group to join if
-/// the child was not created in that group. `report` is the pipe to the supervisor, which closes when the program
-/// is executed.
+/// Runs in the child, and performs every step before the program is executed. `late` is the cgroup (v2) that the
+/// child must join if it was not created in that cgroup. `report` is the pipe to the supervisor. The pipe closes
+/// when the program is executed.
 fn begin(
     launch: &LaunchRecord,
     inside: &Inside,
@@ -311,12 +313,12 @@ fn settle(
             (Vec::new(), None)
         }
         Some(program) => {
-            // Hold the lock until this container has mounted the files. A renewer replaces only files that are
-            // already mounted, so it would otherwise miss this container.
+            // Hold the lock until this container has mounted the files. The process that updates a task's configs
+            // and secrets replaces only files that are already mounted, so it would otherwise miss this container.
             let lock = inside.run_dir().lock_files(FlockOperation::LockShared);
             let lock = lock.of(Part::Namespaces)?;
-            // Take the files from the running program, because the files may have been replaced since the task
-            // started.
+            // Take the configs and secrets from the running program's container, because they may have been
+            // replaced since the task started.
             let files = container::shared(program, &inside.spec.mounts)?;
             join_beside(program).of(Part::Namespaces)?;
             (files, Some(lock))
@@ -391,7 +393,7 @@ fn whom(user: Option<&str>, groups: &[String]) -> Result<Found, StartError> {
     let is_unknown = user.parse().is_ok_and(|uid| account::name_of(uid, &passwd) == user);
     let user = if is_unknown { format!("{user}:0") } else { user.to_owned() };
     let found = account::look_up(&user, groups, &passwd, &group);
-    // The kernel treats the highest id as "leave unchanged".
+    // Refuse the highest id, because the kernel treats it as "leave the id unchanged".
     let is_id = |id: &u32| *id != u32::MAX;
     let found = found.and_then(|found| match &found.account {
         Account { uid, gid, groups } if is_id(uid) && is_id(gid) && groups.iter().all(is_id) => {

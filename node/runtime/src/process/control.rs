@@ -1,4 +1,5 @@
-//! Signals, stops, removes and adopts tasks through their run directories.
+//! Signals, stops, removes and adopts tasks through their run directories. A task's *run directory* has the
+//! records of its launch, start and exit. To *adopt* a task is to take it over from an earlier daemon.
 
 use std::fs;
 use std::io;
@@ -20,10 +21,10 @@ use crate::{Adopted, AdoptedState, Container, Failure, Launch};
 
 /// Time limit for the end of a killed task.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
-/// Maximum number of checks of an adopted supervisor that is starting or exiting.
+/// How often the state of a task is reread while its supervisor is starting or exiting.
 const SETTLE_ROUNDS: u32 = 400;
 const SETTLE_PAUSE: rustix::fs::Timespec = rustix::fs::Timespec { tv_sec: 0, tv_nsec: 5_000_000 };
-/// Maximum number of attempts to remove a group whose processes are still exiting.
+/// Maximum number of attempts to remove a cgroup whose processes are still exiting.
 const EMPTY_ROUNDS: u32 = 100;
 
 /// Sends a signal to the program. Blocking.
@@ -91,7 +92,8 @@ pub(super) async fn stop(
     ended.await.map(drop).map_err(|_late| Failure::Unkillable { task })
 }
 
-/// Kills the program. Returns the time limit for the task's post hook. Blocking.
+/// Kills the program. Returns the time that the supervisor may still need to stop the sidecars and run the post
+/// hook. Blocking.
 fn kill(inner: &Inner, task: TaskId) -> Result<Duration, Failure> {
     signal(inner, task, Signal::KILL)?;
     let Ok(launch) = inner.run_dir(task).launch() else { return Ok(Duration::ZERO) };
@@ -139,7 +141,7 @@ pub(super) fn remove(inner: &Inner, task: TaskId) -> Result<(), Failure> {
     container::remove(dir.path()).map_err(failed)
 }
 
-/// Stops a task with the settings of its launch.
+/// Stops a task with the stop signal and the grace period from its launch record.
 pub(super) async fn end(inner: Arc<Inner>, task: TaskId) -> Result<(), Failure> {
     let looking = Arc::clone(&inner);
     let record = blocking(move || Ok(looking.run_dir(task).launch().ok())).await?;
@@ -282,7 +284,7 @@ fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failur
     })
 }
 
-/// Reads the state once.
+/// Reads the task's state from its run directory once.
 pub(super) fn look(dir: &RunDir) -> Result<State, Failure> {
     watch::look(dir).map_err(|source| Failure::at("inspect run directory", dir.path(), source))
 }

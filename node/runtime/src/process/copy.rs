@@ -1,4 +1,5 @@
-//! Copies files out of or into a task's working directory, in a fork of the keeper. The fork runs as the task's
+//! Copies files out of or into a task's working directory or container. The copy runs in a fork of the *keeper*,
+//! the process that supervises an additional program in a running task, as for `exec`. The fork runs as the task's
 //! user in the task's cgroup, so it can do no more than the task itself.
 
 use std::fs::File;
@@ -35,9 +36,9 @@ pub(super) enum Place {
     },
 }
 
-/// Closes all other descriptors that were inherited from the keeper: the connections to the daemon and to the
-/// task, and the write end of this process's own input pipe. If that write end stayed open, the input would never
-/// reach end of file.
+/// Takes standard input, output and error from `options`, and closes all other descriptors that were inherited
+/// from the keeper. These are the connections to the daemon and to the task, and the write end of this process's
+/// own input pipe. If that write end stayed open, the input would never reach end of file.
 ///
 /// # Errors
 /// When the kernel has no free descriptors.
@@ -57,7 +58,7 @@ pub(super) fn run(transfer: &Transfer, place: Place) -> i32 {
 
 fn tell(carried: Result<SkippedFiles, ArchiveError>) -> i32 {
     let mut errors = io::stderr();
-    // If the reader is gone, the result does not matter.
+    // Errors of writing are ignored: if the reader of standard error is gone, nobody needs the message.
     match carried {
         Ok(left_out) => {
             left_out.sentences().for_each(|it| writeln!(errors, "{it}").unwrap_or_default());

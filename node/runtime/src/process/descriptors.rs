@@ -1,5 +1,5 @@
-//! Closes or hides inherited descriptors. A process may inherit descriptors from a shell or a script. A fork that
-//! executes no program also keeps all descriptors of its parent.
+//! Closes inherited descriptors, or marks them as close-on-exec. A process may inherit descriptors from a shell or
+//! a script. A fork that executes no program also keeps all descriptors of its parent.
 
 use std::fs;
 use std::os::fd::{AsRawFd as _, BorrowedFd, IntoRawFd as _, OwnedFd, RawFd};
@@ -8,8 +8,8 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 
-/// If the kernel cannot close a range, all descriptors below this number are closed. Supervisors and keepers use
-/// fewer descriptors than this.
+/// If the kernel cannot close a range of descriptors, they are closed one by one, up to and including this number.
+/// The supervisors of tasks and of `exec` programs use fewer descriptors than this.
 const MANY: libc::c_uint = 1024;
 
 /// The first descriptor after standard input, output and error.
@@ -37,7 +37,7 @@ pub(super) fn keep_from_children() {
 
 fn keep_one(fd: RawFd) {
     #[expect(unsafe_code, reason = "descriptors are known by their numbers")]
-    // SAFETY: the descriptor was open a moment ago, and no other code is running that could close it.
+    // SAFETY: the descriptor was open a moment ago, and no other code is running that could reuse its number.
     let fd = unsafe { BorrowedFd::borrow_raw(fd) };
     // Ignore errors: the list includes the descriptor that was used to read the list, and that descriptor is
     // closed by now.
@@ -80,7 +80,8 @@ pub(super) fn keep_stdio(
     Ok(())
 }
 
-/// Makes `stdin`, `stdout` and `stderr` the standard streams, and closes all other descriptors except `line`.
+/// Makes `stdin`, `stdout` and `stderr` the standard streams, and closes all other descriptors except the
+/// descriptor `line`.
 ///
 /// # Errors
 /// When the kernel has no free descriptors; nothing is closed in that case.

@@ -24,7 +24,8 @@ use crate::{Errand, ExecRequest, ExecSession, Failure};
 /// The program that a keeper starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ExecRecord {
-    /// The launch record of the container's own program, with the requested changes.
+    /// How to start the program. This is a copy of the launch record of the container's own program, with the
+    /// changes that the request asks for.
     pub(super) launch: LaunchRecord,
     /// The main program of the task, or of the container that is entered. The keeper exits when this program
     /// exits.
@@ -33,7 +34,7 @@ pub(super) struct ExecRecord {
     pub(super) terminal: Option<Size>,
     /// Whether the new program has standard input.
     pub(super) input: bool,
-    /// Files to copy, instead of a program.
+    /// If set, the keeper copies these files instead of running a program.
     pub(super) copy: Option<Transfer>,
 }
 

@@ -31,7 +31,7 @@ const NAME: &std::ffi::CStr = c"task-exec";
 /// Bytes per read of the request.
 const PART: usize = 16 << 10;
 
-/// Runs as the keeper of one program. Standard input and output carry chunks.
+/// Runs as the keeper of one program. Standard input and output carry [`Chunk`]s from and to the daemon.
 pub(super) fn run() -> ExitCode {
     let Ok((record, incoming)) = asked() else { return ExitCode::from(2) };
     supervised_task::detach(NAME);
@@ -50,7 +50,7 @@ pub(super) fn run() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Reads the request, and the bytes that follow it.
+/// Reads the daemon's request from standard input. Also returns the bytes that were read beyond the request.
 fn asked() -> io::Result<(ExecRecord, BytesMut)> {
     let mut stdin = File::from(rustix::stdio::stdin().try_clone_to_owned()?);
     let mut incoming = BytesMut::new();

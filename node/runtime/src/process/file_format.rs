@@ -1,5 +1,6 @@
-//! What the first bytes of a program's file mean for its start. This module has unsafe code, because the standard
-//! library cannot execute a file without the C library's fallback to a shell.
+//! Reads the first bytes of a program's file to find out whether and how the program can be started. This module
+//! has unsafe code, because the standard library cannot execute a file without the C library's fallback to a
+//! shell.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, c_char};
@@ -21,11 +22,12 @@ const HEAD: u64 = 256;
 
 /// The first bytes of an executable file; empty for any other file, or if the file cannot be read.
 ///
-/// Root calls this function on paths that a task controls. Opening a device or reading a file of `/proc` can have
-/// effects, so the file is checked through a descriptor that does not open it.
+/// This function runs as root on paths that a task controls. Opening a device or reading a file of `/proc` can
+/// have side effects. So the file's type and mode are first checked through an `O_PATH` descriptor, which does not
+/// open the file itself.
 fn head(file: &Path) -> Vec<u8> {
     let read = || -> io::Result<Vec<u8>> {
-        // With musl, the standard library would drop the flag `O_PATH`.
+        // Use rustix, because with musl the standard library would drop the flag `O_PATH`.
         let flags = OFlags::PATH | OFlags::CLOEXEC;
         let handle = File::from(rustix::fs::open(file, flags, Mode::empty())?);
         let metadata = handle.metadata()?;
@@ -68,7 +70,8 @@ pub(super) fn forbid_shell_fallback(
     launch: &LaunchRecord,
 ) -> io::Result<()> {
     let head = head(&launch.program);
-    // A portable executable of Cosmopolitan is also a shell script, and relies on the fallback.
+    // Programs that are built with Cosmopolitan Libc start with `MZ`, like Windows programs. But they are also
+    // shell scripts, and rely on the fallback.
     let is_for_windows = head.starts_with(b"MZ") && !head.starts_with(b"MZqFpD");
     if !head.starts_with(b"\x7fELF") && !is_for_windows {
         return Ok(());
@@ -92,7 +95,7 @@ pub(super) fn forbid_shell_fallback(
         };
         Err(io::Error::last_os_error())
     };
-    #[expect(unsafe_code, reason = "the call has to follow the redirection of input and output")]
+    #[expect(unsafe_code, reason = "the call must come after input and output are redirected")]
     // SAFETY: the caller uses `exec`, which does not fork, so the closure may allocate.
     unsafe {
         command.pre_exec(execute)

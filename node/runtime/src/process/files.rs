@@ -47,7 +47,7 @@ pub(super) fn write(
     give(&new, owner).map_err(failed)
 }
 
-/// Replaces the directory with all its files at once. A program that opens a file sees either the old or the new
+/// Replaces the directory and all its files atomically. A program that opens a file sees either the old or the new
 /// content.
 pub(super) fn replace(
     dir: &Path,
@@ -193,15 +193,16 @@ mod tests {
                     fs::remove_file(&first).and_then(|()| symlink(&kept, first)).ok();
                 }
             });
-            // The removal of the previous directory fails if the other program has just added a link.
+            // Some writes may fail, because the previous directory cannot be removed if the other program has just
+            // added a link.
             let write = |_time: &u32| write(&dir, &configs, Some(&account)).is_ok();
             let written = (0..2000).filter(write).count();
             is_over.store(true, Ordering::Relaxed);
             written
         });
         assert!(written > 0);
-        assert_eq!(fs::read_dir(&kept).unwrap().count(), 0, "a config was written elsewhere");
-        assert_eq!(fs::metadata(&kept).unwrap().uid(), 0, "the owner of another file was changed");
+        assert_eq!(fs::read_dir(&kept).unwrap().count(), 0, "no config is written through a link");
+        assert_eq!(fs::metadata(&kept).unwrap().uid(), 0, "the target of a link keeps its owner");
     }
 
     #[test]

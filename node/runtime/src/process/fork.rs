@@ -1,8 +1,8 @@
-//! Forks the supervisor: creates a process in the cgroup of its task.
+//! Creates the child processes of a task's supervisor, in the task's cgroup.
 //!
 //! This module has unsafe code, because it creates the child directly in the cgroup. If a process joins a cgroup
-//! after its creation, the kernel waits for an RCU grace period (measured: 8 ms). That wait would take most of the
-//! time of a start.
+//! after its creation, the kernel waits for an RCU grace period (measured: 8 ms). That wait would be most of a
+//! task's start-up time.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -33,7 +33,8 @@ pub(super) struct SpawnOptions {
     pub(super) terminal: bool,
     /// If set, the process copies files instead of executing a program.
     pub(super) copy: Option<Transfer>,
-    /// The program whose namespaces the process joins. With `None`, the requested namespaces are created instead.
+    /// Refers to a running program. The new process joins the namespaces of that program. With `None`, the
+    /// requested namespaces are created instead.
     pub(super) beside: Option<OwnedFd>,
     /// For a container: whether the process is the first one in a new pid namespace, even if it joins other
     /// namespaces.
@@ -76,11 +77,12 @@ struct CloneArgs {
 pub(super) struct Forked {
     /// `None` in the child.
     pub(super) child: Option<Pid>,
-    /// Whether the child was created in the task's v2 group.
+    /// Whether the child was created in the task's cgroup (v2). If not, the child still has to join it.
     pub(super) in_group: bool,
 }
 
-/// Forks into the task's group, and into new `namespaces` (`CLONE_NEWPID`) if there are any.
+/// Forks a child, directly into the task's cgroup if possible. `namespaces` has the clone flags for the child's
+/// new namespaces: `CLONE_NEWPID`, or 0 for none.
 pub(super) fn fork_into_group(launch: &LaunchRecord, namespaces: u64) -> io::Result<Forked> {
     if let Some(group) = &launch.group.unified {
         let directory = File::open(group)?;
@@ -112,7 +114,7 @@ fn clone_into(group: Option<&File>, namespaces: u64) -> io::Result<Option<Pid>> 
 
 #[expect(unsafe_code, reason = "the fallback of clone_into")]
 pub(super) fn fork() -> io::Result<Option<Pid>> {
-    // SAFETY: the supervisor has one thread, so the child may use the whole library.
+    // SAFETY: the supervisor has one thread, so the child may call any library function.
     outcome(libc::c_long::from(unsafe { libc::fork() }))
 }
 

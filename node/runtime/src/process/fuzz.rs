@@ -1,4 +1,5 @@
-//! Fuzz targets for what the daemon reads from a task's run directory and from its supervisor.
+//! Fuzz targets for the data that the daemon exchanges with a task's supervisor: the records in the supervisor's
+//! directory, and the supervisor's report.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

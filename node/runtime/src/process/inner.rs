@@ -25,7 +25,7 @@ pub(super) struct Inner {
     pub(super) starts: Semaphore,
     /// Limits scans of the machine's processes to one at a time.
     pub(super) looks: Semaphore,
-    /// The binary for supervisors, keepers and probers.
+    /// The binary that runs as the supervisor of each task, and as the helper processes for `exec` and probes.
     pub(super) binary: OnceLock<Binary>,
     /// Supervisors that are children of this process and must be reaped.
     pub(super) children: Mutex<BTreeMap<TaskId, Pid>>,

@@ -64,8 +64,8 @@ impl Init {
         self.pid
     }
 
-    /// Makes later forks start outside of the namespace. This process cannot start threads again until it has
-    /// called this function.
+    /// Makes later forks start outside of the namespace. After creating a pid namespace, a process cannot start
+    /// threads until it has called this function.
     pub(super) fn let_go() -> io::Result<()> {
         let own = File::open("/proc/self/ns/pid")?;
         Ok(thread::move_into_link_name_space(own.as_fd(), Some(LinkNameSpaceType::ProcessID))?)
@@ -90,7 +90,8 @@ fn be_init(theirs: OwnedFd) -> ! {
     leave(127)
 }
 
-/// Creates the private namespaces. Runs in the child, before the child changes its user.
+/// Creates the private namespaces. Runs in the forked child that will execute the task's program, before the child
+/// changes its user.
 ///
 /// # Errors
 /// When the kernel or a sandbox refuses to create a namespace.
@@ -124,8 +125,8 @@ pub(super) fn enter(namespaces: &BTreeSet<Namespace>) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes later forks start in the pid namespace of the task's program. Runs in the keeper of an additional
-/// program.
+/// Makes later forks start in the pid namespace of the task's program. Runs in a keeper, which is the process that
+/// supervises an additional program such as the command of an `exec`.
 ///
 /// # Errors
 /// When the kernel refuses.

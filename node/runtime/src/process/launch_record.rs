@@ -1,6 +1,7 @@
 //! The launch record of a task: everything that its supervisor needs to know.
 //!
-//! The daemon writes the record into the run directory, so the record's fields are a disk format.
+//! The daemon writes the record into the task's directory on the node, called the run directory, so the record's
+//! fields are a disk format.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ pub(super) const SIDECAR_GRACE: Duration = Duration::from_secs(5);
 /// Time limit for a start.
 pub(super) const START_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Time limit for a start that may have to fill volumes.
+/// Time limit for a start that may have to fill new volumes with files from the image.
 const FILL_DEADLINE: Duration = Duration::from_secs(600);
 
 /// The program that the supervisor starts.
@@ -71,7 +72,7 @@ pub(super) struct LaunchRecord {
     /// The container's settings. If set, the first argument names the program, which is looked up in the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) inside: Option<Inside>,
-    /// The secrets of a host program, without their contents.
+    /// The secrets of a program that runs without a container. Their contents are not included.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secrets: Option<Secrets>,
     /// The task's interface in the networks of the cluster.
@@ -80,7 +81,8 @@ pub(super) struct LaunchRecord {
     /// The versions of the task's configs and secrets, as in [`Launch::files_version`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) files_version: String,
-    /// The published ports, if the kernel translates them to the target ports on which the programs listen.
+    /// The published ports, if they are translated: a program that listens on a target port then really gets the
+    /// published port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) ports: Vec<Port>,
 }
@@ -98,7 +100,7 @@ impl LaunchRecord {
         self.pre.is_some() || !self.inits.is_empty()
     }
 
-    /// The state that the task shares with the other tasks of its standalone container.
+    /// The state that a standalone container keeps from one start to the next. Each start is a new task.
     pub(super) fn kept(&self) -> Option<&crate::StandaloneState> {
         self.inside.as_ref()?.spec.kept.as_ref()
     }
@@ -312,8 +314,8 @@ pub(super) struct Apart {
     pub(super) workdir: PathBuf,
     /// Its directory, relative to the task's run directory.
     pub(super) dir: String,
-    /// The container's own isolation settings, and the prefix that selects its mount targets among the task's
-    /// mounts.
+    /// The container's own isolation settings, and a path prefix. The container gets those mounts of the task
+    /// whose targets begin with this prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) own: Option<(Box<Container>, String)>,
 }
@@ -331,8 +333,8 @@ impl Apart {
                     let source = Source::Bind { path, subpath, read_only, propagation };
                     Some(Mount { source, ..mount.clone() })
                 }
-                // Configs and secrets are mounted again. They come first in the list, so their positions stay the
-                // same.
+                // Configs and secrets are mounted in this container too. They come first in the list of mounts, so
+                // each keeps its index when other mounts are left out.
                 Source::Bind { .. } | Source::File { .. } => Some(mount.clone()),
                 Source::Own {} | Source::Tmpfs { .. } => None,
             };
@@ -357,8 +359,9 @@ impl Apart {
                 tty: false,
                 ..base.clone()
             };
-            // The cgroup of a privileged task allows all devices. Unprivileged containers in such a task are
-            // therefore treated as having no device rules, which keeps them from creating or using device nodes.
+            // The cgroup of a privileged task allows all devices. The cgroup therefore does not restrict the
+            // unprivileged containers of such a task, and `has_device_rules` is false for them. The runtime then
+            // keeps them from creating or using device nodes by other means.
             let has_device_rules =
                 inside.has_device_rules && (spec.privileged || !inside.spec.privileged);
             Inside {

@@ -21,8 +21,8 @@ use crate::{Failure, Launch, Started};
 /// Size limit for a supervisor's report. Real reports are much smaller.
 const MAX_REPORT: u64 = 4096;
 
-/// Starts a prepared task. Returns `None` if the task's pre hook has to run first. Blocks for at most
-/// [`LaunchRecord::patience`](super::record::LaunchRecord::patience).
+/// Starts a prepared task. Returns `None` if the task's `--pre` hook has to run before the program. Blocks for at
+/// most [`LaunchRecord::patience`](super::record::LaunchRecord::patience).
 pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Failure> {
     let task = asked.task;
     let dir = inner.run_dir(task);

@@ -19,7 +19,7 @@ use super::{Inner, usage};
 use crate::Failure;
 use crate::cgroup::Group;
 
-/// The state of a socket that listens.
+/// The code for the state "listening" in the kernel's list of sockets.
 const LISTENS: &str = "0A";
 
 /// How to treat a process whose sockets the daemon is not allowed to see. For example, a daemon without root
@@ -91,8 +91,8 @@ pub(super) fn find(
     Err(Failure::NotListening { task, port, ports })
 }
 
-/// The processes of a task, its program first. Usually the program itself listens. Without a cgroup, finding the
-/// other processes requires a scan of all processes.
+/// The processes of a task, its program first. The other processes are looked up only on demand, because usually
+/// the program itself listens, and because the lookup has to scan all processes if the task has no cgroup.
 fn processes(start: &StartRecord, group: &Group, task: TaskId) -> impl Iterator<Item = i32> {
     let program = start.program.open().map(|_runs| start.program.pid);
     let all = move || {
@@ -150,7 +150,8 @@ fn sockets(pid: i32) -> io::Result<impl Iterator<Item = u64>> {
 }
 
 /// The listening sockets in a socket table, such as `/proc/PID/net/tcp`. The kernel lists listening sockets first,
-/// so reading stops before the connected sockets. There may be a hundred thousand connected sockets.
+/// so reading stops at the first connected socket. This saves time, because there may be a hundred thousand
+/// connected sockets.
 fn listeners(table: &str) -> Vec<Listener> {
     let Ok(file) = File::open(table) else { return Vec::new() };
     let lines = BufReader::new(file).lines().map_while(Result::ok);
@@ -271,7 +272,8 @@ mod tests {
         assert_eq!(ports, [80, 81]);
     }
 
-    /// The addresses at which port 80 reaches the owner of the socket `first`.
+    /// The addresses at which a connection to port 80 reaches the socket `first`. The sockets in `others` belong
+    /// to other programs.
     fn ways_to(first: &str, others: &[&str]) -> Vec<String> {
         let all = iter::once(&first).chain(others).zip(1..);
         let all: Vec<_> =

@@ -1,7 +1,7 @@
 //! Runs tasks as host programs: each in its own session and cgroup, under a supervisor that outlives the daemon.
 //!
-//! Everything that the daemon keeps in memory is also in the run directories, so a restarted daemon continues as
-//! if it had started the tasks itself. See docs/design/runtime.md.
+//! Everything that the daemon keeps in memory is also on disk, in a *run directory* for each task. So a restarted
+//! daemon continues as if it had started the tasks itself. See docs/design/runtime.md.
 
 mod account;
 mod attach;
@@ -95,7 +95,7 @@ pub struct ProcessRuntime {
 }
 
 impl ProcessRuntime {
-    /// A runtime with these settings. It changes nothing yet.
+    /// Creates a runtime with these settings. This call changes nothing on the machine.
     pub fn new(config: ProcessConfig) -> Self {
         let (cgroups, binary, children, zygote) = Default::default();
         let (starts, looks) = (Semaphore::new(CONCURRENT_STARTS), Semaphore::new(1));

@@ -1,5 +1,7 @@
-//! The interface of a task in the networks of the cluster. A host program also gets its own network namespace, and
-//! configuration files that point the program to the DNS server in that namespace.
+//! Adds and removes the interface of a task in the networks of the cluster.
+//!
+//! If the task's program runs directly on the host, without a container, this file also gives the program its own
+//! network namespace. The program then gets configuration files that point it to the DNS server in that namespace.
 
 use std::fs;
 use std::io;
@@ -20,13 +22,15 @@ use crate::{Interface, MAC_VARIABLE, container};
 /// The host's files that programs use to look up names.
 const FILES: [&str; 4] =
     ["/etc/hosts", "/etc/resolv.conf", "/etc/nsswitch.conf", "/var/run/nscd/socket"];
-/// The number of entries at the start of `FILES` that must exist.
+/// The number of entries at the start of `FILES` that the host must have. The other entries are replaced only if
+/// they exist.
 const NEEDED: usize = 2;
 
 /// The temporary mount point of the file system that holds the replacement files.
 const STAGE: &str = "/proc";
 
-/// Connects the network namespace of this process, if the task is in a network.
+/// Asks the data plane to add the task's interface to the network namespace of this process. Does nothing if the
+/// task is in no cluster network.
 ///
 /// # Errors
 /// When the data plane does not respond, or refuses the request.
@@ -46,8 +50,8 @@ pub(super) fn disconnect(launch: &LaunchRecord) {
     }
 }
 
-/// Runs in the child that becomes a host program: enters a new network namespace, if the task is in a cluster
-/// network.
+/// Enters a new network namespace, if the task is in a cluster network. Runs in the forked child that then
+/// executes the task's program on the host.
 ///
 /// # Errors
 /// When the kernel or the data plane refuses.
@@ -60,8 +64,7 @@ pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     connect(launch)?;
     let name = launch.hostname.as_deref().unwrap_or_default();
     let file = |path: &'static str| {
-        // The nscd socket is replaced by an empty file. Without the socket, programs do not use the host's name
-        // cache.
+        // The nscd socket is replaced by an empty file, so that programs do not use the host's name cache.
         let old = fs::read_to_string(path).unwrap_or_default();
         (path, container::file_of_program(interface, name, path, &old))
     };

@@ -1,5 +1,5 @@
-//! Finds a container's peers: the other containers whose namespaces it shares. Runs in the supervisor, just before
-//! the start.
+//! Finds a container's peers: the other containers whose namespaces it shares. Runs in the task's supervisor, just
+//! before the container starts.
 
 use std::fs;
 use std::io;
@@ -46,7 +46,8 @@ pub(super) fn resolve(launch: &mut LaunchRecord) -> io::Result<()> {
     Ok(())
 }
 
-/// The program and the record of the running container `id`. `tasks` is the parent of the run directories.
+/// The main process and the launch record of the running container `id`. `tasks` contains a directory for each
+/// task on this node.
 fn find(tasks: &Path, id: &str) -> Option<(ProcessRef, LaunchRecord)> {
     fs::read_dir(tasks).ok()?.flatten().find_map(|entry| {
         let dir = RunDir::new(entry.path());

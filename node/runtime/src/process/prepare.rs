@@ -1,4 +1,5 @@
-//! Checks a launch against this machine and writes everything that the task's supervisor needs.
+//! Checks that this machine can run a `Launch`, which describes a task's program and its settings. Then writes
+//! everything that the task's supervisor needs.
 
 use std::fs::{self, DirBuilder};
 use std::io;

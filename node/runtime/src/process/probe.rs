@@ -25,7 +25,7 @@ use crate::{Answer, Failure};
 const MARGIN: Duration = Duration::from_secs(4);
 /// Size limit for a prober's answer. Real answers are much smaller.
 const ANSWER_MAX: u64 = 4096;
-/// Maximum number of listening ports in a message.
+/// Maximum number of listening ports that the message of a failed probe lists.
 const PORTS_TOLD: usize = 8;
 
 /// Probes once.
@@ -98,7 +98,7 @@ fn has_ended(inner: &Inner, task: TaskId) -> Result<bool, Failure> {
     Ok(matches!(state, State::Running { start, .. } if start.known_end().is_some()))
 }
 
-/// Starts a prober for the command `words`. If the future is dropped, the daemon's end of the pipe closes, and the
+/// Starts a prober for the command `words`. If the future is dropped, the prober's standard input closes, and the
 /// prober kills all processes of the probe.
 async fn ask(
     inner: &Inner,

@@ -222,7 +222,7 @@ fn verdict(status: Option<WaitStatus>, text: &[u8]) -> Answer {
     }
 }
 
-/// A failure with the command's output.
+/// Appends the command's output to the reason of a failure. Any other answer is returned unchanged.
 fn with_output(answer: Answer, text: &[u8]) -> Answer {
     let Answer::Failed(why) = answer else { return answer };
     let text = String::from_utf8_lossy(text);

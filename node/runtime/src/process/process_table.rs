@@ -28,8 +28,8 @@ struct Resident {
 }
 
 impl ProcessTable {
-    /// The processes of a task. These are the processes in the session of the program in `start`, and the
-    /// processes that have `task` in their environment.
+    /// The processes of a task. A process counts if it is in the session of the task's main program
+    /// (`start.program`), or if it has the task's id in its environment.
     pub(super) fn related_processes(&self, start: &StartRecord, task: TaskId) -> BTreeSet<i32> {
         let (own, task) = (getpid().as_raw_pid(), task.to_string());
         let resident = |stat| Resident { stat, marks: OnceCell::new() };
@@ -73,7 +73,8 @@ mod tests {
             .spawn()
             .unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        // The record of a task whose supervisor started at this time. The child belongs to another session.
+        // Builds the start record of a task whose supervisor started at `start_ticks`. The child process is not in
+        // the session of that task's program.
         let since = |start_ticks| {
             let supervisor = ProcessRef { pid: i32::MAX, start_ticks };
             let (boot_id, at) = (String::new(), Default::default());

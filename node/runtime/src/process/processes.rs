@@ -27,7 +27,8 @@ const REAP_ROUNDS: u32 = 64;
 const REAP_PAUSE_NS: i64 = 500_000;
 const REAP_DOUBLINGS: u32 = 6;
 
-/// One process of this boot. Part of the start record: its fields are a disk format.
+/// Identifies a process within the current boot of the machine. The value is stored on disk when a task starts, so
+/// its fields are a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ProcessRef {
     pub(super) pid: i32,
@@ -59,8 +60,8 @@ impl ProcessRef {
     /// A pidfd for the process, if it still exists.
     pub(super) fn open(self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;
-        // Check the start time after opening the handle, because from then on the handle cannot refer to another
-        // process.
+        // Check the start time after opening the handle, because an open handle keeps referring to the same
+        // process even if the pid is reused.
         let stat = Stat::read(self.pid)?;
         (stat.start_ticks == self.start_ticks).then_some(fd)
     }
@@ -91,7 +92,8 @@ pub(super) struct Stat {
 
 impl Stat {
     pub(super) fn read(pid: i32) -> Option<Self> {
-        // The name comes from the program. It may have any bytes, and may be cut within a character.
+        // The file contains the process's name, which comes from the program. The name may have any bytes, and may
+        // be cut within a character.
         Self::parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
     }
 
@@ -163,8 +165,9 @@ pub(super) fn kill_all(find: impl Fn() -> BTreeSet<i32>) {
     }
 }
 
-/// Kills and reaps all descendants of this process. `at_once` is called first, and may kill most of the
-/// descendants in one step. Gives up on processes that hang in the kernel.
+/// Kills and reaps all descendants of this process. Each pass first calls `at_once`, which may kill the
+/// descendants in one step, for example through their cgroup. If `at_once` returns false, the descendants are
+/// killed one by one. Gives up on processes that hang in the kernel.
 pub(super) fn end_tree(at_once: impl Fn() -> bool) {
     for round in 0..REAP_ROUNDS {
         loop {
@@ -172,7 +175,8 @@ pub(super) fn end_tree(at_once: impl Fn() -> bool) {
                 Ok(Some(_reaped)) => {}
                 Ok(None) => break,
                 Err(_no_child) => {
-                    // This also kills probes in the task's group, which are descendants of the daemon.
+                    // No child is left, but the task's cgroup may still contain probes, because probes are
+                    // descendants of the daemon. Kill them too.
                     at_once();
                     return;
                 }
@@ -193,8 +197,8 @@ pub(super) fn end_others(spared: &[Pid], at_once: impl Fn() -> bool) {
         found
     };
     for round in 0..REAP_ROUNDS {
-        // Kill the group even if no descendant was found. A task's group may also contain probes, which are
-        // descendants of the daemon.
+        // Kill the cgroup even if this process has no descendants. A task's cgroup may also contain probes, which
+        // are descendants of the daemon.
         at_once();
         while let Ok(Some(_reaped)) = wait(WaitOptions::NOHANG) {}
         if others().is_empty() {
@@ -205,8 +209,8 @@ pub(super) fn end_others(spared: &[Pid], at_once: impl Fn() -> bool) {
     }
 }
 
-/// Kills and reaps all processes of an additional program in a task: the processes in the program's subgroup, and
-/// the descendants of this process. Orphans in a private pid namespace are only found through the subgroup.
+/// Kills and reaps all processes of a probe or an `exec` in a task: the processes in its own cgroup, `part`, and
+/// the descendants of this process. Orphans in a private pid namespace are only found through the cgroup.
 pub(super) fn end_part(part: &Part) {
     end_tree(|| {
         part.kill();
@@ -273,7 +277,7 @@ pub(super) fn boot_id() -> &'static str {
     }
     match fs::read_to_string("/proc/sys/kernel/random/boot_id") {
         Ok(text) => READ.get_or_init(|| text.trim().to_owned()),
-        // There may be no free descriptors at this moment.
+        // The failure is not cached, because it may be a temporary lack of file descriptors.
         Err(_unknown) => "",
     }
 }

@@ -1,6 +1,7 @@
 //! Copies a program's output from its pipes into its log, and to attached clients.
 //!
-//! The copying runs in a separate thread or fork of the supervisor, so that reaping never waits for the disk.
+//! The copying runs in a separate thread or fork of the supervisor, so that the supervisor can reap processes
+//! without waiting for the disk.
 
 use std::fs::File;
 use std::os::fd::OwnedFd;

@@ -1,9 +1,15 @@
 //! The run directory of one task and the records in it.
 //!
-//! The daemon writes `launch`. The supervisor writes `start` and `exit`, and holds `lock` while it runs. `wanted`
-//! is removed to stop a task whose program waits for its pre hook. `shutdown` exists if the task ended because its
-//! machine shut down. `start-NAME.pid` names the process of a sidecar or init container, and `input` exists if
-//! clients can attach to the program. The files need no sync: after a power cut no process of the task is running,
+//! - `launch` describes what to run. The daemon writes it.
+//! - `start` and `exit` record the start and the end of the task. The supervisor writes them.
+//! - `lock` is locked while the supervisor runs.
+//! - `wanted` allows the program to start after its pre hook. Removing the file stops a task that is still waiting
+//!   for the hook.
+//! - `shutdown` exists if the task ended because its machine shut down.
+//! - `start-NAME.pid` names the process of a sidecar or init container.
+//! - `input` exists if clients can attach to the program.
+//!
+//! The files need no sync: after a power cut no process of the task is running,
 //! and a missing or damaged record simply means that the task is lost.
 
 use std::fs::{self, File, OpenOptions};

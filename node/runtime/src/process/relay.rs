@@ -1,4 +1,5 @@
-//! Forwards chunks between the daemon and a keeper's program, until the daemon, the program or the task ends.
+//! Forwards chunks of input and output between the daemon and a program, until the daemon, the program or the task
+//! ends. This code runs in the keeper, the process that supervises one additional program in a running task.
 //!
 //! The relay is a single-threaded poll loop. Nothing is read while earlier data waits to be written, so memory use
 //! is bounded and each side can slow down the other. The relay notices when a side exits or disconnects, even
@@ -49,7 +50,7 @@ pub(super) struct Relay {
     child: Pid,
     /// Reports the child's exit.
     ended: OwnedFd,
-    /// The groups of the program.
+    /// The cgroups of the program.
     part: Part,
     status: Option<WaitStatus>,
     /// Whether input is no longer forwarded.
@@ -98,7 +99,8 @@ impl Relay {
         Self { lines, task, child, ended, part, status, over, incoming, pending, outgoing }
     }
 
-    /// Forwards data until the end, kills the remaining processes, and reports the result to the daemon.
+    /// Forwards data until there is a reason to [`Stop`]. Then kills the program's remaining processes, and
+    /// reports the result to the daemon.
     pub(super) fn run(mut self) {
         let stop = self.carry();
         self.over = true;

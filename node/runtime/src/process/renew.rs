@@ -1,8 +1,8 @@
 //! Replaces the configs and secrets of a running task.
 //!
-//! The configs of a host program are in an ordinary directory, which the daemon replaces itself. All other files
-//! are on mounts that only the task sees. To replace those files, the daemon starts a renewer: a small
-//! single-threaded process that enters the mount namespaces of the task.
+//! If a task runs without a container, its configs are in an ordinary directory, and the daemon replaces them
+//! directly. All other files are on mounts that only the task sees. To replace those files, the daemon starts a
+//! renewer: a small single-threaded process that enters the mount namespaces of the task.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,11 +30,12 @@ use crate::{Failure, Launch};
 
 /// The first argument that makes this binary run as a renewer. The second argument is the run directory.
 pub(super) const ARGUMENT: &str = "task-renew";
-/// Number of passes for finding mount namespaces that were created in the meantime.
+/// Maximum number of searches for the task's mount namespaces. The search is repeated because the task may create
+/// new namespaces while its files are being replaced.
 const ROUNDS: usize = 20;
 
-/// Gives the files of `launch` to the running task, then sends `signal` to its program. Does nothing if the task
-/// already has these files. Blocking.
+/// Gives the configs and secrets in `launch` to the running task, then sends `signal` to its program. Does nothing
+/// if the task already has these files. Blocking.
 pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
     let failed = |source| Failure::at("read launch record in", dir.path(), source);
@@ -54,7 +55,8 @@ pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<()
         replace_mounted(inner, &dir, contents)?;
     }
     control::signal(inner, launch.task, signal)?;
-    // If the disk is full, the new version is not recorded, and the next daemon sends the signal again.
+    // Ignore errors, such as a full disk. If the new version of the files is not recorded, the daemon sends the
+    // signal again after its next start.
     let files_version = launch.files_version.clone();
     dir.write_launch(&LaunchRecord { files_version, ..record }).ok();
     Ok(())
@@ -117,9 +119,9 @@ fn replace(dir: &RunDir) -> io::Result<()> {
     files::replace(&secrets.dir, &files, launch.account.as_ref()).map_err(io::Error::other)
 }
 
-/// Calls `replace` for all mount namespaces of the task except `host`. A task may have several mount namespaces.
-/// Programs with private namespaces have their own copies of the mounts, and so do hooks and sidecars with their
-/// own images.
+/// Calls `replace` for all mount namespaces of the task except the host's namespace, `host`. A task may have
+/// several mount namespaces, because programs with private namespaces have their own copies of the mounts. So do
+/// hooks and sidecars with their own images.
 pub(super) fn replace_everywhere(
     replace: impl Fn(&OwnedFd) -> io::Result<()>,
     supervisor: i32,

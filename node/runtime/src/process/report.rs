@@ -20,7 +20,8 @@ const COMMAND_MAX: usize = 80;
 pub(super) enum Report {
     /// The program is running.
     Started { pid: u32, at: Timestamp },
-    /// The pre hook is running. The result of the start will be recorded in the run directory.
+    /// The pre hook or an init container is running. The result of the start will be recorded in the run
+    /// directory.
     Starting,
     /// Nothing is running.
     Failed(NotStarted),
@@ -62,12 +63,12 @@ impl From<SetupError> for StartError {
     }
 }
 
-/// The steps of a start. All but the last few are listed in the order in which they run.
+/// The steps of a start. The steps up to `Record` are listed in the order in which they run; the rest are not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Step {
     /// Reading the launch record.
     Launch,
-    /// Joining the supervisor's own groups.
+    /// Joining the supervisors' cgroups.
     Refuge,
     /// Opening the log.
     Log,
@@ -75,7 +76,7 @@ pub(super) enum Step {
     Fork,
     /// Creating a session.
     Session,
-    /// Joining the task's groups.
+    /// Joining the task's cgroups.
     Group,
     /// Creating private namespaces.
     Isolate,
@@ -140,7 +141,8 @@ impl Step {
 
 impl NotStarted {
     /// Converts a pre hook failure into a failure of the init container at index `place` of
-    /// [`LaunchRecord::inits`].
+    /// [`LaunchRecord::inits`]. Init containers run through the same code as the pre hook, so their failures are
+    /// first reported as failures of that hook.
     pub(super) fn of_init(self, place: usize) -> Self {
         match self {
             Self::PreHook(error) => Self::Init(place, error),
@@ -161,8 +163,8 @@ impl NotStarted {
             Self::Missing => {
                 let program = launch.arguments.first().cloned().unwrap_or_default();
                 let found = resolve::in_task(&program, &launch.env, &launch.workdir);
-                // Repeat the search to get a precise error. If the program exists by now, fall back to this
-                // message.
+                // Search for the program again to get a precise error. If the program exists by now, report that
+                // it was missing when the pre hook ended.
                 let hint = " when its pre hook had ended".to_owned();
                 found.err().unwrap_or(Failure::NotFound { program, hint })
             }

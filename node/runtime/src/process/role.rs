@@ -5,8 +5,15 @@ use std::process::ExitCode;
 
 use super::{children, descriptors, exec_supervisor, prober, renew, sockets, supervisor, zygote};
 
-/// Runs as a supervisor, a zygote, a keeper, a prober, a renewer or the process that mounts sockets, if
-/// `arguments` ask for that role. The first argument is the program's name. Call this function first in `main`,
+/// Runs as a helper process if `arguments` ask for one of these roles:
+/// - a supervisor runs a task
+/// - the zygote forks supervisors
+/// - a keeper runs an additional program in a task, as for `exec`
+/// - a prober runs the command of a probe
+/// - a renewer replaces the configs and secrets of a running task
+/// - another helper mounts the daemon's new sockets in a running container
+///
+/// `arguments` must begin with the program's name, followed by the role. Call this function first in `main`,
 /// before any thread is started.
 ///
 /// This function also keeps inherited descriptors from being passed to programs that this process starts later.

@@ -25,8 +25,9 @@ const SET_GROUP: u32 = 0o2000;
 /// Creates a directory of the daemon and its parents. Other users may pass through the directory.
 ///
 /// # Errors
-/// When the directory cannot be created, or belongs to another user. That user could read or replace everything in
-/// the directory.
+/// When the directory cannot be created. Also when it belongs to another user, because that user could read or
+/// replace everything in it. The owner does not matter if the daemon runs as root, or if the directory belongs to
+/// root and has the sticky bit, like `/dev/shm`.
 pub(super) fn make(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(PASSABLE).create(dir)?;
     let opened = File::open(dir)?;
@@ -46,17 +47,17 @@ pub(super) fn make(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Lets other users pass through the data directory. First removes other users' access to all entries of the
-/// directory except `tasks`.
+/// Lets other users pass through the data directory, which is the parent of `tasks`. First removes other users'
+/// access to all entries of the directory except `tasks`.
 ///
-/// The data directory's group gets no additional access, because the node's socket is open to members of the
-/// socket's group.
+/// The data directory's group gets no additional access, because its members could then use the node's socket,
+/// which is in that directory.
 pub(super) fn open(tasks: &Path) -> io::Result<()> {
     let Some(data_dir) = tasks.parent() else { return Ok(()) };
     let found = fs::metadata(data_dir)?;
     let mode = found.mode() & 0o7777;
-    // Proceed only if the socket has the same group as the directory. If the socket had another group, the members
-    // of that group would gain access to the socket.
+    // Proceed only if the socket has the same group as the directory. Otherwise the members of the socket's group
+    // would count as other users of the directory, and so would gain access to the socket.
     let is_safe = found.gid() == getegid().as_raw() || mode & SET_GROUP != 0;
     if mode & SEARCH != 0 || !is_safe {
         return Ok(());

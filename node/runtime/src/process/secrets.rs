@@ -154,7 +154,8 @@ fn mount_own(dir: &Path, size: u64) -> io::Result<()> {
     isolate::unshare(UnshareFlags::NEWNS)?;
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
     let mount = |more: &str| {
-        // Other users of the task may read the files if their mode allows it.
+        // The directory is open to all, so a process of the task that runs as another user can read a file if the
+        // file's mode allows it.
         let options = CString::new(format!("mode=755,size={size}{more}"))?;
         Ok::<_, io::Error>(mount("secrets", dir, "tmpfs", PLAIN, Some(options.as_c_str()))?)
     };
@@ -162,7 +163,8 @@ fn mount_own(dir: &Path, size: u64) -> io::Result<()> {
     mount(",noswap").or_else(|_old| mount(""))
 }
 
-/// Runs in the child of a keeper: joins the mount namespace of a program with secrets.
+/// Joins the mount namespace of the task's `program`, if the task has secrets. Runs in the new process of an
+/// additional program, such as one that `exec` starts.
 ///
 /// # Errors
 /// When the kernel refuses.

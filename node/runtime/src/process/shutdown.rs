@@ -1,8 +1,8 @@
 //! Stops a task when its supervisor receives SIGTERM. The task is stopped as by `swarm service rm`, but without a
 //! daemon.
 //!
-//! Machines, containers and sessions shut down in this way: every process gets SIGTERM, and SIGKILL some time
-//! later.
+//! A supervisor gets SIGTERM when the machine, the container or the login session in which it runs shuts down.
+//! Every process then gets SIGTERM, and SIGKILL some time later.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ pub(super) struct Shutdown {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Not requested.
+    /// No shutdown was requested.
     Runs,
     /// The program has received its stop signal, and will be killed at `kill_at`.
     Stops { kill_at: Instant },
@@ -43,8 +43,8 @@ impl Shutdown {
         Self { stop, state: State::Runs }
     }
 
-    /// Handles the supervisor's SIGTERM: sends the stop signal to `program`, if one is running, and records the
-    /// reason.
+    /// Handles the supervisor's SIGTERM: sends the stop signal to `program`, if one is running, and records in
+    /// `dir` that the task ends because of a shutdown. `reach` says whether the program got the SIGTERM too.
     pub(super) fn begin(&mut self, dir: &RunDir, program: Option<Pid>, reach: Reach) {
         match self.state {
             State::Runs => {
@@ -52,10 +52,10 @@ impl Shutdown {
                     send(program, self.stop.signal.number());
                 }
                 self.state = State::Stops { kill_at: now() + self.stop.grace() };
-                // A program that waits for its pre hook must not start any more.
+                // If the pre hook is still running, the program must not start after it.
                 dir.unwant().ok();
-                // If the disk is full, the mark is missing, and the task is later treated as if it had ended by
-                // itself.
+                // If the disk is full, the shutdown cannot be recorded, and the task is later treated as if it had
+                // ended by itself.
                 dir.note_shutdown().ok();
             }
             State::Ended { at } if now().saturating_duration_since(at) < TOGETHER => {

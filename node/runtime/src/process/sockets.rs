@@ -1,7 +1,8 @@
-//! Mounts the daemon's new sockets in running containers that still have the sockets of an earlier daemon mounted.
+//! Mounts the daemon's new sockets in running containers after a restart of the daemon. Until then, these
+//! containers have the sockets of the earlier daemon.
 //!
-//! Like the files in `renew`, the sockets are mounted by a small single-threaded process that enters the mount
-//! namespaces of the task.
+//! A small single-threaded process enters the mount namespaces of the task and mounts the sockets there. The
+//! module `renew` replaces a task's configs and secrets in the same way.
 
 use std::ffi::OsString;
 use std::fs;
@@ -20,7 +21,8 @@ use super::{Inner, control, renew};
 use crate::container::{self, NewSocket};
 use crate::{Failure, Source};
 
-/// The first argument that makes this binary mount sockets. The run directory and the sockets follow.
+/// The first argument that makes this binary mount sockets. The further arguments are the task's directory and the
+/// paths of the sockets.
 pub(super) const ARGUMENT: &str = "task-sockets";
 
 /// Replaces the old mounts of `sockets` in all running containers. A failure in one task is only logged. Blocking.

@@ -2,7 +2,7 @@
 
 use crate::logs::{LogStream, LogWriter, MAX_LINE};
 
-/// One pipe that is written to a log.
+/// One pipe whose output is copied to a log.
 #[derive(Debug)]
 pub(super) struct Source {
     stream: LogStream,
@@ -30,7 +30,7 @@ impl Source {
         Self { stream, beside: Some(Beside { line: mark.clone(), mark }) }
     }
 
-    /// The stream, if the pipe has output of the task's own program.
+    /// Returns the stream if the pipe carries the output of the task's own program.
     pub(super) fn own_stream(&self) -> Option<LogStream> {
         self.beside.is_none().then_some(self.stream)
     }

@@ -40,8 +40,8 @@ pub(super) fn spawn(launch: &LaunchRecord, mut options: SpawnOptions) -> Result<
         let error = match prepare_child(launch, &options, late, supervisor) {
             Ok(()) => match options.copy.take() {
                 Some(transfer) => match copy::let_go(options) {
-                    // The error pipe has been closed along with all other descriptors. The parent interprets the
-                    // closed pipe as success.
+                    // This child copies files instead of executing a program. `let_go` has closed the error pipe
+                    // along with all other descriptors, and the parent interprets the closed pipe as success.
                     Ok(()) => leave(copy::run(&transfer, copy::Place::Host)),
                     Err(error) => Step::Execute.failed(&error.into()),
                 },
@@ -84,7 +84,7 @@ fn execute(launch: &LaunchRecord, options: SpawnOptions) -> io::Error {
         .exec()
 }
 
-/// Runs in the child, and performs every step before the program is executed. `late` is the v2 group to join if
+/// Runs in the child, and performs every step before the program is executed. `late` is the v2 cgroup to join if
 /// the child was not created in that group.
 fn prepare_child(
     launch: &LaunchRecord,
@@ -139,8 +139,8 @@ fn prepare_child(
     }
     // Set the parent-death signal after the change of user, because changing the user clears the signal.
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(at(Step::Bond))?;
-    // In a private pid namespace, the parent process is not visible, so `getppid` returns `None` as long as the
-    // parent runs.
+    // In a private pid namespace, the parent process is not visible, so `getppid` is expected to return `None`.
+    // Elsewhere, any parent other than the supervisor means that the supervisor has already exited.
     let bond = (!launch.namespaces.contains(&Namespace::Pid)).then_some(supervisor);
     if getppid() != bond {
         return Err((Step::Bond, io::ErrorKind::BrokenPipe.into()));

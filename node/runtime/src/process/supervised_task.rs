@@ -32,7 +32,8 @@ pub(super) const TERMINAL_SIZE: Size = Size { rows: 24, columns: 80 };
 pub(super) enum Origin {
     /// Executed by the daemon.
     Executed,
-    /// Forked by a zygote, which has already called [`protect`] and is in the supervisors' cgroups.
+    /// Forked by the zygote, a process that exists to fork supervisors. The zygote has already called [`protect`]
+    /// and is in the supervisors' cgroups.
     Forked,
 }
 
@@ -121,8 +122,8 @@ pub(super) fn wall_clock() -> Timestamp {
 /// Detaches this process from everything that could terminate it together with the daemon, makes it the reaper of
 /// its orphaned descendants, and sets the process name to `name`. Each fork has to call this function again.
 pub(super) fn detach(name: &std::ffi::CStr) {
-    // `setsid` is allowed, because this process is not a session leader yet. If one of these calls fails, the
-    // process still works, but with less protection.
+    // `setsid` is allowed, because this process does not lead a process group yet. If one of these calls fails,
+    // the process still works, but with less protection.
     rustix::process::setsid().ok();
     rustix::thread::set_name(name).ok();
     set_child_subreaper(Some(getpid())).ok();

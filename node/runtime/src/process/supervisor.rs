@@ -3,7 +3,7 @@
 //!
 //! The daemon reads the supervisor's files, and sends signals directly to the program. The supervisor itself
 //! reacts only to SIGTERM, by stopping its task. The supervisor has no async runtime, and has only one thread
-//! until the program runs. `staged` handles tasks with hooks or sidecars.
+//! until the program runs. The module `staged` handles tasks with several programs, such as hooks or sidecars.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -34,22 +34,23 @@ use super::supervised_task::{
 use super::terminal::{self, Terminal};
 use super::{pump, spawn, staged};
 
-/// The first argument that makes this binary run as a supervisor. The second argument is the run directory.
+/// The first argument that makes this binary run as a supervisor. The second argument is the run directory, which
+/// holds the supervisor's files.
 pub(super) const ARGUMENT: &str = "task-supervisor";
 /// The supervisor's process name. It differs from the daemon's, so that `killall swarm` does not kill the
 /// supervisor.
 const NAME: &std::ffi::CStr = c"task-supervisor";
 
-/// Runs as a supervisor that the daemon executed, rather than one that a zygote forked. The first of `arguments`
-/// is the run directory.
+/// The entry point of a supervisor that the daemon executes directly. Other supervisors are forked from a helper
+/// process, the zygote. The first of `arguments` is the run directory.
 pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(dir) = arguments.next() else { return ExitCode::from(2) };
     protect();
     supervise(PathBuf::from(dir), Origin::Executed)
 }
 
-/// Supervises the task of the run directory `dir`. Standard input holds the directory's lock; one [`Report`] is
-/// written to standard output.
+/// Supervises the task of the run directory `dir`. Standard input is the file descriptor that holds the
+/// directory's lock. One [`Report`] is written to standard output.
 pub(super) fn supervise(dir: PathBuf, origin: Origin) -> ExitCode {
     let dir = RunDir::new(dir);
     let children = Children::watch();
@@ -125,8 +126,9 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
     }
 }
 
-/// Returns this process's ends of the program's standard output and standard error, and the spawn options with the
-/// program's ends. For a program with a terminal, the first descriptor is the terminal's master.
+/// Creates the pipes for the program's standard output and standard error. Returns their read ends, and spawn
+/// options that contain their write ends. For a program with a terminal, the first descriptor is the terminal's
+/// master.
 fn wire(launch: &LaunchRecord) -> io::Result<(OwnedFd, OwnedFd, SpawnOptions)> {
     let (copy, beside, first) = (None, None, launch.inside.is_some());
     let (errors, stderr) = pipe_with(PipeFlags::CLOEXEC)?;
@@ -163,7 +165,8 @@ fn await_end(dir: &RunDir, children: &Children, running: Running) -> io::Result<
     end_tree(|| running.launch.group.kill());
     running.output.recv_timeout(DRAIN).ok();
     let exit = exit(&running.launch, status, at);
-    // The group is empty now. If the kernel does not allow its removal yet, the daemon's `remove` tries again.
+    // The task's cgroup is empty now. If the kernel does not allow its removal yet, the daemon's `remove` tries
+    // again.
     running.launch.group.remove().ok();
     shutdown.finish(dir, children);
     dir.write_end(running.exit_file, &End::Exited(exit))

@@ -1,4 +1,4 @@
-//! A pseudo-terminal for one program. `relay` forwards its data.
+//! A pseudo-terminal for one program. The module `relay` forwards the terminal's input and output.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};

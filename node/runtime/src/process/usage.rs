@@ -22,8 +22,8 @@ use crate::{CpuTimes, Failure, ProcessSample, Samples};
 /// Maximum length of a displayed command line in bytes.
 const COMMAND_MAX: u64 = 512;
 
-/// All processes of running tasks, sorted by pid within each task. Tasks whose processes are unknown are left out.
-/// Blocking.
+/// All processes of running tasks, sorted by pid within each task. Tasks that this runtime does not know are left
+/// out. Blocking.
 pub(super) fn sample(inner: &Inner, tasks: &[TaskId]) -> Samples {
     let machine = Machine::look();
     let of_task = |task: &TaskId| match pids(inner, *task, &machine.census) {

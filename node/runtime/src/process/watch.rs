@@ -46,7 +46,8 @@ pub(super) enum State {
     Lost { start: Option<StartRecord> },
 }
 
-/// Reads the state. The lock is checked first: if it is free, nothing writes to the run directory any more.
+/// Reads the state of a task. The supervisor's lock on the run directory is checked first: if the lock is free,
+/// nothing writes to the directory any more.
 pub(super) fn look(dir: &RunDir) -> io::Result<State> {
     if !dir.path().exists() {
         return Ok(State::Unknown);
@@ -79,7 +80,7 @@ pub(super) async fn wait(inner: Arc<Inner>, task: TaskId) -> Exit {
     exit
 }
 
-/// If the machine's shutdown has ended the task, waits for the daemon itself to exit.
+/// If the machine's shutdown has ended the task, sleeps for `SHUTDOWN_WITHIN`, so that the daemon exits first.
 async fn outlast_shutdown(inner: Arc<Inner>, task: TaskId) {
     let looked = blocking(move || Ok(inner.run_dir(task).is_shut_down()));
     if looked.await.unwrap_or(false) {

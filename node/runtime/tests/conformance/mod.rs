@@ -68,7 +68,7 @@ pub(crate) async fn a_stopped_program_ends_by_the_signal_within_its_grace(bench:
     begin(&*runtime, bench.launch(1, bench.runs())).await;
     let begun = tokio::time::Instant::now();
     within(runtime.stop(bench.task(1), Signal::TERM, GRACE)).await.expect("stopped");
-    assert!(begun.elapsed() < GRACE, "the stop waited for the whole grace period");
+    assert!(begun.elapsed() < GRACE, "the stop returns before the grace period ends");
     assert_eq!(within(runtime.wait(bench.task(1))).await.signal, Some(Signal::TERM.number()));
     within(runtime.stop(bench.task(1), Signal::TERM, GRACE)).await.expect("stopping again is fine");
     within(runtime.signal(bench.task(1), Signal::TERM)).await.expect("a late signal is fine");
@@ -210,7 +210,7 @@ pub(crate) async fn a_start_that_waits_for_its_hook_is_found_again_and_can_be_st
     let next = bench.runtime();
     let meanwhile = async {
         loop {
-            // Wait first, because adoption would discard a task whose start has not begun yet.
+            // Wait first, because `adopt` would discard a task whose start has not begun yet.
             tokio::time::sleep(Duration::from_millis(200)).await;
             let found = next.adopt().await.expect("adopted");
             if !found.is_empty() {

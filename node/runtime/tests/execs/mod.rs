@@ -1,5 +1,5 @@
-//! Tests of additional programs in a process task. The tests check what these programs share with the task's main
-//! program, and that the programs leave nothing behind.
+//! Tests of additional programs that `exec` starts in a task without a container. The tests check what these
+//! programs share with the task's main program, and that the programs leave nothing behind.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -52,11 +52,11 @@ async fn leaves_nothing(bench: ProcessBench, namespaces: &[Namespace]) {
     let seconds = long_sleep();
     let leaves = format!("(sleep {seconds} &); setsid sleep {seconds} >/dev/null 2>&1 & exit 0");
     assert_eq!(told(&bench, task, &leaves).await.0, well());
-    assert_eq!(sleepers(&seconds), 0, "background processes outlived the program");
-    // A process that keeps writing does not delay the end.
+    assert_eq!(sleepers(&seconds), 0, "background processes end with the program");
+    // A background process that keeps writing does not delay the end of the session.
     assert_eq!(told(&bench, task, "(yes &); exit 0").await.0, well());
     assert_eq!(parts(task), [""; 0]);
-    // Nothing else was killed.
+    // The task itself is still running.
     assert_eq!(told(&bench, task, "echo on").await, (well(), "on\n".to_owned()));
     ends(&bench, task).await;
 }
@@ -184,7 +184,7 @@ async fn additional_programs_are_listed_as_processes_of_the_task() {
         assert_eq!(
             known.into_keys().collect::<Vec<_>>(),
             [task],
-            "the runtime does not know the other task"
+            "a task that the runtime does not know is left out"
         );
         ends(&bench, task).await;
     }

@@ -47,7 +47,7 @@ pub(super) async fn ends(bench: &ProcessBench, task: TaskId) {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-/// A number of seconds that no other process uses for `sleep`.
+/// A unique number of seconds to pass to `sleep`, so that a test can find its own processes by this argument.
 pub(super) fn long_sleep() -> String {
     (1_000_000_000 + draw().raw() % 1_000_000_000).to_string()
 }

@@ -1,4 +1,5 @@
-//! Tasks in containers: root file system, isolation, and all features of processes.
+//! Tests tasks in containers: their root file system and their isolation. Also tests that containers have all the
+//! features of tasks that run as plain processes.
 
 #[path = "containers/entering.rs"]
 mod entering;
@@ -82,7 +83,7 @@ impl Image {
         Container::new([self.layer()])
     }
 
-    /// A `Launch` for a shell script in a container whose settings `change` modifies.
+    /// A `Launch` for a shell script in a container. The function `change` adjusts the container's settings.
     fn with(&self, script: &str, change: impl FnOnce(&mut Container)) -> Launch {
         let mut launch = self.shell(script);
         launch.container.as_mut().map(change);
@@ -96,7 +97,8 @@ impl Image {
     }
 }
 
-/// The bench that runs the conformance suite with containers.
+/// The test setup that runs the conformance suite with containers. That suite has the tests that every runtime
+/// must pass.
 struct Contained {
     processes: ProcessBench,
     image: Image,

@@ -52,7 +52,8 @@ fn starts(
     })
 }
 
-/// The pid of the `supervisor` or the `program` in a task's start record. Empty if there is no record yet.
+/// Reads a pid from the record that the supervisor writes to the task's file `start`. `role` is `supervisor` or
+/// `program`. Empty if there is no record yet.
 pub(super) fn pid_of(bench: &ProcessBench, task: TaskId, role: &str) -> String {
     let start = bench.home.path().join("tasks").join(task.to_string()).join("start");
     let text = fs::read_to_string(start).unwrap_or_default();
@@ -241,11 +242,11 @@ async fn no_stage_leaves_a_process() {
             launch.post = hook(&format!("{}; touch over; sleep 0.3", leave(2)), LONG);
             let task = launch.task;
             begin(&*bench.runtime, launch).await;
-            assert_eq!(sleepers(&all[0]), 0, "a process of the pre hook still runs");
+            assert_eq!(sleepers(&all[0]), 0, "no process of the pre hook is left");
             wait_until("the post hook runs", || sleepers(&all[2]) == 2).await;
-            assert_eq!(sleepers(&all[1]), 0, "a process of the program still runs");
+            assert_eq!(sleepers(&all[1]), 0, "no process of the program is left");
             assert_eq!(within(bench.runtime.wait(task)).await.code, Some(0));
-            assert_eq!(sleepers(&all[2]), 0, "a process of the post hook still runs");
+            assert_eq!(sleepers(&all[2]), 0, "no process of the post hook is left");
             within(bench.runtime.remove(task)).await.unwrap();
         }
     }
@@ -348,7 +349,7 @@ async fn the_result_of_the_program_is_known_while_its_post_hook_runs() {
     let mut whole = next.wait(task);
     assert!(futures::poll!(&mut whole).is_pending());
     let early = tokio::time::timeout(Duration::from_millis(300), &mut whole).await;
-    assert!(early.is_err(), "the task ended during its post hook: {early:?}");
+    assert!(early.is_err(), "the task does not end during its post hook: {early:?}");
     fs::write(&go, "").unwrap();
     let exit = within(whole).await;
     assert_eq!((exit.code, exit.post), (Some(5), None));
@@ -377,7 +378,8 @@ async fn slow_hooks_do_not_delay_other_starts() {
 
 #[tokio::test]
 async fn hooks_share_private_namespaces_without_root_too() {
-    // This needs user namespaces, which sandboxes forbid. Another test covers root.
+    // Skip the test for root, which another test covers, and on machines without user namespaces. Sandboxes may
+    // forbid them.
     if is_root() || !Path::new("/proc/self/ns/user").exists() {
         return;
     }

@@ -66,7 +66,8 @@ async fn mounts_in_a_task_do_not_appear_on_the_machine() {
         return;
     }
     let bench = ProcessBench::new();
-    // The script must never affect the machine, even if the namespace were shared.
+    // The script first checks that it has its own mount namespace, so that it can never mount anything on the
+    // machine.
     let script = format!(
         "[ $(readlink /proc/self/ns/mnt) != {} ] && mount -t tmpfs mine . && \
          grep -c ^mine /proc/self/mounts; grep -c ^mine /proc/$PPID/mounts",

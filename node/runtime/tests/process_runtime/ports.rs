@@ -113,7 +113,7 @@ async fn a_program_that_listens_on_the_published_port_itself_is_left_alone() {
     let task = started(&bench, launch).await;
     assert_eq!(bench.first_line(task).await, format!("{published} {published}"));
     assert!(is_open("127.0.0.1", published).await);
-    // A program outside of the task that listens on the target port can still be reached at that port.
+    // The listener on the target port does not belong to the task. The task can still connect to that listener.
     assert!(reaches(&bench, task, "127.0.0.1", target).await);
     other.set_nonblocking(true).unwrap();
     assert!(other.accept().is_ok());
@@ -210,6 +210,6 @@ async fn two_containers_on_one_node_both_listen_on_port_80() {
         ends(&bench, task).await;
         assert!(!is_open("127.0.0.1", published).await, "{name}");
         let left = groups("swarm-test", task);
-        assert!(left.is_empty(), "cgroups of {name} are left: {left:?}");
+        assert!(left.is_empty(), "no cgroup of {name} is left: {left:?}");
     }
 }

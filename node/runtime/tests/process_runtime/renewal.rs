@@ -63,7 +63,7 @@ async fn follows(bench: &mut ProcessBench, launch: Launch, read: &str) {
     renew(bench, &launch, 1).await;
     renew(bench, &launch, 2).await;
     says(bench, task, &["up", "conf 2.", "key 2."]).await;
-    // The next daemon can replace the files, too.
+    // A restarted daemon can still replace the files.
     bench.restart();
     within(bench.runtime.adopt()).await.unwrap();
     renew(bench, &launch, 2).await;
@@ -168,8 +168,8 @@ const RESTARTED: &str = "[ -e /shared/go ] || { until [ -e /shared/go ]; do slee
 
 #[tokio::test]
 async fn a_sidecar_that_starts_while_files_are_replaced_has_the_new_ones() {
-    // Number of mounts that precede the secret's mount. The sidecar makes these mounts after it has found the
-    // secret, so they delay the mounting of the secret.
+    // Number of mounts that precede the secret's mount. A starting sidecar first looks up the secret's file, then
+    // makes these mounts, and then mounts the file. The delay lets the test replace the secret in between.
     const MOUNTS: usize = 1_500;
     if !can_run() {
         return;

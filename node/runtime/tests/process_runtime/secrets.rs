@@ -66,7 +66,7 @@ async fn a_secret_is_a_file_of_the_task_and_on_no_disk() {
         assert_eq!(
             fs::read_dir(&said[0]).unwrap().count(),
             0,
-            "the secrets are visible outside the task"
+            "the secrets must not be visible outside the task"
         );
     }
     // Programs that join the task later see the same files.

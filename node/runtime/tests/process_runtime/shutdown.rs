@@ -1,4 +1,4 @@
-//! How tasks end when their machine shuts down and only their supervisors are left.
+//! How tasks end when their machine shuts down and their supervisors have to stop them without the daemon.
 
 use std::time::Duration;
 

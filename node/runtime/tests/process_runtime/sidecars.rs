@@ -209,7 +209,10 @@ async fn a_killed_sidecar_is_started_again_and_the_program_never_notices() {
             if let Some(line) = lines.get(run) {
                 return line.trim_start_matches("[s] ").to_owned();
             }
-            assert!(Instant::now() < deadline, "no run {run}: {lines:?}");
+            assert!(
+                Instant::now() < deadline,
+                "run {run} of the sidecar starts in time: {lines:?}"
+            );
         }
     };
     for run in 0..3 {
@@ -234,7 +237,10 @@ async fn sidecars_count_towards_the_limits_of_their_task() {
     let task = launch.task;
     bench.run(launch).await;
     let errors = bench.output(task, LogStream::Stderr).await;
-    assert!(errors.iter().any(|line| line.contains("fork")), "no fork was refused: {errors:?}");
+    assert!(
+        errors.iter().any(|line| line.contains("fork")),
+        "the limit refuses a fork: {errors:?}"
+    );
 }
 
 #[tokio::test]
@@ -243,7 +249,8 @@ async fn a_sidecar_killed_for_its_memory_does_not_change_the_program_s_result() 
         return;
     }
     let bench = ProcessBench::new();
-    // The out-of-memory kill is counted in the task's groups before the program ends by itself.
+    // The kernel kills a process of the sidecar for lack of memory, and counts that kill in the task's cgroups.
+    // Only then does the task's program exit by itself.
     let greedy = "[ -e once ] || { touch once; tail /dev/zero; touch over; }; exec sleep 1000";
     let mut launch = beside("while ! [ -e over ]; do sleep 0.05; done; exit 3", &[("s", greedy)]);
     launch.limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
@@ -289,7 +296,7 @@ async fn goes_on_without_its_writer(bench: ProcessBench, namespaces: &[Namespace
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
     assert!(
         asked.elapsed() < Duration::from_secs(2),
-        "the daemon waited for a process that had ended"
+        "the stop does not wait for an output process that has ended"
     );
     assert_eq!(within(bench.runtime.wait(task)).await.signal, Some(15));
 }

@@ -1,4 +1,5 @@
-//! Tests what supervisors inherit from the zygote that forks them, and that tasks still run if the zygote fails.
+//! The zygote is the process that forks a supervisor for each task. These tests check what supervisors inherit
+//! from the zygote, and that tasks still run if the zygote fails.
 
 use std::fs;
 use std::path::PathBuf;
@@ -53,8 +54,8 @@ async fn a_forked_supervisor_is_like_an_executed_one() {
         let shown = fs::read_to_string(format!("/proc/{supervisor}/cmdline")).unwrap();
         assert_eq!(shown, format!("swarm\0task-supervisor\0{}\0", dir.display()));
         assert_eq!(fs::read(format!("/proc/{supervisor}/environ")).unwrap(), b"");
-        assert_eq!(stat(&supervisor, 1), std::process::id().to_string(), "the parent");
-        assert_eq!(stat(&supervisor, 3), supervisor, "the session");
+        assert_eq!(stat(&supervisor, 1), std::process::id().to_string(), "the parent is the test");
+        assert_eq!(stat(&supervisor, 3), supervisor, "the supervisor leads its own session");
         let open = open_files(&supervisor);
         assert_eq!(open[0].1, dir.join("lock"));
         // No open file belongs to the zygote or to the other task.
@@ -93,7 +94,8 @@ async fn a_killed_zygote_ends_no_task_and_prevents_no_start() {
     let killed = zygote(&bench).unwrap();
     kill(&killed, Signal::KILL);
     wait_until("the zygote has ended", || !is_alive(&killed)).await;
-    // The first supervisor is executed; the second is forked by the next zygote.
+    // The daemon executes the first supervisor itself, because there is no zygote. A new zygote forks the second
+    // supervisor.
     for _start in 0..2 {
         assert_eq!(bench.script(shell("echo up")).await, ["up"]);
     }
@@ -128,7 +130,7 @@ async fn supervisors_outlive_the_zygote_of_their_daemon() {
     wait_until("the zygote ends with its daemon", || !is_alive(&first)).await;
     let adopted = within(bench.runtime.adopt()).await.unwrap();
     assert!(matches!(adopted[0].state, AdoptedState::Running { .. }), "{adopted:?}");
-    assert!(zygote(&bench).is_none(), "a zygote runs before any task was started");
+    assert!(zygote(&bench).is_none(), "no zygote runs until a task is started");
     within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
     assert!(!within(bench.runtime.wait(task)).await.is_lost());
 }

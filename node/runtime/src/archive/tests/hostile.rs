@@ -255,7 +255,7 @@ proptest! {
         drop(unpack(&inner, "", Naming::Kept, &bytes[..]));
         let left: Vec<_> = fs::read_dir(home.path()).unwrap().map(|it| it.unwrap().file_name()).collect();
         prop_assert_eq!(left, ["inner"]);
-        prop_assert!(at.join("first").is_file(), "the first file was not written");
+        prop_assert!(at.join("first").is_file(), "the first file is always written");
         prop_assert_eq!(leaks(&inner, &at, Path::new("")), [""; 0]);
     }
 }

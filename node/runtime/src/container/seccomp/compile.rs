@@ -34,9 +34,9 @@ const X32: u32 = 0x4000_0000;
 /// pointer. Every program needs them, although profiles do not list them.
 const ARM_OWN: u32 = 0x000F_0000;
 
-/// Number of ranges that one jump skips. These jumps make the filter faster, which speeds up the start of a
-/// container: the kernel runs a new filter once for each system call number, in order to cache the calls that are
-/// always allowed. Those runs take longer than loading the filter.
+/// The filter tests ranges of system call numbers in groups of this size, so that one jump can skip a whole group.
+/// A faster filter speeds up the start of a container, because the kernel runs a new filter once for each system
+/// call number to cache the calls that are always allowed. Those runs take longer than loading the filter.
 const GROUP: usize = 6;
 
 fn instruction(code: u16, value: u32, yes: u8, no: u8) -> Instruction {
@@ -141,8 +141,9 @@ fn conditional(number: u32, rule: &Rule) -> Vec<Instruction> {
 }
 
 fn length(program: &[Instruction]) -> u8 {
-    u8::try_from(program.len())
-        .expect("a jump skips at most six tests of seven instructions, or a group of 18")
+    u8::try_from(program.len()).expect(
+        "a jump skips at most six tests of seven instructions each, or a group of 18 instructions",
+    )
 }
 
 /// Generates the code for one condition. If the condition holds, the filter continues right after this code.

@@ -1,7 +1,7 @@
 //! The system call filter of a container.
 //!
 //! `syscalls.txt` has Docker's list of system calls by name, and `rules` has the rules that depend on arguments.
-//! `profile` reads users' profiles. `compile` generates the filter, and `kernel` loads it.
+//! `profile` reads users' profiles. `compile` generates the filter, and the parent module's `kernel` loads it.
 
 mod compile;
 mod profile;
@@ -27,7 +27,7 @@ static USUAL: LazyLock<Option<Vec<Instruction>>> = LazyLock::new(|| {
     Some(compile::compile(&rules::default(arch, DEFAULT), arch))
 });
 
-/// Compiles the usual filter in advance, so that later forks of this process do not have to.
+/// Compiles the filter for default settings in advance, so that later forks of this process do not have to.
 pub(crate) fn compile_usual() {
     LazyLock::force(&USUAL);
 }

@@ -1,4 +1,4 @@
-//! Users' profiles: JSON as accepted by `docker run --security-opt seccomp=FILE`.
+//! Parses the seccomp profiles that users supply: JSON as accepted by `docker run --security-opt seccomp=FILE`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ struct Profile {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Entry {
-    /// Used in old profiles.
+    /// The name of a single system call. Old profiles use this field instead of `names`.
     name: Option<String>,
     #[serde(default)]
     names: Vec<String>,
@@ -79,8 +79,9 @@ pub(super) fn read(text: &str, arch: Arch, held: CapabilitySet) -> Result<Rules,
     Ok(Rules { by_number, otherwise })
 }
 
-/// Alternative sets of conditions: all conditions of one set must hold. An entry normally forms one set. If two of
-/// its conditions refer to the same argument, each condition forms its own set, as in runc.
+/// Groups the conditions of an entry into sets. The entry matches a call if all conditions of any one set hold. An
+/// entry normally forms one set. If two of its conditions refer to the same argument, each condition forms its own
+/// set, as in runc.
 fn alternatives(when: Vec<Condition>) -> Vec<Vec<Condition>> {
     let arguments: BTreeSet<u8> = when.iter().map(|condition| condition.argument).collect();
     if arguments.len() == when.len() {

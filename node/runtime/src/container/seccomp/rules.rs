@@ -1,4 +1,4 @@
-//! The rules of a filter by system call number. The default rules are Docker's.
+//! The rules of a seccomp filter, grouped by system call number. The default rules are Docker's.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub(super) enum Test {
     AtLeast,
     Less,
     AtMost,
-    /// The argument is equal after applying this mask.
+    /// The argument, combined with this mask by bitwise AND, equals the condition's value.
     Masked(u64),
 }
 

@@ -35,7 +35,7 @@ impl Arch {
         }
     }
 
-    /// The architecture's name in profiles.
+    /// The architecture's name in seccomp profiles.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::X86_64 => "amd64",
@@ -91,8 +91,8 @@ mod tests {
         let text = fs::read_to_string(header).ok()?;
         let one = |line: &str| {
             let (name, value) = line.strip_prefix("#define __NR")?.split_once([' ', '\t'])?;
-            // Some names begin with `__NR3264_`, because 32-bit programs use another call. On arm,
-            // `__NR_SYSCALL_BASE` is 0.
+            // The prefix `__NR3264_` marks a number that stands for different calls in 32-bit and 64-bit programs.
+            // On arm, the numbers are offsets from `__NR_SYSCALL_BASE`, which is 0.
             let name = name.trim_start_matches("3264").strip_prefix('_')?;
             let value = value.trim().trim_start_matches("(__NR_SYSCALL_BASE");
             let value = value.trim_start_matches([' ', '+']).trim_end_matches(')');
@@ -125,7 +125,9 @@ mod tests {
             };
             let ours = table(arch);
             for (name, number) in &theirs {
-                // Some calls have a second name. The generic header also defines the number of calls.
+                // The table may list a call under another name than the header does. The generic header, which
+                // aarch64 uses, also defines numbers that are not calls on aarch64, such as the total count of
+                // calls.
                 let is_there = ours.get(&**name).is_some_and(|it| it == number)
                     || !ours.contains_key(&**name) && ours.values().any(|it| it == number);
                 let is_foreign = arch == Arch::Aarch64

@@ -43,12 +43,13 @@ struct Staged<'a> {
     /// The process that gets the stop signal: the pre hook or the program; `None` after that process has exited.
     foremost: Option<Pid>,
     shutdown: Shutdown,
-    /// Whether the daemon has been told that something is running. If so, the task's end must be recorded in the
-    /// run directory.
+    /// Whether the daemon has been told that one of the task's programs has started. If so, the task's end must be
+    /// recorded in the run directory.
     is_told: bool,
 }
 
-/// Runs the whole task. Returns an error if nothing was started. All other outcomes are recorded.
+/// Runs the whole task. Returns an error if nothing was started. All other outcomes are recorded in the run
+/// directory `dir`.
 pub(super) fn run(
     dir: &RunDir,
     children: Children,
@@ -61,8 +62,8 @@ pub(super) fn run(
         Output::open(&launch, log, on_terminal, names).map_err(|error| Step::Log.failed(&error))?;
     let terminal = on_terminal.then(|| terminal_path(&output.own().stdout).ok()).flatten();
     let shared = SharedNamespaces::make(&launch, terminal.as_deref())?;
-    // The contents are no longer needed, because later containers get their configs and secrets from this
-    // container.
+    // Drop the contents of configs and secrets from memory. They are no longer needed, because later containers
+    // get these files from the container that was just set up.
     launch.inside.as_mut().map(Inside::forget);
     let shutdown = Shutdown::new(launch.stop.unwrap_or_default());
     let (sidecars, foremost, is_told) = (Vec::new(), None, false);
@@ -95,8 +96,8 @@ impl Staged<'_> {
         Ok(Exit { post, ..exit })
     }
 
-    /// Runs the pre hook or an init container. An init container writes to its own pipes, and its lines are marked
-    /// in the log. `pipes` is the index of these pipes.
+    /// Runs the pre hook or an init container. An init container writes to its own pipes, and its lines are
+    /// prefixed with its name in the log. `pipes` is the index of these pipes, or `None` for the pre hook.
     fn before(&mut self, hook: &HookRecord, pipes: Option<usize>) -> Result<(), NotStarted> {
         self.check_wanted()?;
         let launch = self.launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[]);
@@ -108,14 +109,14 @@ impl Staged<'_> {
         self.record(child, Stage::Pre)?;
         self.tell(&Report::Starting);
         // The daemon may be stopping the task at this moment. The stop cannot be missed: either the daemon has
-        // seen the hook's record, or this check sees the daemon's stop mark.
+        // seen the hook's record, or this check sees that the daemon has marked the task as unwanted.
         self.check_wanted()?;
         let ended = self.finish(child, hook);
         self.foremost = None;
         if let Some(ends) = pipes.and_then(|it| self.output.beside(it)) {
             ends.end_lines();
         }
-        // The hook may have ended successfully in spite of its stop signal.
+        // Check again, because a hook that got the stop signal may still exit successfully.
         self.check_wanted()?;
         ended.map_err(NotStarted::PreFailed)?;
         if self.has_program()? { Ok(()) } else { Err(NotStarted::Missing) }
@@ -137,7 +138,8 @@ impl Staged<'_> {
         let failed = |error: io::Error| NotStarted::Program(Step::Fork.failed(&error));
         let door = shared.door().map_err(failed)?;
         let Some(child) = fork::fork().map_err(failed)? else {
-            // If joining fails, the start of the program reports the reason.
+            // If joining the namespaces fails, count the program as found. Starting the program then fails too,
+            // and reports the reason.
             let joined = isolate::share(&launch.namespaces, &door)
                 .and_then(|()| network::share(launch, &door));
             let is_there = joined.is_err() || look();
@@ -382,12 +384,14 @@ impl Staged<'_> {
     fn end(mut self, end: Result<Exit, NotStarted>, exit_file: File) -> io::Result<()> {
         drop(self.shared.take());
         end_others(&[self.output.writer()], || self.launch.group.kill());
-        // The output in the pipes still has to be written.
+        // Replace the log writer if it has exited, because the output in the pipes still has to be written to the
+        // log.
         self.tend();
         let Self { dir, launch, children, output, mut shutdown, is_told, .. } = self;
         output.close(&children);
         shutdown.finish(dir, &children);
-        // The group is empty now. If the kernel does not allow its removal yet, the daemon's `remove` tries again.
+        // The cgroup is empty now. If the kernel does not allow its removal yet, the daemon tries again when it
+        // removes the task.
         launch.group.remove().ok();
         match end {
             Ok(exit) => dir.write_end(exit_file, &End::Exited(exit)),

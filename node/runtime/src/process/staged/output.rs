@@ -1,9 +1,10 @@
-//! Copies the output of a staged task to its log. The task's programs write to pipes. A fork of the supervisor,
-//! the *writer*, reads the pipes.
+//! Copies the output of a staged task to its log. A *staged* task has several programs: init containers, hooks or
+//! sidecars in addition to its own program. The task's programs write to pipes. A fork of the supervisor, the
+//! *writer*, reads the pipes.
 //!
-//! Other supervisors copy output in a thread. A staged supervisor cannot have threads, because it may fork at any
-//! time. The supervisor also keeps the read ends of the pipes open. If the writer is killed, the programs
-//! therefore wait for the next writer instead of failing with a broken pipe.
+//! Other supervisors copy output in a thread. The supervisor of a staged task cannot have threads, because it may
+//! fork at any time. The supervisor also keeps the read ends of the pipes open. If the writer is killed, the
+//! programs therefore wait for the next writer instead of failing with a broken pipe.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -173,7 +174,8 @@ impl Writer {
         // If this process kept the writing ends open, it would never notice the end of the output.
         drop((take(to), take(notes)));
         rustix::thread::set_name(NAME).ok();
-        // This process holds the run directory's lock, so it must not outlive its supervisor.
+        // This process has inherited the supervisor's lock on the task's run directory, so it must not outlive its
+        // supervisor.
         set_parent_process_death_signal(Some(Signal::KILL)).ok();
         let null = File::options().write(true).open("/dev/null");
         null.and_then(|null| Ok(rustix::stdio::dup2_stdout(&null)?)).ok();

@@ -1,5 +1,6 @@
-//! The private namespaces and the host name that the programs of a staged task share. A dedicated process keeps
-//! the namespaces alive, and each program joins them.
+//! The private namespaces and the host name that the programs of a staged task share. A task is *staged* if it has
+//! other programs besides its own, such as hooks, sidecars or an init process. A dedicated process keeps the
+//! namespaces alive, and each program joins them.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -55,7 +56,8 @@ impl SharedNamespaces {
         })
         .map_err(failed)?;
         if has_init {
-            // Programs join the pid namespace after dropping their privileges.
+            // Later forks start outside of the new pid namespace. Each program of the container joins it later,
+            // after dropping its privileges.
             Init::let_go().map_err(failed)?;
         }
         let mut message = Vec::new();
@@ -72,9 +74,9 @@ impl SharedNamespaces {
         self.door.try_clone()
     }
 
-    /// Makes later forks of this process start in the private pid namespace again.
+    /// Makes later forks of this process start in the private pid namespace again, after `Init::let_go`.
     pub(super) fn share_pids(&self) {
-        // The same call has succeeded before. It fails only if the process that keeps the namespaces has exited,
+        // The error is ignored: the call fails only if the process that keeps the namespaces has exited,
         // and in that case the task ends anyway.
         isolate::share_pids(&[Namespace::Pid].into(), &self.door).ok();
     }

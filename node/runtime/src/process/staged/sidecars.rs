@@ -15,7 +15,8 @@ use crate::cgroup::{Group, Part};
 use crate::process::launch_record::SidecarRecord;
 use crate::process::processes::{Stat, descendants, kill_all};
 
-/// The variable with a sidecar's name. It also identifies the processes that the sidecar has started.
+/// The environment variable that holds a sidecar's name. It also identifies the processes that the sidecar has
+/// started.
 pub(super) const MARK: &str = "SWARM_SIDECAR";
 
 /// One sidecar.
@@ -64,7 +65,7 @@ impl Sidecar {
         }
     }
 
-    /// Records its start.
+    /// Records that the sidecar has started.
     pub(super) fn started(&mut self, pid: Pid, now: Instant) {
         self.state = State::Runs { pid, since: now };
     }

@@ -1,4 +1,5 @@
-//! The daemon's side of the zygote.
+//! Starts the zygote and sends it the daemon's requests. The zygote is a helper process that forks a supervisor
+//! for each task.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -23,7 +24,8 @@ use crate::process::supervisor;
 
 /// Time limit for a fork. If the zygote takes longer, either a user has stopped it or the machine is overloaded.
 const FORK_DEADLINE: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
-/// Time limit for a supervisor's report, if the zygote forked the supervisor and was then killed.
+/// Additional time to wait for a supervisor after the zygote was killed for missing `FORK_DEADLINE`. The zygote
+/// may have forked the supervisor just before it was killed.
 const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
 /// The zygote of a runtime. The zygote is started when the first task starts.
@@ -31,7 +33,7 @@ const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 pub(in crate::process) struct Zygote {
     process: Mutex<Option<Arc<Process>>>,
     /// Whether a zygote has missed its deadline. If so, no further zygote is started, because on such a machine
-    /// every new zygote would delay another start.
+    /// every new zygote would delay the start of another task.
     is_late: AtomicBool,
 }
 
@@ -47,14 +49,16 @@ struct Process {
 pub(in crate::process) struct Home<'a> {
     /// The binary to execute.
     pub(in crate::process) binary: &'a Path,
-    /// The parent directory of the run directories.
+    /// The parent of the run directories. A run directory holds the files of one supervisor.
     pub(in crate::process) root: &'a Path,
     /// The cgroups of the supervisors, which the zygote joins.
     pub(in crate::process) refuge: &'a [PathBuf],
 }
 
 impl Zygote {
-    /// Forks a supervisor for the run directory `dir`. Returns its process id and the pipe for its report.
+    /// Forks a supervisor for the run directory `dir`. The supervisor receives two descriptors: `lock` holds the
+    /// directory's lock, and `files` has the file contents that must not be written to disk. Returns the
+    /// supervisor's process id, and the pipe on which the supervisor reports whether the task started.
     ///
     /// `None` means that no supervisor was started. If the zygote has exited, the next call starts a new zygote.
     ///

@@ -1,5 +1,6 @@
-//! The request to start a supervisor: the task's run directory and the supervisor's standard descriptors, as one
-//! message on a socket.
+//! The request to start a task's supervisor. The daemon sends it to the zygote, which is the process that forks
+//! the supervisors. The request is one message on a socket, with the task's run directory and the supervisor's
+//! standard descriptors.
 //!
 //! Sender and receiver are always the same build, because the zygote is executed from the daemon's own binary and
 //! exits with the daemon.
@@ -29,8 +30,8 @@ pub(super) struct Order {
     pub(super) stdio: [OwnedFd; 3],
 }
 
-/// Sends a request without waiting, because there is no point in waiting for a zygote that does not accept
-/// requests.
+/// Sends a request. Fails instead of blocking if the socket is full, since the zygote is not accepting requests
+/// then.
 pub(super) fn send(line: impl AsFd, dir: &Path, stdio: [BorrowedFd<'_>; 3]) -> Result<()> {
     let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
     let mut rights = SendAncillaryBuffer::new(&mut space);

@@ -1,4 +1,4 @@
-//! The process that forks supervisors.
+//! The zygote: the process that forks the supervisors of tasks.
 
 use std::ffi::OsStr;
 use std::process::ExitCode;
@@ -34,8 +34,9 @@ pub(in crate::process) fn run() -> ExitCode {
     boot_id();
     let title = Title::find();
     while let Ok(Some(order)) = receive(stdin()) {
-        // Forking a sibling makes the supervisor a child of the daemon, just like an executed supervisor. If the
-        // fork fails, the daemon notices that no process holds the request's descriptors any more.
+        // The supervisor is forked as a sibling of the zygote. This makes it a child of the daemon, like a
+        // supervisor that the daemon starts directly. If the fork fails, the daemon notices that no process holds
+        // the request's descriptors any more.
         if let Ok(None) = container::fork_sibling() {
             return supervise(order, title);
         }
@@ -46,7 +47,7 @@ pub(in crate::process) fn run() -> ExitCode {
 /// Runs in the forked process, and turns it into the supervisor that `order` requests.
 fn supervise(order: Order, title: Option<Title>) -> ExitCode {
     let Order { dir, stdio: [lock, report, files] } = order;
-    // This also closes the socket to the daemon.
+    // Replacing standard input also closes the socket to the daemon.
     if descriptors::keep_stdio(Some(lock), report, files).is_err() {
         return ExitCode::FAILURE;
     }

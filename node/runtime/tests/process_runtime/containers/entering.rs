@@ -70,7 +70,8 @@ async fn the_first_client_gets_the_early_output_and_ends_the_input() {
         return;
     }
     let (bench, image) = (ProcessBench::new(), Image::new());
-    // A task with an init process gets the staged supervisor, which handles several programs.
+    // Test with and without an init process, because the supervisor uses different code (`process/staged/`) for a
+    // task with an init process.
     for (init, says_end) in [(false, true), (true, true), (false, false)] {
         let script = "echo early; touch /begun; cat; echo late";
         let launch = Launch { input: Input::Once, ..image.with(script, |it| it.init = init) };

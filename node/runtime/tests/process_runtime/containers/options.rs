@@ -1,4 +1,4 @@
-//! The options of a container.
+//! Tests of the options of a container.
 
 use std::fs;
 
@@ -31,7 +31,8 @@ pub(super) fn secret() -> Mount {
     mount("/run/secret", Source::File { content, uid: 0, gid: 0, mode: 0o444 })
 }
 
-/// The output of a script in a container with changed settings.
+/// Runs `script` in a container, and returns the lines of its output. The callback `change` adjusts the
+/// container's settings first.
 async fn said(script: &str, change: impl FnOnce(&mut Container)) -> Vec<String> {
     let (bench, image) = (ProcessBench::new(), Image::new());
     bench.script(image.with(script, change)).await
@@ -51,7 +52,7 @@ async fn users_and_groups_are_those_of_the_image() {
     check("web", "33 34 34 44 /srv").await;
     check("web:video", "33 44 44 /srv").await;
     check("1234", "1234 0 0 /").await;
-    // Numbers are always ids, regardless of the names of the image's users.
+    // A number is always taken as a user id, even if the image has a user with that number as its name.
     image.write("etc/passwd", "77:x:0:0::/:\n4294967296:x:0:0::/:\nweb:x:33:34::/srv:/bin/sh\n");
     check("77", "77 0 0 /").await;
     for user in ["4294967295", "4294967296", "-1"] {
@@ -86,7 +87,7 @@ async fn capabilities_are_the_default_ones_with_changes() {
     assert_eq!(changed.await, ["0000000000001000", "0", "0"]);
     let all = said(held, |it| it.privileged = true).await;
     assert_eq!(all[2], "0");
-    // The process that runs the tests may lack some capabilities.
+    // Compare with the capabilities of the test process, because that process may itself lack some.
     let own = fs::read_to_string("/proc/self/status").unwrap();
     assert!(own.contains(&format!("CapEff:\t{}\n", all[0])), "{all:?} {own}");
 }

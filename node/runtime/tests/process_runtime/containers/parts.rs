@@ -1,5 +1,5 @@
-//! Programs that run beside a container's main program: probes, additional programs, hooks and sidecars, and file
-//! copies.
+//! Programs that run beside a container's main program: probes, programs of `exec`, hooks and sidecars. Also tests
+//! copying files from and to a container.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -316,7 +316,8 @@ async fn run_directories_name_the_layers_and_an_interrupted_removal_can_be_repea
         let known = containers(bench.home.path()).unwrap();
         assert_eq!((known.len(), known[0].image.as_deref()), (1, Some("one")));
         assert_eq!(known[0].layers, [image.layer()]);
-        // Remove one more file each time, in the order in which the directory lists them.
+        // Simulate an interrupted removal of the task's directory. Each round removes one more file than the last,
+        // in the order in which the directory lists them.
         let names: Vec<_> = fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path()).collect();
         for path in &names[..removed] {
             if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.unwrap();

@@ -64,7 +64,7 @@ async fn links_in_mount_targets_lead_to_places_in_the_container() {
     let script = format!("cat {} && grep -c localhost /etc/hosts", targets.join(" "));
     let launch = image.with(&script, |it| it.mounts = targets.map(file).to_vec());
     assert_eq!(bench.script(launch).await[..3], ["in", "in", "in"]);
-    assert_eq!(entries(victim.path()), 0, "a file was created on the host");
+    assert_eq!(entries(victim.path()), 0, "no file may be created on the host");
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn users_of_the_host_cannot_enter_directories_that_a_container_writes_to()
     let work = bench.work(launch.task);
     assert_eq!(bench.script(launch).await, ["made"]);
     let run_dir = fs::metadata(work.parent().unwrap()).unwrap();
-    assert_eq!(run_dir.mode() & 0o077, 0, "other users can enter the run directory");
+    assert_eq!(run_dir.mode() & 0o077, 0, "other users must not enter the run directory");
 }
 
 #[tokio::test]
@@ -242,7 +242,8 @@ async fn endless_lists_of_users_do_not_block_a_start() {
     assert_eq!(bench.script(image.shell("echo up")).await, ["up"]);
 }
 
-/// The pid of the task's supervisor, found by its command line, so it is known before the start record exists.
+/// The pid of the task's supervisor. This function searches the command lines of all processes, so it works even
+/// before the supervisor has recorded the task's start.
 fn starting(task: TaskId) -> Option<String> {
     let all = fs::read_dir("/proc").unwrap().flatten();
     let pids = all.filter_map(|entry| entry.file_name().into_string().ok());
