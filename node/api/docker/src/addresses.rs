@@ -40,7 +40,8 @@ impl Addresses {
             shown["GlobalIPv6Address"] = json!(ipv6.map(|it| it.0.to_string()).unwrap_or_default());
             shown["GlobalIPv6PrefixLen"] = json!(ipv6.map_or(0, |it| it.1));
         };
-        // Annotations can replace any part of the settings.
+        // Check the type of each value, because the container's annotations can replace any part of the settings
+        // with arbitrary JSON.
         let endpoints = settings.get_mut("Networks").and_then(Value::as_object_mut);
         for (name, endpoint) in endpoints.into_iter().flatten().filter(|it| it.1.is_object()) {
             set(endpoint, &networks::name::native(name));

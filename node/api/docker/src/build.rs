@@ -78,7 +78,7 @@ pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
 /// When a filter is unknown, or the node refuses.
 pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
-    // `docker system prune` passes its label filters on. The cache has no labels.
+    // The cache has no labels, but label filters are accepted because `docker system prune` passes them on.
     filters.allow(&["label", "label!", "until"])?;
     let limits = ["keep-storage", "reserved-space", "max-used-space", "min-free-space"];
     if let Some(name) = limits.iter().find(|name| call.query.flag(name)) {
@@ -138,7 +138,7 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
     };
     let host = |text: &str| {
         let (name, address) = text.split_once([':', '=']).unwrap_or_default();
-        // Builds use the network of their node.
+        // Builds use the network of their node, so they reach the host at the loopback address.
         let address =
             if address == "host-gateway" { "127.0.0.1" } else { address.trim_matches(['[', ']']) };
         let address = address
@@ -151,7 +151,8 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
     let text = |name| query.text(name).map(str::to_owned);
     Ok(BuildOptions {
         tags: query.texts("t").into_iter().map(str::to_owned).collect(),
-        // If the Dockerfile is outside of the context, docker-py sends its content as a second value.
+        // If the Dockerfile is outside of the context, docker-py sends the Dockerfile's content as a second value
+        // of this parameter. Only the first value is used.
         file: query.texts("dockerfile").first().copied().unwrap_or_default().to_owned(),
         target: text("target"),
         args: args.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),

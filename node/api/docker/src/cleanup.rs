@@ -1,6 +1,7 @@
 //! `/system/df`, and pruning networks and volumes.
 //!
-//! Networks belong to the whole cluster. Pruning a volume never deletes its data on other nodes.
+//! Networks belong to the whole cluster, so pruning removes them on all nodes. Pruning a volume never deletes its
+//! data on other nodes.
 
 use serde_json::json;
 use swarm_model::clock::Clock as _;
@@ -19,7 +20,7 @@ use super::reply::{self, Reply};
 use super::version::Version;
 use super::{images, volumes};
 
-/// The first version that prunes only anonymous volumes by default.
+/// The first version of Docker's API that prunes only anonymous volumes by default.
 const KEEPS_NAMED_VOLUMES: Version = Version(1, 42);
 
 /// Reports the disk usage of this node. Only the sizes of images are known.
@@ -53,7 +54,8 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     }))
 }
 
-/// Removes the unused objects of a kind that are `wanted` and match the filters. Returns their names.
+/// Removes each unused object of a kind if `wanted` returns true for it and it matches the filters. Returns the
+/// names of the removed objects.
 async fn prune(
     call: &Call,
     kind: &str,

@@ -43,8 +43,9 @@ impl Error {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
-    /// The request needs a feature of Docker that swarm lacks. `hint` is empty, or begins with `: `. Clients that
-    /// look up a name as several kinds of objects match on the text "not supported".
+    /// The request needs a feature of Docker that swarm lacks. `hint` is empty, or begins with `: `. The message
+    /// must contain "not supported": some clients try a name as one kind of object after another, and they check
+    /// for this text.
     pub(crate) fn unsupported(what: &str, hint: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by swarm{hint}"))
     }
@@ -56,7 +57,8 @@ impl Error {
 
     /// An error response of the native API.
     pub(crate) fn native(status: StatusCode, ErrorBody { message, code }: ErrorBody) -> Self {
-        // Clients match on this phrase. When they see it, they read the object again and retry.
+        // Clients check for the phrase "update out of sequence". When they see it, they read the object again and
+        // retry.
         let message = match code.as_str() {
             "version_conflict" => format!("{message}: update out of sequence"),
             _ => message,

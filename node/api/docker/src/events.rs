@@ -47,7 +47,8 @@ struct Event {
     attributes: Attributes,
 }
 
-/// Translates a native event. Container events are dropped unless the container is on the node `here`.
+/// Translates a native event. The events of a standalone container have the attribute `container_on`, which is the
+/// id of the container's node. They are dropped unless that node is `here`.
 fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
     let attribute = |name: &str| event.attributes.get(name).cloned();
     let made = |kind: &str, action: &str, id: &str, name: &str| Event {
@@ -84,8 +85,8 @@ fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
             let (id, name) = if kind == "volume" { (name, name) } else { (&event.id, &shown) };
             vec![made(kind, if action == "remove" { "destroy" } else { action }, id, name)]
         }
-        // Docker has no events for the runs of a job or for the end of a removal, so drop these events. They lack
-        // `container_on` even if the service is a standalone container.
+        // Docker has no events for the runs of a job (`run`) or for the end of a service's removal (`deleted`), so
+        // drop these events. They lack `container_on` even if the service is a standalone container.
         ("service", _, None) if attribute("run").or(attribute("deleted")).is_some() => Vec::new(),
         ("service" | "node" | "secret" | "config", _, None) => {
             vec![made(kind, action, &event.id, name)]

@@ -1,6 +1,6 @@
 //! The table of exec instances.
 //!
-//! The table is the translator's only state besides cached responses. The table is needed because Docker's API
+//! The table is this crate's only state besides cached responses. The table is needed because Docker's API
 //! spreads one session over several requests that share an id. The ids need not survive a restart of the daemon,
 //! because the programs do not survive it either.
 
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::error::Error;
 
-/// Maximum number of exec instances. This limit is higher than a node's limit for sessions.
+/// Maximum number of exec instances. This limit is higher than a node's limit for concurrent `exec` sessions.
 const EXECS_MAX: usize = 1024;
 
 /// The body of `POST /containers/{id}/exec`.

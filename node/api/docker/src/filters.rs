@@ -1,4 +1,5 @@
-//! The `filters` parameter of lists. The native API evaluates most filters, and this crate applies the rest.
+//! The `filters` parameter of requests that list objects. The native API evaluates most filters, and this crate
+//! applies the rest.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use super::query::Query;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
 
-/// Clients write the values as a list, or as an object whose fields are true.
+/// The values of one key. Clients write them as a list, as a single string, or as an object like `{"value":
+/// true}`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Values {
@@ -127,7 +129,8 @@ impl Filters {
         format!("^{name}$").contains(pattern)
     }
 
-    /// Whether an object passes the filters. All label values must match; for other keys, one value is enough.
+    /// Whether an object passes the filters. The callback `matches` tests the object against one key and one
+    /// value. For `label` and `label!`, all values must match; for other keys, one value is enough.
     pub(crate) fn all(&self, matches: &dyn Fn(&str, &str) -> bool) -> bool {
         self.0.iter().all(|(key, values)| match key.starts_with("label") {
             true => values.iter().all(|value| matches(key, value)),
@@ -135,7 +138,7 @@ impl Filters {
         })
     }
 
-    /// Whether `labels` have `KEY` or `KEY=VALUE`.
+    /// Whether `labels` contain the label `wanted`, which is written as `KEY` or `KEY=VALUE`.
     pub(crate) fn has_label(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
         match wanted.split_once('=') {
             Some((key, value)) => labels.get(key).is_some_and(|own| own == value),

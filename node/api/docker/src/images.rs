@@ -17,7 +17,7 @@ use super::in_use;
 use super::node::{Node, read};
 use super::reply::{self, Reply};
 
-/// Rewords the error for a missing image, because clients match on Docker's text to start a pull.
+/// Rewords the error for a missing image, because clients start a pull only if they recognize Docker's wording.
 pub(crate) fn missing(name: &str) -> impl Fn(Error) -> Error {
     move |error| match error.is_not_found() {
         true => Error::not_found(format!("No such image: {name}")),
@@ -108,7 +108,7 @@ pub(crate) async fn history(call: &Call, name: &str) -> Result<Reply, Error> {
     let image = find(&call.node, name).await?.image;
     let steps: Vec<ImageStep> = call.node.get("/v1/images/history", &[("name", &image.id)]).await?;
     let shown = steps.iter().rev().enumerate().map(|(age, step)| {
-        // There are no intermediate images.
+        // Only the newest step has an image id, because swarm keeps no intermediate images.
         let (id, tags) =
             if age == 0 { (&*image.id, Some(&image.repo_tags)) } else { ("<missing>", None) };
         json!({

@@ -1,5 +1,5 @@
-//! Names the containers that keep an object from being removed. Native errors refer to these containers as
-//! services or tasks.
+//! Rewords "in use" errors so that they name the containers that keep an object from being removed. The errors of
+//! the native API call these containers services or tasks.
 
 use swarm_model::service::Service;
 use swarm_node::api::types::{ContainerEntry, ServiceEntry};
@@ -7,7 +7,7 @@ use swarm_node::api::types::{ContainerEntry, ServiceEntry};
 use super::error::Error;
 use super::node::Node;
 
-/// Maximum number of names of one kind in a message.
+/// Maximum number of names in each list of containers or services in a message.
 const NAMES_MAX: usize = 5;
 
 /// If `error` says that `object` is in use, rewords the error to name the containers and services for which `uses`

@@ -32,7 +32,7 @@ struct AuthConfig {
 
 impl AuthConfig {
     /// The login in native form. `None` if the login is empty, as it is for clients that are not logged in.
-    /// `registry` is the default address.
+    /// `registry` is used if the login has no server address.
     fn into_native(self, registry: &str) -> Option<RegistryLogin> {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         let (username, identity_token) = (given(self.username), given(self.identitytoken));

@@ -21,7 +21,7 @@ const FRAMES: &str = "application/vnd.docker.multiplexed-stream";
 /// The media type of raw streams. Older API versions also use it for framed streams.
 const RAW: &str = "application/vnd.docker.raw-stream";
 
-/// The number of a stream in its frames.
+/// The stream numbers, which are the first byte of each frame.
 pub(crate) const STDOUT: u8 = 1;
 pub(crate) const STDERR: u8 = 2;
 /// The stream for server errors. Such a frame ends the output.
@@ -30,7 +30,7 @@ const FAILURE: u8 = 3;
 /// The source of a log.
 #[derive(Debug)]
 pub(crate) struct Source {
-    /// The native route.
+    /// The path of the log in the native API.
     pub(crate) path: String,
     pub(crate) service: ServiceId,
     /// Whether the tasks have a terminal. Terminal output has no frames.

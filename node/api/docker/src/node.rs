@@ -1,4 +1,4 @@
-//! Requests to the native API, with the rights of the client.
+//! Sends requests to the native API, with the rights of the Docker client that is being served.
 
 use bytes::Bytes;
 use http::{Method, Request, Response};

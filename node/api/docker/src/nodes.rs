@@ -100,8 +100,9 @@ struct Manager<'a> {
     addr: &'a str,
 }
 
-/// Translates a node. `ca` is the cluster's CA. It is included because `docker swarm ca --rotate` waits until all
-/// nodes show that CA.
+/// Translates a node. `ca` is the cluster's CA. A node shows the CA's certificate only if the node's own
+/// certificate is up to date. `docker swarm ca --rotate` needs this field, because it waits until all nodes show
+/// the new CA.
 fn to_docker<'a>(entry: &'a NodeEntry, ca: &'a CaStatus) -> Shown<'a> {
     let is_outdated = ca.outdated.iter().any(|it| it.node_id == entry.node.id);
     let (node, status, description) = (&entry.node, &entry.node.status, &entry.node.description);

@@ -150,7 +150,7 @@ async fn is_other(node: &Node, kind: &str, before: &Object, data: &Value) -> Res
     if kind == "configs" {
         return Ok(data.as_str() != Some(before.spec["Data"].as_str().unwrap_or_default()));
     }
-    // Only the leader can compare the content of a secret.
+    // Only the leader can compare the content of a secret, so a dry run of `apply` asks the leader.
     let mut secret = before.spec.clone();
     secret["Data"] = data.clone();
     let request = json!({ "Secrets": [secret] });

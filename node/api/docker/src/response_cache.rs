@@ -1,4 +1,5 @@
-//! Caches recent responses to the reads that clients poll, so that many clients cause only one translation.
+//! Caches recent responses to the reads that clients poll, so that a response is translated into Docker's form
+//! only once for many clients.
 //!
 //! Each read still gets the current view, and a response is reused only for the view that it was made from.
 //! Responses are dropped after [`LINGER`], so the cache of a node without clients is empty.
@@ -29,7 +30,8 @@ const BYTES_MAX: usize = 4 << 20;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Volatile {
     Nothing,
-    /// Whether an ended task will be replaced depends on the clock.
+    /// The desired states shown for tasks. They are volatile because the clock decides whether an ended task will
+    /// be replaced.
     Tasks(Vec<(TaskId, DesiredState)>),
     /// The status of managers comes from consensus and gossip.
     Managers(Vec<Option<ManagerStatus>>),

@@ -1,4 +1,4 @@
-//! `/services`: lists, creates, updates and removes services. `spec` translates their specs.
+//! `/services`: lists, creates, updates and removes services. The module `spec` translates their specs.
 
 use http::StatusCode;
 use serde::Serialize;
@@ -171,8 +171,8 @@ fn is_exposed(spec: &service::ServiceSpec) -> bool {
         && !template.ports.iter().any(|port| port.is_ingress())
 }
 
-/// If a service sets a `net.*` sysctl but has no network, attaches the service to the default network. Otherwise,
-/// the service would share its node's network. Returns a warning if the service was attached.
+/// Attaches a service to the default network if the service sets a `net.*` sysctl but has no network. Without a
+/// network of its own, the service would share its node's network. Returns a warning if the service was attached.
 async fn isolate(node: &Node, spec: &mut ServiceSpec) -> Result<Option<String>, Error> {
     let template = &mut spec.task_template;
     let has_network = !spec.networks.is_empty()

@@ -1,4 +1,5 @@
-//! Opens sessions of the native API, and relays them to clients of Docker's API.
+//! Opens sessions of the native API, and relays them to clients of Docker's API. A session is an upgraded HTTP
+//! connection that carries the input and output of `exec`, `attach` or `cp` as chunks.
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
@@ -56,7 +57,7 @@ pub(crate) async fn open(node: &Node, path: &str, body: &Value) -> Result<(Input
     Err(refusal.map_or_else(|it| Error::internal(it.to_string()), |it| Error::native(status, it)))
 }
 
-/// The next chunk. A broken session ends with exit code 1.
+/// The next chunk. If the session breaks, returns a final chunk with exit code 1.
 pub(crate) async fn next(from: &mut Output) -> Chunk {
     let lost = || Ended { code: 1, message: "the session with the container was lost".to_owned() };
     from.next().await.ok().flatten().unwrap_or_else(|| Chunk::Ended(lost()))
@@ -73,7 +74,8 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
-    /// The output of a session in Docker's form. `ended` gets the exit code before the stream ends.
+    /// The output of a session in Docker's form. The callback `ended` is called with the exit code before the
+    /// stream ends.
     pub(crate) fn output(
         self,
         from: Output,

@@ -21,7 +21,7 @@ pub(crate) fn architecture() -> &'static str {
     PROCESSORS.iter().find(|(own, _)| *own == arch).map_or(arch, |(_, name)| *name)
 }
 
-/// Tells clients which version to speak, and whether this node is a manager.
+/// Tells clients which API version to use, and whether this node is a manager.
 pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
     let info: Info = call.node.get("/v1/info", &[]).await?;
     let role = match info.control_available {
@@ -101,14 +101,15 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
     let info: Info = node.get("/v1/info", &[]).await?;
     let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
-    // If there is a quorum, listing the nodes has already brought the replica up to date.
+    // The argument `true` allows a stale read. This is enough: if there is a quorum, listing the nodes has already
+    // brought the replica up to date.
     let stored = Stored::read(node, true).await?;
     let swarm = match stored.is_inactive(node).await? {
         true => no_swarm(),
         false => swarm(&info, &nodes, describe(node, &info, &stored).await.ok()),
     };
     let containers: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
-    // A node without a disk has no images.
+    // An error counts as an empty list, because a node that cannot use its disk has no images.
     let images: Vec<ImageEntry> = node.get("/v1/images", &[]).await.unwrap_or_default();
     let running = containers.iter().filter(|it| it.state == ContainerState::Running).count();
     let stopped = containers.len() - running;

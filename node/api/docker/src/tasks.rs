@@ -89,8 +89,8 @@ fn exit_code(exit: ExitStatus) -> i32 {
     exit.code.or(exit.signal.map(|signal| 128 + signal)).unwrap_or_default()
 }
 
-/// Translates tasks of one view. Templates and networks make up most of the output, so each template and network
-/// is translated only once.
+/// Translates tasks from `view` into Docker's form. Templates and networks make up most of the output, so each
+/// template and network is translated only once.
 fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<Shown<'a>> {
     let mut attachments = Attachments::new(view);
     let mut specs: BTreeMap<*const TaskTemplate, Rc<RawValue>> = BTreeMap::new();

@@ -18,7 +18,7 @@ use super::reply::{self, Reply};
 
 /// Pulls an image, or imports one from the body.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    // The variant, as in `linux/arm64/v8`, is not compared.
+    // The variant, such as `v8` in `linux/arm64/v8`, is not compared.
     let is_own = |platform: &str| {
         let own = ["linux", super::system::architecture()];
         platform.split('/').zip(own).all(|(asked, own)| asked == own)
@@ -175,7 +175,7 @@ pub(crate) async fn load(call: &mut Call) -> Result<Reply, Error> {
         .await
     {
         Ok(answer) => read(answer).await?,
-        // Clients expect the errors of an archive in the stream of messages.
+        // Clients expect an invalid archive to be reported in the stream of messages, not by the HTTP status.
         Err(Error { status: StatusCode::BAD_REQUEST, message, .. }) => {
             let line = json!({ "errorDetail": { "message": message }, "error": message });
             return Ok(reply::with_body(StatusCode::OK, "application/json", format!("{line}\r\n")));

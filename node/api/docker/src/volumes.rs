@@ -98,7 +98,8 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &to_docker(&object, &data_dir(&call.node).await?))
 }
 
-/// Whether a volume is shown on this node: it is not being removed, and its data are not only on other nodes.
+/// Whether a volume is shown on this node: it is not being removed, and its data are on this node or on no node
+/// yet.
 pub(crate) fn is_local(volume: &Object, info: &Info) -> bool {
     let nodes = volume.status["Nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let here = json!(info.node_id);

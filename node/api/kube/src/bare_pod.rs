@@ -13,8 +13,8 @@ use crate::object_index::{ObjectIndex, pod_labels};
 use crate::pod::ANNOTATIONS_LABEL;
 use crate::pod_metadata::tells_apart;
 
-/// Copies the labels of the Pod's existing service to `task` where possible, so that the pod is not replaced.
-/// `task` is the translation of the Pod at `root`.
+/// `task` is the translation of the Pod at `root`. If a `swarm` service already runs this Pod, copies the labels
+/// of that service's template to `task` where possible, so that the Pod is not replaced.
 pub(crate) fn keep_labels(world: &ObjectIndex<'_>, root: &Cursor<'_>, task: &mut TaskTemplate) {
     let Some(live) = world.live(root.key()).map(|it| &it.task_template) else { return };
     let hash = |task| Fingerprint::of(task).map(|it| it.hash);

@@ -1,4 +1,4 @@
-//! Checks an object against the table of fields.
+//! Checks a Kubernetes object against the table `table/fields.txt`, which has each field with its type and effect.
 
 use swarm_manifest::tree::Value;
 use swarm_model::similar::meant;
@@ -33,7 +33,7 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
 }
 
 /// Checks the name and the namespace. `is_free` allows any characters in the name, as needed for the names of
-/// roles.
+/// Kubernetes RBAC roles.
 fn names(root: &Cursor<'_>, is_free: bool) {
     const RULE: &str = "lower-case letters, digits and '-'";
     let (key, name) = (root.key(), root.get("metadata.name"));
@@ -51,7 +51,7 @@ fn names(root: &Cursor<'_>, is_free: bool) {
     }
 }
 
-/// Checks a value against its type in the table. Messages never quote the values of a Secret.
+/// Checks a value against `form`, which is its type in the table. Messages never quote the values of a Secret.
 fn value(at: &Cursor<'_>, form: &str) {
     let Some(node) = at.node else { return };
     let is_object = matches!(node.value, Value::Fields(_));

@@ -44,7 +44,7 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
 
 /// Handles a claim or a StatefulSet whose volume is being deleted. A new claim or StatefulSet is refused, because
 /// it must not get the old data. Applying an existing claim again cancels the deletion: the volume is declared
-/// again without the released label, so the claim keeps its data.
+/// again without [`RELEASED_LABEL`], which marks it for removal, so the claim keeps its data.
 pub(crate) fn check_released(world: &ObjectIndex<'_>, root: &Cursor<'_>, volume: &Name) {
     let find = |kind, name: &Name| {
         world.state.objects.iter().find(|it| it.kind() == kind && it.name() == name)
@@ -64,8 +64,8 @@ pub(crate) fn check_released(world: &ObjectIndex<'_>, root: &Cursor<'_>, volume:
     }
 }
 
-/// Refuses a workload that starts to use a claim while the claim is being deleted. The workload's data would be
-/// deleted later.
+/// Refuses a workload that starts to use a claim while the claim is being deleted. Otherwise the workload's data
+/// would be deleted later, together with the claim.
 pub(crate) fn check_new_user(
     world: &ObjectIndex<'_>,
     root: &Cursor<'_>,
@@ -90,8 +90,8 @@ pub(crate) fn has_lost_volume(world: &ObjectIndex<'_>, natives: &[Native]) -> bo
     !world.state.objects.iter().any(|it| it.kind() == Kind::Volume && it.name() == volume.name())
 }
 
-/// The PersistentVolume of a claim: the volume that the claim names, or else the only suitable volume in the
-/// claim's storage class.
+/// The PersistentVolume of a claim. This is the volume that the claim names, or else a volume that is reserved for
+/// the claim, or else the only suitable volume in the claim's storage class.
 pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
     let (spec, key) = (claim.get("spec"), claim.key());
     let mut volumes = world.all(&["PersistentVolume"], "");
@@ -126,8 +126,8 @@ pub(crate) fn bound<'a>(world: &'a ObjectIndex<'_>, claim: &Cursor<'_>) -> Optio
             && size(it) >= quantity::units(wanted.str())
             && (selector.node.is_none() || selects(&selector, &it.get("metadata.labels").map()))
     });
-    // Refuse the claim instead of picking one of the volumes. A later translation could pick a different volume,
-    // and the pods would then get different data.
+    // Refuse the claim instead of picking one of the volumes. A later translation could otherwise pick a different
+    // volume, and the pods would then get different data.
     if let [one, other, ..] = &volumes[..] {
         let (one, other) = (one.key().title(), other.key().title());
         spec.get("volumeName").refuse(format!("is required: both {one} and {other} fit"));

@@ -1,6 +1,7 @@
-//! A cursor into an object. It reads values, and reports errors with file, line and path.
+//! A cursor into a Kubernetes object. It reads values, and reports errors with file, line and path.
 //!
-//! Types are checked against the table of fields first, so a cursor treats a value of the wrong type as missing.
+//! A cursor treats a value of the wrong type as missing. It does not report such a value, because all types have
+//! already been checked against `table/fields.txt`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ impl<'a> Cursor<'a> {
         &self.object.key
     }
 
-    /// Whether the cursor's object comes from a record.
+    /// Whether the cursor's object is the copy that the cluster stores, rather than an object from a file.
     pub(crate) fn is_recorded(&self) -> bool {
         self.object.file.is_empty()
     }

@@ -1,4 +1,4 @@
-//! The keys of ConfigMaps and Secrets.
+//! The key-value data of ConfigMaps and Secrets.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ pub(crate) fn contents<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
     bytes(root).into_iter().map(content).collect()
 }
 
-/// One secret of the cluster for each non-empty key of a Secret.
+/// Translates a Kubernetes Secret into native secrets, one for each key with a non-empty value.
 pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
     if root.get("type").str() == "kubernetes.io/service-account-token" {
         root.get("type").warn("has no effect: no token is added");
@@ -61,7 +61,9 @@ pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
     for (key, value) in root.get("data").fields() {
         let is_replaced = root.get("stringData").map().contains_key(key);
         if value.str() == HIDDEN && !is_replaced && !root.is_recorded() {
-            value.refuse("is a placeholder for a hidden value: give the values of all keys, or use a manager");
+            value.refuse(
+                "is a placeholder for a hidden value: give the values of all keys, or use a manager",
+            );
         }
     }
     let secret = |(key, bytes): (&str, Vec<u8>)| {

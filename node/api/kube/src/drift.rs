@@ -1,4 +1,5 @@
-//! Drift: writes the changes of `swarm service update` into the first container of a pod template.
+//! Drift: the changes that `swarm service update` has made to the service of a Kubernetes workload. This module
+//! writes them into the first container of the workload's pod template.
 
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;
@@ -16,8 +17,8 @@ use crate::quantity::thousandths;
 use crate::record;
 use crate::state::State;
 
-/// Changes a pod template of `workload` so that it describes `task`. `objects` has the records of the ConfigMaps
-/// and Secrets that the template may use.
+/// Changes a pod template of `workload` so that it describes `task`. `objects` has the stored copies of the
+/// ConfigMaps and Secrets that the template may use.
 pub(crate) fn add(
     template: &mut Json,
     workload: &Json,

@@ -22,8 +22,8 @@ pub struct Finding {
 /// The suffix of the error text for a reference to an object that does not exist.
 pub(crate) const MISSING: &str = "apply it first, or in the same command";
 
-/// The error text for a key that is missing from the ConfigMap or Secret `title`. Like a missing object, the key
-/// may be added later.
+/// The error text for a key that is missing from the ConfigMap or Secret `title`. The text ends with [`MISSING`]
+/// because a missing key, like a missing object, can be added later.
 pub(crate) fn missing_key(title: &str, key: &str) -> String {
     format!("needs the key {key} of {title}: {MISSING}")
 }

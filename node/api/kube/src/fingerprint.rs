@@ -15,7 +15,8 @@ use crate::quantity::thousandths;
 /// A container label. Its value is the hash of the pod template, a dot, and the digest of the task's [`Settings`].
 pub(crate) const LABEL: &str = "io.kubernetes.pod.template";
 
-/// The task settings that are shown in the pod template if a native command changes them.
+/// The task settings that a fingerprint covers. If a command such as `swarm service update` changes one of them,
+/// the pod template that Kubernetes clients see has the new value.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     /// The image, without the digest that the cluster has added to its tag.
@@ -24,7 +25,7 @@ pub(crate) struct Settings {
     pub(crate) args: Vec<String>,
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) workdir: Option<String>,
-    /// The limit and the request in thousandths of a core; 0 if there is none.
+    /// The CPU limit and request in thousandths of a core; 0 if there is none.
     pub(crate) cpu: [u64; 2],
     /// The memory limit and request in bytes; 0 if there is none.
     pub(crate) memory: [u64; 2],

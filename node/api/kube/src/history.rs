@@ -1,8 +1,8 @@
 //! The revisions of a workload: its pod templates, numbered as `kubectl rollout history` shows them.
 //!
-//! The record has the newest template from a manifest. Once the template has changed, a second config holds the
-//! earlier templates. If a `swarm service` command has modified the newest template, the modified template counts
-//! as one more revision.
+//! The workload's *record* is the config that stores the applied object. It has the newest template from a
+//! manifest. Once the template has changed, a second config holds the earlier templates. If a `swarm service`
+//! command has modified the newest template, the modified template counts as one more revision.
 
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;
@@ -97,7 +97,7 @@ impl<'a> History<'a> {
     }
 
     /// All revisions, the current one last. `live` is the template of the workload's service. Pass `None` if the
-    /// service is older than the record.
+    /// service does not match the record yet.
     pub fn revisions(&self, live: Option<&TaskTemplate>) -> Vec<Revision> {
         let mut all: Vec<Revision> = self.earlier.iter().chain([&self.recorded]).cloned().collect();
         if let Some(live) =
@@ -111,7 +111,7 @@ impl<'a> History<'a> {
 }
 
 /// Builds the history config for a workload that is applied again. `None` if the workload has no earlier
-/// templates. `natives` is the translation of the new object.
+/// templates. `natives` holds the services and other objects that the new workload is translated into.
 pub(crate) fn config(
     before: &ObjectIndex<'_>,
     root: &Cursor<'_>,

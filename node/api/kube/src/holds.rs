@@ -1,4 +1,4 @@
-//! Paused rollouts, partitions and suspended jobs, as settings of a service.
+//! Translates paused rollouts, the `partition` of StatefulSets, and suspended jobs into settings of a service.
 
 use swarm_model::update::{Hold, UpdatePolicy};
 
@@ -28,7 +28,8 @@ pub(crate) fn of_rollout(root: &Cursor<'_>, policy: &mut UpdatePolicy) {
     }
 }
 
-/// Whether a Job or CronJob is suspended. `job` is the spec of its runs.
+/// Whether a Job or CronJob is suspended. `root` is the whole object. `job` is the spec of the Job, or the job
+/// spec in the CronJob's template.
 pub(crate) fn is_suspended(root: &Cursor<'_>, job: &Cursor<'_>) -> bool {
     let (suspend, parallelism) = (job.get("suspend"), job.get("parallelism"));
     let cause = match (suspend.is_true(), parallelism.count()) {

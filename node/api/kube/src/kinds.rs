@@ -27,7 +27,8 @@ const fn kind(name: &'static str, versions: &'static str, effect: Effect) -> Kin
     Kind { name, versions, effect }
 }
 
-/// All known kinds. `fields.txt` lists the fields of each honoured kind under the kind's name.
+/// All known kinds. For each kind that is neither ignored nor refused, `table/fields.txt` lists the fields under
+/// the kind's name.
 pub(crate) const KINDS: &[Kind] = &[
     kind("Deployment", "apps/v1", REPLICATED),
     kind("ReplicaSet", "apps/v1", REPLICATED),

@@ -1,8 +1,8 @@
 //! Objects of Kubernetes, translated into services, balancers, configs, secrets and volumes.
 //!
 //! [`read`] finds the objects in a file. [`translate`] checks them against the table of fields, and returns the
-//! changes for the state of a cluster. Both functions are pure. The cluster keeps a record of each object, so that
-//! a Service, ConfigMap or autoscaler that is applied later can find its workloads.
+//! changes for the state of a cluster. Both functions are pure. The cluster stores a copy of each applied object,
+//! called its record, so that a Service, ConfigMap or autoscaler that is applied later can find its workloads.
 
 mod bare_pod;
 mod check;

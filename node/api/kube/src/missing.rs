@@ -1,4 +1,4 @@
-//! Finds the objects that a waiting workload needs.
+//! Finds the missing objects that a workload, such as a Deployment, is waiting for.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ use crate::object_index::ObjectIndex;
 use crate::state::State;
 use crate::{record, workload};
 
-/// A message for each object that a recorded workload lacks, like `needs ConfigMap/settings`. `objects` are the
-/// objects in [`State`].
+/// Returns a message for each missing object that a workload needs, like `needs ConfigMap/settings`. `recorded` is
+/// the stored JSON of the workload. `objects` are the cluster's objects, as in [`State`].
 pub fn missing(recorded: &Json, objects: &[ObjectSpec]) -> BTreeSet<String> {
     let may_be_needed = |config: &&ConfigSpec| {
         let title = config.labels.get(RECORD_LABEL).map_or("", String::as_str);

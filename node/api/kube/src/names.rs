@@ -6,7 +6,8 @@ use swarm_model::name::{NAME_MAX, Name};
 
 /// The label that names the Kubernetes object that a native object was made from, like `Deployment/default/web`.
 pub const OWNER_LABEL: &str = "kubernetes.io/object";
-/// Marks a config as the record of an object. The value is like `Deployment/web`.
+/// Marks a config as a record: the stored copy of an applied Kubernetes object. The label's value is like
+/// `Deployment/web`.
 pub const RECORD_LABEL: &str = "kubernetes.io/record";
 /// Marks the record of a workload that waits for missing objects. The workload's service may not exist yet.
 pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
@@ -14,7 +15,8 @@ pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
 pub const RELEASED_LABEL: &str = "kubernetes.io/released";
 /// The label with the name of the claim template that a volume was made from.
 pub const CLAIM_TEMPLATE_LABEL: &str = "kubernetes.io/claim-template";
-/// The annotation with the number of a Deployment's revision. It is derived, and never recorded.
+/// The annotation with the number of a Deployment's revision. The number is computed when needed, and is never
+/// stored in a record.
 pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 /// The container label that holds the pod's namespace.
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
@@ -92,7 +94,7 @@ pub(crate) fn port_label(name: &str) -> String {
     format!("io.kubernetes.pod.port.{name}")
 }
 
-/// The name of each pod of a workload, as a template.
+/// The template for the names of a workload's pods. Its placeholders are filled in for each task.
 pub fn pod_name(kind: &str, name: &str) -> String {
     let start = |most: usize| name.chars().take(most).collect::<String>();
     match kind {
@@ -110,7 +112,7 @@ pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, String) {
     (secret.part(key), secret.owner())
 }
 
-/// The name of the volume of a StatefulSet's claim template.
+/// The name of the volume that is made from the claim template `template` of the StatefulSet `set`.
 pub fn template_volume(namespace: &str, set: &str, template: &str) -> Name {
     let [kind, namespace, name] = ["StatefulSet", namespace, set].map(str::to_owned);
     Key { kind, namespace, name }.part(template)

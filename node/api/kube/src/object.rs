@@ -11,10 +11,10 @@ use crate::names::Key;
 #[derive(Clone)]
 pub struct Object {
     pub(crate) key: Key,
-    /// The object's file; empty if the object comes from a record.
+    /// The object's file; empty if the object comes from its record, which is the copy that the cluster stores.
     pub(crate) file: String,
     pub(crate) tree: Node,
-    /// Fields that the API server adds to the metadata of its record, like `managedFields`.
+    /// Fields that the API server adds to the metadata of the object's record, like `managedFields`.
     pub bookkeeping: serde_json::Map<String, serde_json::Value>,
 }
 

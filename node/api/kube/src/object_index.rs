@@ -23,7 +23,8 @@ pub(crate) const WORKLOADS: [&str; 8] = [
     "StatefulSet",
 ];
 
-/// The objects by key, the state of the cluster, and the findings so far.
+/// The objects by key, the state of the cluster, and the problems that the translation has found in the objects so
+/// far.
 pub(crate) struct ObjectIndex<'a> {
     pub(crate) objects: BTreeMap<&'a Key, &'a Object>,
     pub(crate) state: &'a State,
@@ -50,8 +51,8 @@ impl<'a> ObjectIndex<'a> {
         objects.map(|object| Cursor::root(object, &self.findings)).collect()
     }
 
-    /// The object of this kind that the field `name` refers to. If the object is missing and not optional, the
-    /// field is refused.
+    /// The object of this kind that the field `name` refers to. If the object is missing and not optional, records
+    /// a finding that refuses the field.
     pub(crate) fn find(
         &self,
         kind: &str,

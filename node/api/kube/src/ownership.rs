@@ -1,4 +1,7 @@
-//! Ownership: tracks the Kubernetes object that each native object was created from.
+//! Tracks the owner of each native object: the Kubernetes object that it was created from.
+//!
+//! A native object is one of swarm's own, like a service, a config or a secret. Each Kubernetes object is stored
+//! in a config, which is called its record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +15,7 @@ use crate::native::Native;
 use crate::object_index::WORKLOADS;
 use crate::state::{Changes, Request, State};
 
-/// The label of the objects that `swarm apply --set` has created.
+/// The label of the objects that `swarm apply --set` has created. Its value names the set that they belong to.
 const SET_LABEL: &str = "swarm.set";
 
 type Id = (Kind, Name);
@@ -44,7 +47,8 @@ impl<'a> Ownership<'a> {
         set.is_some_and(|set| self.label(kind, name, SET_LABEL) == Some(set.as_str()))
     }
 
-    /// Whether a recorded object is deleted, pruned, or has lost its service or balancer.
+    /// Whether the Kubernetes object `key`, which has a record, is gone after this request. It is gone if the
+    /// request deletes or prunes it. It is also gone if the request does not name it and `is_lost` is true.
     pub(crate) fn is_gone(&self, key: &Key) -> bool {
         if self.request.objects.iter().any(|it| it.key == *key) {
             return self.request.delete;
@@ -52,7 +56,8 @@ impl<'a> Ownership<'a> {
         self.is_pruned(Kind::Config, key.record()) || self.is_lost(key)
     }
 
-    /// Whether the service or balancer of a recorded object was removed with a native command.
+    /// Whether the service or balancer that was created from the Kubernetes object `key` has been removed with one
+    /// of swarm's own commands.
     pub(crate) fn is_lost(&self, key: &Key) -> bool {
         let is_lost = |kind| self.label(kind, key.native(), OWNER_LABEL) != Some(&key.owner());
         let waits = self.label(Kind::Config, key.record(), WAITING_LABEL).is_some();
@@ -60,7 +65,8 @@ impl<'a> Ownership<'a> {
             || key.kind == "Service" && is_lost(Kind::Balancer)
     }
 
-    /// Records that `native` is declared. Refuses the object at `root` if the name has another owner.
+    /// Notes that the Kubernetes object at `root` declares the object `native`. Refuses the Kubernetes object if
+    /// the name of `native` is taken by an object that has another owner or no owner.
     pub(crate) fn declare(&mut self, root: &Cursor<'_>, native: &Native) {
         let (id, own) = (native.id(), root.key().owner());
         let there = self.existing.get(&id).map(|labels| labels.get(OWNER_LABEL).cloned());
@@ -73,8 +79,8 @@ impl<'a> Ownership<'a> {
         root.get("metadata.name").refuse(format!("{kind} {name} {reason} choose another name"));
     }
 
-    /// The existing objects to remove. Volumes are never removed. `staying` are the Kubernetes objects that exist
-    /// after the request. `changed` are the Kubernetes objects that were deleted or fully declared again.
+    /// The existing objects to remove. Volumes are never removed. `staying` lists the Kubernetes objects that
+    /// exist after the request. `changed` lists the Kubernetes objects that were deleted or fully declared again.
     pub(crate) fn unneeded(&self, state: &State, staying: &[&Key], changed: &[&Key]) -> Vec<Id> {
         let records: BTreeSet<Name> = staying
             .iter()
@@ -104,8 +110,9 @@ impl<'a> Ownership<'a> {
         made.filter(|(id, owner)| goes(id, owner)).map(|(id, _)| id.clone()).collect()
     }
 
-    /// Declares the pod network if it is needed. All sets share this network, so the network remains a member of
-    /// the set that first created it.
+    /// Declares the pod network if it is needed, and either does not exist or would be removed by `--prune`. All
+    /// sets share this network. An existing network is otherwise not declared again, so that it stays in the set
+    /// that first created it.
     pub(crate) fn add_network(&self, changes: &mut Changes) {
         let mut programs = changes.services.iter().map(|it| it.task_template.runtime.program());
         let is_needed = changes.objects.iter().any(|it| it.kind() == Kind::Balancer)

@@ -1,7 +1,8 @@
 //! The labels and annotations that clients add to single pods of a workload.
 //!
 //! A task is immutable, so the added labels and annotations are stored in a config of the workload, by task id.
-//! Only clients of the API see the added metadata. Services and budgets select by the labels of the template.
+//! Only clients of the API see the added metadata. Kubernetes Services and pod disruption budgets select pods only
+//! by the labels of the pod template.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ pub struct PodMetadata {
 }
 
 impl PodMetadata {
-    /// The metadata for the pods of a recorded workload. `find` looks up a config by its name.
+    /// The metadata for the pods of `workload`, which is the stored copy of an applied object. `find` looks up a
+    /// config by its name.
     pub fn of<'a>(workload: &Json, find: impl FnOnce(&Name) -> Option<&'a ConfigSpec>) -> Self {
         let workload = Key::of(workload);
         let config = find(&workload.pod_metadata());
@@ -35,7 +37,7 @@ impl PodMetadata {
         Self { pods: config.map(pods).unwrap_or_default(), workload }
     }
 
-    /// The config that holds the entries `pods`.
+    /// Builds the config that stores `pods` as this workload's added metadata.
     pub fn config(&self, pods: BTreeMap<String, Json>) -> ConfigSpec {
         ConfigSpec {
             name: self.workload.pod_metadata(),
@@ -44,8 +46,9 @@ impl PodMetadata {
         }
     }
 
-    /// A Service or budget that would be affected if a pod's labels changed from `old` to `new`, like
-    /// `Service/web`. An object is affected if its selector matches exactly one of `old` and `new`.
+    /// Finds a Service or budget that would be affected if a pod's labels changed from `old` to `new`, and returns
+    /// its kind and name, like `Service/web`. An object is affected if its selector matches exactly one of `old`
+    /// and `new`.
     pub fn affected(&self, objects: &[ObjectSpec], old: &Labels, new: &Labels) -> Option<String> {
         let has_selector = |config: &&ConfigSpec| {
             let title = config.labels.get(RECORD_LABEL).and_then(|it| it.split_once('/'));

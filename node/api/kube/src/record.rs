@@ -92,7 +92,8 @@ pub(crate) fn after_wait(objects: &[ObjectSpec]) -> BTreeMap<Name, ConfigSpec> {
     records
 }
 
-/// Removes the number of the revision, which clients send back with the rest of a Deployment.
+/// Removes the annotation with a Deployment's revision number. Clients send this annotation back with the rest of
+/// the Deployment, but it must not be stored.
 fn forget_revision(object: &mut Json) {
     if let Some(Json::Object(meta)) = object.get_mut("metadata")
         && let Some(Json::Object(annotations)) = meta.get_mut("annotations")
@@ -103,8 +104,8 @@ fn forget_revision(object: &mut Json) {
     }
 }
 
-/// Substrings of annotation names. Tools use such annotations to store a copy of the object, or the command that
-/// changed the object.
+/// If the name of an annotation contains one of these words, the annotation may reveal a Secret's values. Tools
+/// use such annotations to store a copy of the object, or the command that changed the object.
 const COPIES: [&str; 3] = ["original", "applied", "change-cause"];
 
 /// The fields of a Secret that have values.
@@ -117,7 +118,7 @@ fn hidden(values: &Json) -> Map<String, Json> {
     values.map(|(key, value)| (key.clone(), hidden(value).into())).collect()
 }
 
-/// Replaces the values of a Secret. All keys end up in `data`.
+/// Replaces the values of a Secret with placeholders. All keys end up in `data`.
 fn hide(secret: &mut Json) {
     let Some(fields) = secret.as_object_mut() else { return };
     let parts = VALUES.into_iter().filter_map(|name| fields.remove(name));
@@ -151,8 +152,8 @@ pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
     object::read("", text, DEFAULT).ok()?.pop().filter(|it| it.key.record() == config.name)
 }
 
-/// Converts a value to JSON according to its type in the table. For the type `any`, the YAML scalar's own type is
-/// used.
+/// Converts a value to JSON. `form` is the value's type, as written in `table/fields.txt`. If `form` is `any`, a
+/// YAML scalar keeps its own type.
 pub(crate) fn json(at: &Cursor<'_>, form: &str) -> Json {
     let Some(node) = at.node else { return if form == "text" { "".into() } else { Json::Null } };
     let inner = form.get(2..).filter(|_| form.starts_with(['[', '{']));

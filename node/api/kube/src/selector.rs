@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::cursor::Cursor;
 
-/// Whether `labels` has all of the labels at `wanted`.
+/// Whether `labels` contains every name and value of the map that `wanted` points to.
 pub(crate) fn has_all(wanted: &Cursor<'_>, labels: &BTreeMap<String, String>) -> bool {
     wanted.map().iter().all(|(name, value)| labels.get(name) == Some(value))
 }

@@ -24,7 +24,8 @@ const NODE_PORTS: Range<u16> = 30000..32768;
 /// has it.
 const NO_PODS: &str = "io.kubernetes.service:no-selector";
 
-/// The labels with the hash of a pod's template. Tasks have this hash in their fingerprint instead.
+/// The labels in which Kubernetes puts the hash of a pod's template. Tasks do not have these labels: the hash is
+/// part of their label [`fingerprint::LABEL`].
 const HASH_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
@@ -196,7 +197,8 @@ fn balance(spec: &Cursor<'_>) -> Balance {
     }
 }
 
-/// Keeps the node port of an existing Service, or allocates a free port based on a hash of the Service's name.
+/// The node port for `port` of a Service. An existing Service keeps its node port. Otherwise, a free port is
+/// allocated based on a hash of the Service's name.
 fn node_port(
     world: &ObjectIndex<'_>,
     root: &Cursor<'_>,

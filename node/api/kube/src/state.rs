@@ -16,10 +16,10 @@ pub struct Request {
     pub delete: bool,
     /// The set that new objects belong to.
     pub set: Option<Name>,
-    /// Whether the other objects of the set are removed.
+    /// Whether to remove the objects of the set that are not in `objects`.
     pub prune: bool,
-    /// Whether a workload may refer to a missing ConfigMap, Secret or claim. The workload is then only recorded.
-    /// Its service is created or updated when the missing objects exist.
+    /// Whether a workload may refer to a missing ConfigMap, Secret or volume claim. In that case, only a copy of
+    /// the workload is stored. The workload's service is created or updated once the missing objects exist.
     pub may_wait: bool,
 }
 
@@ -49,8 +49,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Drops all changes except those to the record and the history of `object`, so that running workloads are not
-    /// affected.
+    /// Keeps only the changes to two configs: the stored copy of `object` (its record), and the history of its pod
+    /// templates. All other changes are dropped, so that running workloads are not affected.
     pub fn keep_record_of(&mut self, object: &Object) {
         let own = [object.key.record(), object.key.history()];
         self.objects.retain(|it| it.kind() == Kind::Config && own.contains(it.name()));

@@ -1,7 +1,11 @@
 //! Translates a request into changes of the cluster.
 //!
-//! All objects are translated twice: before and after the request. An object outside the request is only declared
-//! again if the two results differ. This preserves changes by `swarm service update` where possible.
+//! Each applied Kubernetes object is stored in a config, which is called its *record*. The object is also
+//! translated into *native* objects, such as services and volumes.
+//!
+//! All objects are translated twice: as they are before the request, and as they are after it. An object that is
+//! not in the request is declared again only if the two results differ. This preserves changes made with `swarm
+//! service update` where possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +61,8 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         let mut record = given.get(key).map(|object| record::of(object));
         let waits = waiting.contains(&key.title()) || is_created_paused(&root, live);
         if record.is_none() && !waits {
-            // All missing objects now exist, so the whole record takes effect, including its number of pods.
+            // If this object was waiting for missing objects, they all exist now. Its whole record then takes
+            // effect, including its number of pods.
             record = after_wait.remove(&key.record());
         }
         if waits {
@@ -128,7 +133,7 @@ fn staying<'a>(
     objects
 }
 
-/// Whether a job outside the request must be left unchanged. Declaring the job again with a new value of a
+/// Whether a job that is not in the request must be left unchanged. Declaring the job again with a new value of a
 /// ConfigMap or Secret would rerun the job. A Pod is an exception if the request contains a Service, because the
 /// Service may need new labels on the Pod.
 fn keeps_its_run(key: &Key, live: &ServiceSpec, given: &BTreeMap<&Key, &Object>) -> bool {
@@ -136,7 +141,7 @@ fn keeps_its_run(key: &Key, live: &ServiceSpec, given: &BTreeMap<&Key, &Object>)
     live.mode.is_job() && live.schedule.is_none() && !may_be_selected
 }
 
-/// Whether a Deployment is paused before it has a service. As in Kubernetes, such a Deployment gets no pods.
+/// Whether a Deployment is paused and has no native service yet. As in Kubernetes, such a Deployment gets no pods.
 fn is_created_paused(root: &Cursor<'_>, live: Option<&ServiceSpec>) -> bool {
     let waits = holds::is_paused(root) && live.is_none();
     if waits && !root.is_recorded() {
@@ -145,8 +150,8 @@ fn is_created_paused(root: &Cursor<'_>, live: Option<&ServiceSpec>) -> bool {
     waits
 }
 
-/// The objects to apply, without the objects of unsupported kinds; empty for a deletion. Reports the errors of all
-/// objects to `world`.
+/// The objects to apply, without the objects of unsupported kinds; empty for a deletion. Adds the errors of all
+/// objects to the findings of `world`.
 fn checked<'a>(request: &'a Request, world: &ObjectIndex<'_>) -> BTreeMap<&'a Key, &'a Object> {
     let mut given: BTreeMap<&Key, &Object> = BTreeMap::new();
     for object in &request.objects {
@@ -157,7 +162,8 @@ fn checked<'a>(request: &'a Request, world: &ObjectIndex<'_>) -> BTreeMap<&'a Ke
             }
         } else if check::object(&root)
             && let Some(first) = given.insert(&object.key, object)
-            // Many projects repeat their Namespace in each file.
+            // Identical duplicates are allowed, except for Secrets, because many projects repeat their Namespace
+            // in each file.
             && (object.key.kind == "Secret" || record::of(first) != record::of(object))
         {
             root.refuse(format!(

@@ -1,4 +1,5 @@
-//! Presents native services that were not created from manifests as Deployments, DaemonSets, Jobs and CronJobs.
+//! Builds Kubernetes workloads for services that were not created from Kubernetes manifests. A workload is a
+//! Deployment, DaemonSet, Job or CronJob.
 //!
 //! The objects only describe the services. They lack mounts, probes and placement, so they cannot be applied.
 

@@ -101,7 +101,7 @@ fn priority(class: &Cursor<'_>) -> Priority {
 }
 
 fn job_mode(job: &Cursor<'_>) -> ServiceMode {
-    // A parallelism of 0 suspends the job.
+    // A parallelism of 0 counts as 1 here. `holds::is_suspended` detects the 0, and the job is then suspended.
     let max_concurrent = job.get("parallelism").count().unwrap_or(1).max(1);
     let completions = job.get("completions").count().unwrap_or(max_concurrent);
     ServiceMode::ReplicatedJob { completions, max_concurrent }

@@ -1,4 +1,5 @@
-//! Single fields of a body in JSON or protobuf, for requests that are not stored: evictions and reviews.
+//! Reads single fields from a request body in JSON or protobuf. Used for requests whose objects are not stored:
+//! evictions, and reviews such as `SelfSubjectAccessReview`.
 
 use serde_json::Value;
 
@@ -6,7 +7,7 @@ use crate::call::Call;
 use crate::protobuf::{self, Wire};
 use crate::reply::Error;
 
-/// A message in a body.
+/// A JSON object or protobuf message in a request body.
 #[derive(Debug)]
 pub(crate) enum Sent<'a> {
     Json(Value),
@@ -28,7 +29,8 @@ impl<'a> Sent<'a> {
         }
     }
 
-    /// The message in the field with this name and number. A missing message has no fields.
+    /// The nested message in a field. JSON identifies the field by `name`, and protobuf by `number`. If the field
+    /// is missing, the result is an empty message.
     ///
     /// # Errors
     /// When the body is damaged.

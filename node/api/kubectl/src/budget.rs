@@ -1,7 +1,8 @@
 //! Counts pods against PodDisruptionBudgets as the user declared them. Uses no I/O.
 //!
-//! The `MinAvailable` of a service can be lower than its budget, because an update must be able to stop a pod.
-//! Evictions need no such exception, so they are checked against the declared budget.
+//! The `MinAvailable` of a service can be lower than the minimum that its budget declares, because an update must
+//! be able to stop a pod. That reason does not apply to evictions, so they are checked against the declared
+//! minimum.
 
 use serde_json::Value;
 use swarm_model::share::Share;

@@ -26,7 +26,7 @@ pub(crate) struct Call {
     pub(crate) media: String,
     /// The name of the client's program, like `kubectl`.
     pub(crate) program: String,
-    /// Whether the client asks for the columns of `kubectl get`.
+    /// Whether the client asks for a table, as `kubectl get` does.
     pub(crate) wants_table: bool,
     pub(crate) body: Bytes,
     /// The request head, exactly as the client sent it.

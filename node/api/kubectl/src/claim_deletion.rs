@@ -1,4 +1,4 @@
-//! Frees the data of deleted claims and namespaces, but never while a pod uses the data.
+//! Frees the data of deleted claims (PersistentVolumeClaims) and namespaces, but never while a pod uses the data.
 //!
 //! To delete a whole volume, this module marks the volume as released. The leader then removes the volume when
 //! nothing uses it any more. If the volume itself has to stay, the nodes that hold its data delete the data during
@@ -32,10 +32,11 @@ const STOP_PATIENCE: Duration = Duration::from_secs(60);
 /// The effect of a deletion on volumes.
 #[derive(Debug, Default)]
 pub(crate) struct Release {
-    /// The volumes to declare, with the mark that makes the leader remove them.
+    /// The new specs of the volumes that change. A spec with the label `RELEASED_LABEL` makes the leader remove
+    /// the volume. A spec without that label cancels an earlier release.
     pub(crate) volumes: Vec<ObjectSpec>,
-    /// Whether the request must not delete a record. The leader deletes a claim's record later, together with the
-    /// claim's volume.
+    /// Whether the request must keep the record, which is the stored copy of the applied object. The leader
+    /// deletes a claim's record later, together with the claim's volume.
     pub(crate) keeps_record: bool,
     /// Whether the namespace is shown as terminating, and then disappears.
     pub(crate) is_terminating: bool,
@@ -43,7 +44,7 @@ pub(crate) struct Release {
 }
 
 /// If a DELETE request names a claim, waits for the stopping pods that still use the claim. Such pods exist just
-/// after a scale-down. Call this without holding the write lock.
+/// after a scale-down. The caller must not hold the lock that serializes this API's writes.
 pub(crate) async fn await_stops(node: &Node, target: &Target) {
     if target.resource.kind != CLAIM {
         return;
@@ -138,7 +139,8 @@ fn is_of_set(volume: &Object) -> bool {
     claims::owner(volume.spec.labels()).is_some_and(|[kind, ..]| kind == "StatefulSet")
 }
 
-/// Frees the data of a declared claim. `node` is `None` in a dry run.
+/// Frees the data of a claim that has its own manifest, unlike the claims of a StatefulSet. `node` is `None` in a
+/// dry run.
 async fn of_claim(
     node: Option<&Node>,
     target: &Target,

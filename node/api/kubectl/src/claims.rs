@@ -1,5 +1,6 @@
-//! Relates claims to volumes. A declared claim has its own volume. Each claim of a StatefulSet is a directory in
-//! the volume of the claim template. Such a claim exists while it has data or a pod.
+//! Relates Kubernetes' PersistentVolumeClaims (claims) to native volumes. A declared claim, which a manifest
+//! defines as an object, has its own volume. A StatefulSet has one volume for each claim template, and each pod's
+//! claim is a directory in that volume. Such a claim exists while it has data or a pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +49,8 @@ pub(crate) fn volume_of<'a>(snapshot: &'a Snapshot, claim: &Record) -> Option<&'
     (owner(volume.spec.labels())? == [CLAIM, claim.namespace(), claim.name()]).then_some(&**volume)
 }
 
-/// The time at which a volume's claim was deleted. `None` unless the volume is released and awaits removal.
+/// The time at which a volume's claim was deleted. Such a volume only awaits its removal. `None` if the claim was
+/// not deleted.
 pub(crate) fn released_at(volume: &Object) -> Option<&str> {
     volume.spec.labels().get(RELEASED_LABEL).map(String::as_str)
 }
@@ -66,8 +68,8 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
     for (volume, [_kind, namespace, set]) in
         volumes(snapshot).filter(|(_, [kind, ..])| *kind == "StatefulSet")
     {
-        // Volumes from earlier versions have no label. The name of such a volume ends with the name of the claim
-        // template.
+        // Volumes that were created by earlier releases do not have this label. The name of such a volume ends
+        // with the name of the claim template.
         let label = volume.spec.labels().get(CLAIM_TEMPLATE_LABEL).map(String::as_str);
         let template =
             label.or_else(|| volume.spec.name().as_str().rsplit('.').next()).unwrap_or_default();
@@ -90,7 +92,7 @@ pub(crate) fn members(snapshot: &Snapshot) -> Vec<Member<'_>> {
     all
 }
 
-/// The StatefulSet claim that a path refers to.
+/// The StatefulSet claim that the request's `target` refers to.
 pub(crate) fn member<'a>(snapshot: &'a Snapshot, target: &Target) -> Option<Member<'a>> {
     if target.resource.kind != CLAIM {
         return None;
@@ -117,7 +119,7 @@ fn of_set<'a>(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Member<'a>> {
         let called = template["metadata"]["name"].as_str().unwrap_or_default();
         let volume =
             snapshot.view.object_named(Kind::Volume, &template_volume(namespace, set, called));
-        // An imported volume has no owner.
+        // Accept a volume without an owner, too, because an imported volume has none.
         let own = ["StatefulSet", namespace, set];
         let volume = volume.filter(|it| owner(it.spec.labels()).is_none_or(|it| it == own));
         let (volume, template) = (volume.map(AsRef::as_ref), Some((record, template)));

@@ -1,11 +1,13 @@
-//! Ties a session on an upgraded connection to the TCP port that accepted the connection.
+//! Lets the API's TCP port keep track of a connection after an HTTP upgrade, as for `exec` or `port-forward`. The
+//! session on such a connection runs in a separate task. It must still count towards the port's connection limit,
+//! and must end when the port is closed.
 
 use std::convert::Infallible;
 
 use tokio::sync::mpsc;
 
-/// A request extension that is attached to each request on the TCP port. The connection counts as open while a
-/// clone of the lease exists.
+/// A handle for one connection to the TCP port. Each request on the connection carries a clone as an HTTP
+/// extension. The connection counts as open while a clone of the lease exists.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease(mpsc::Sender<Infallible>);
 
@@ -19,7 +21,7 @@ impl Lease {
         })
     }
 
-    /// Waits until the port is closed.
+    /// Waits until the lease is revoked, which happens when the port is closed.
     pub(crate) async fn revoked(&self) {
         self.0.closed().await;
     }

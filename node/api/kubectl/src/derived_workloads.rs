@@ -1,6 +1,7 @@
-//! Changes to objects that have no stored record: native services, the ReplicaSets of Deployments, the Jobs of
-//! CronJobs, and the claims of StatefulSets. Native services can be scaled, and claims can be deleted. All other
-//! changes are refused.
+//! Changes to objects that the API shows although no user has applied them: native services, the ReplicaSets of
+//! Deployments, the Jobs of CronJobs, and the claims of StatefulSets. A native service is one that does not come
+//! from a Kubernetes manifest. Native services can be scaled, and claims can be deleted. All other changes are
+//! refused.
 
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -14,7 +15,8 @@ use crate::resource::Target;
 use crate::show;
 use crate::snapshot::{Record, Snapshot};
 
-/// Handles a request that changes a workload without a record; `None` for all other objects.
+/// Handles a request to change an object that no user has applied. Returns `None` for all other objects, and for
+/// the deletion of a claim, which is handled elsewhere.
 ///
 /// # Errors
 /// When the change is not possible. The message names the command to use.

@@ -9,7 +9,7 @@ use swarm_kube::{add_schemas, has_namespace, why_unknown};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Resource;
 
-/// The minor version of Kubernetes. The tests use kubectl of this version.
+/// The minor version of Kubernetes that the server reports. The tests use kubectl of this version.
 const MINOR: &str = "34";
 const SHORT_NAMES: [(&str, &str); 23] = [
     ("ConfigMap", "cm"),
@@ -136,7 +136,8 @@ fn resources(version: &str) -> Value {
     json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": list})
 }
 
-/// An OpenAPI document. Its paths tell kubectl that the server validates fields, and which patch types it accepts.
+/// An OpenAPI document. Its paths tell kubectl that the server validates fields, and which patch types the server
+/// accepts.
 fn openapi(version: &str) -> Value {
     let path = |it: Resource| {
         let (group, short) = it.group();

@@ -1,4 +1,5 @@
-//! The object that results from a POST, PUT or PATCH, with its field managers. Pure.
+//! Computes the object that results from a POST, PUT or PATCH. The object includes its field managers, which
+//! record which client set each field. This module uses no I/O.
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -98,7 +99,8 @@ fn several(count: usize) -> Error {
     Error::bad(format!("the body has {count} objects: send each one in a request of its own"))
 }
 
-/// Checks the `resourceVersion` and the `uid` in the metadata of a request, or in its preconditions.
+/// Checks that the `resourceVersion` and the `uid` in `given` match the current object, `shown`. `given` is the
+/// metadata or the preconditions of a request.
 ///
 /// # Errors
 /// When the object has a different `resourceVersion` or `uid`.
@@ -170,8 +172,9 @@ impl Edit {
         field_managers::apply(&old, &versions::stored(new), &manager, force, &self.now)
     }
 
-    /// The patched object, or the object in the body. A JSON patch is applied to `shown`, because it may refer to
-    /// any field that its client has read.
+    /// The patched object, or the object in the body. A merge patch changes `declared`, the object as it was
+    /// applied. A JSON patch changes `shown`, the object as clients read it, because the patch may refer to any
+    /// field that its client has read.
     fn changed(&self, declared: &Value, shown: &Value) -> Result<Value, Error> {
         match self.verb {
             Verb::Create | Verb::Replace | Verb::Apply { .. } => Ok(self.body.clone()),

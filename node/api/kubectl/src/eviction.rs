@@ -100,8 +100,9 @@ pub(crate) async fn evict(
     Ok(reply::warned(reply::json(StatusCode::CREATED, &status), &options.warnings))
 }
 
-/// Checks the declared disruption budgets. The native API checks only `MinAvailable`, but that check is atomic
-/// with the change.
+/// Checks that the PodDisruptionBudgets allow the eviction of `pod`. The native API checks the eviction too, and
+/// does so atomically with the change. However, it knows only the service's `MinAvailable`, which can be lower
+/// than a budget.
 fn check_budgets(snapshot: &Snapshot, pod: &Located) -> Result<(), Error> {
     let is_owner =
         |it: &&Record| snapshot.service(it).is_some_and(|it| it.service.id == pod.task.service);

@@ -1,5 +1,7 @@
 //! Feeds: the objects of one kind as JSON text, and the recent changes to these objects. All lists and watches of
 //! the kind share one feed, so each version of an object is rendered once.
+//!
+//! A feed advances in *steps*. Each step brings the feed to a newer view, and can cover many revisions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -10,8 +12,8 @@ use swarm_model::view::View;
 use crate::show::{self, Draft};
 use crate::snapshot::Snapshot;
 
-/// Size limit for the objects that a feed keeps in its list of changes. The changes of the last step that had any
-/// are always kept.
+/// Size limit for the objects that a feed keeps in its list of changes. The newest changes are kept even if they
+/// exceed the limit, together with the other changes of their step.
 const CHANGES_BYTES_MAX: usize = 4 << 20;
 
 /// One version of an object.
@@ -38,7 +40,7 @@ pub(crate) struct Change {
     revision: u64,
 }
 
-/// The objects of a kind at one revision. A feed advances in steps, and one step can cover many revisions.
+/// The objects of a kind at one revision, and the recent changes that led to them.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
     view: Weak<View>,
@@ -173,9 +175,9 @@ fn changes(before: &[Arc<Item>], after: &[Arc<Item>], previous: u64, revision: u
     let mut all = Vec::new();
     for new in after {
         let old = gone.remove(&*new.uid);
-        // The version of a derived object is the highest version among its parts, so removing a part does not
-        // increase the version. Clients ignore a change without a new version, so such a change gets the step's
-        // revision as its version.
+        // An object can be built from several parts, such as a service and its tasks. Its version is the highest
+        // version among the parts, so removing a part does not increase the version. Clients ignore a change
+        // without a new version, so such a change gets the step's revision as its version.
         let has_risen = new.version > previous;
         let is_same = |old: &Arc<Item>| {
             old.json == new.json || !has_risen && old.value_at(0) == new.value_at(0)

@@ -146,7 +146,8 @@ pub(crate) fn apply(
         && let Some(Value::Object(annotations)) = new.pointer_mut("/metadata/annotations")
         && !applied["metadata"]["annotations"][LAST_APPLIED].is_string()
     {
-        // A later client-side apply compares with this copy.
+        // Update kubectl's copy of the last applied configuration, because a later client-side apply computes its
+        // changes from that copy.
         annotations.insert(LAST_APPLIED.to_owned(), format!("{applied}\n").into());
     }
     if !changed.is_empty() || own.fields != given.sent {

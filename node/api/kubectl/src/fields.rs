@@ -1,5 +1,5 @@
-//! The fields of objects in the model of server-side apply: paths, sets of paths, and the merging of objects.
-//! Pure.
+//! The fields of objects as Kubernetes' server-side apply sees them: paths, sets of paths, and the merging of
+//! objects. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use swarm_kube::schema::{self, Member};
 pub(crate) type Path = Vec<String>;
 pub(crate) type Set = BTreeSet<Path>;
 
-/// How a value divides into parts that can have different managers.
+/// How a value divides into parts that can have different managers. In this file, a manager is a client that owns
+/// a field.
 #[derive(Debug, Clone, Copy)]
 enum Shape {
     Atom,
@@ -52,12 +53,13 @@ impl Shape {
         }
     }
 
-    /// The parts of a value by their steps.
+    /// The parts of a value, keyed by path step.
     fn by_step(self, value: &Value) -> BTreeMap<String, &Value> {
         self.parts(value).into_iter().flatten().map(|(step, _, it)| (step, it)).collect()
     }
 
-    /// A copy of a value in which `change` has replaced or removed each part.
+    /// Copies a value, and replaces each part with the result of calling `change` on that part. If the result is
+    /// `None`, the part is removed.
     fn map(
         self,
         value: &Value,
@@ -88,7 +90,8 @@ fn key(list: &Member, item: &Value) -> String {
 pub(crate) struct Fields<'a> {
     /// The value of each indivisible field, and `None` for fields that have parts.
     pub(crate) values: BTreeMap<Path, Option<&'a Value>>,
-    /// The fields that a client owns if it sends this object: values, items of lists, and empty objects.
+    /// The fields that a client owns if it sends this object: indivisible values, items of lists, and empty
+    /// objects and lists.
     pub(crate) sent: Set,
     /// The path of the first list item whose key occurs twice in its list.
     pub(crate) duplicate: Option<Path>,
@@ -152,8 +155,8 @@ fn merged(shape: Shape, old: &Value, applied: &Value) -> Value {
             }
         }
         (Shape::List(list), Value::Array(items), Value::Array(old)) => {
-            // The applied items appear in the order of the applied list. Every other item stays after the item
-            // that preceded it before the merge.
+            // The applied items appear in the order of the applied list. An item that is only in the old list
+            // stays after the item that preceded it before the merge.
             let mut followers: BTreeMap<String, Vec<Value>> =
                 items.iter().map(|it| (key(list, it), Vec::new())).collect();
             let mut predecessor = String::new();
@@ -191,8 +194,9 @@ fn pruned(shape: Shape, value: &Value, path: &[String], gone: &Set, kept: &Set) 
     (!is_emptied || kept.contains(path)).then_some(new)
 }
 
-/// Removes the defaults that a client has only echoed. If a part of `new` equals the corresponding part of
-/// `shown`, the client has not changed that part, so the part is taken from `declared` instead.
+/// Removes the defaults that a client has only echoed. `declared` is the object without defaults, `shown` is the
+/// object as the client has read it, and `new` is the object that the client sends back. If a part is equal in
+/// `new` and `shown`, the client has not changed it, so the part is taken from `declared` instead.
 pub(crate) fn without_defaults(new: &Value, shown: &Value, declared: &Value) -> Value {
     restored(Shape::of(new), new, shown, Some(declared)).unwrap_or_default()
 }
@@ -234,7 +238,7 @@ pub(crate) fn encode(set: &Set) -> Value {
 pub(crate) fn decode(tree: &Value) -> Set {
     let mut set = Set::new();
     for (step, below) in tree.as_object().into_iter().flatten().filter(|(step, _)| *step != ".") {
-        // Clients may order or escape the keys differently.
+        // Normalize the keys, because clients may order or escape them differently.
         let keys = step.strip_prefix("k:").and_then(|it| {
             serde_json::to_string(&serde_json::from_str::<BTreeMap<String, Value>>(it).ok()?).ok()
         });

@@ -84,8 +84,8 @@ impl Filter {
             })
     }
 
-    /// The same as [`Self::allows`], but calls `object` only if the result depends on more than the namespace and
-    /// the name.
+    /// Whether the filter selects the object with this namespace and name. The closure `object` builds the
+    /// object's JSON. It is called only if the result depends on more than the namespace and the name.
     pub(crate) fn allows_named(
         &self,
         namespace: &str,
@@ -130,7 +130,7 @@ fn label(key: &str) -> String {
     format!("{LABELS}{}", key.replace('/', "~1"))
 }
 
-/// The fields that can select objects of a kind, besides the name and the namespace.
+/// The fields that a field selector may use for objects of `kind`, besides the name and the namespace.
 fn selectable(kind: &str) -> &'static str {
     match kind {
         "Pod" => {

@@ -1,8 +1,8 @@
 //! The subset of the Kubernetes API that the everyday commands of kubectl need.
 //!
 //! This crate only translates: `swarm_kube` turns objects into changes, and the native API applies the changes.
-//! The Kubernetes API is served on a socket beside the native socket. kubectl needs a TCP port, which `listener`
-//! opens when an administrator asks for it.
+//! The Kubernetes API is served on a socket beside the native socket. kubectl needs a TCP port. The module
+//! `listener` opens that port when an administrator asks for it.
 
 mod body_fields;
 mod budget;

@@ -23,7 +23,7 @@ const WINDOW: &str = "500ms";
 /// Answers with the metrics of the pods or nodes that `target` refers to.
 ///
 /// # Errors
-/// When a single object has no metrics, or the node refuses.
+/// When `target` names one object and that object has no metrics, or when the native API refuses a request.
 pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error> {
     let (filter, kind) = (Filter::of(call, target)?, target.resource.kind);
     let top: Vec<TopEntry> = parse(&call.node.get("/v1/top").await?)?;

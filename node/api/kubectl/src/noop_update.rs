@@ -1,5 +1,5 @@
 //! Echoes: objects that a client has read and sends back unchanged. An echo must not change any running workload.
-//! Pure.
+//! The functions here are pure.
 
 use serde_json::Value;
 use swarm_kube::{LAST_APPLIED, is_equivalent};
@@ -8,8 +8,8 @@ use crate::edit::Existing;
 use crate::{fields, versions};
 
 /// Whether `new` differs from `old` only in defaults and in the clients' own bookkeeping. `new` is the object to
-/// store. For a Job, all metadata is ignored, because storing a new label would declare the Job again. If the
-/// Job's ConfigMap has changed meanwhile, that declaration would rerun the Job.
+/// store. For a Job, all metadata is ignored, because storing a new label would apply the whole Job again. That
+/// would rerun the Job if its ConfigMap has changed meanwhile.
 pub(crate) fn is_echo(new: &Value, old: &Existing) -> bool {
     let [declared, shown] =
         [&old.declared, &old.shown].map(|it| essence(versions::stored(it.clone())));
@@ -35,8 +35,8 @@ fn essence(mut object: Value) -> Value {
     object
 }
 
-/// Removes the defaults and the chosen node from an applied Pod whose spec is otherwise unchanged. Declaring those
-/// values would replace the pod.
+/// The API shows a Pod with default values and with the node that the scheduler chose. If a client applies that
+/// spec unchanged, this function removes those values again, because storing them would replace the pod.
 pub(crate) fn remove_defaults(pod: &mut Value, old: &Existing) {
     if pod["kind"] == "Pod" && is_equivalent(&pod["spec"], &old.shown["spec"]) {
         pod["spec"] = old.declared["spec"].clone();

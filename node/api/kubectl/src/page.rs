@@ -13,7 +13,7 @@ use crate::reply::Error;
 pub(crate) struct Page {
     /// The revision to list; `None` for the newest one.
     pub(crate) revision: Option<u64>,
-    /// The key of the last object of the previous page.
+    /// The key of the last object of the previous page. A key consists of namespace, name and uid.
     after: Option<[String; 3]>,
     /// Maximum number of objects.
     pub(crate) limit: usize,

@@ -1,4 +1,4 @@
-//! The three kinds of patches: merge (RFC 7386), strategic merge, and JSON (RFC 6902).
+//! The three kinds of patches: merge patch (RFC 7386), strategic merge patch, and JSON patch (RFC 6902).
 
 use serde_json::{Map, Value};
 

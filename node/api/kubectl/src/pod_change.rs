@@ -19,8 +19,10 @@ type Texts = BTreeMap<String, String>;
 /// The changes to the cluster that a request causes, and the resulting pod.
 ///
 /// # Errors
-/// When the request changes other fields or metadata from the template, or changes labels in a way that affects
-/// which pods a Service or a budget selects. Also when the pod belongs to a native service.
+/// - When the request changes a field other than labels and annotations.
+/// - When it changes a label or annotation that comes from the template.
+/// - When it sets a label in a way that affects which pods a Service or a PodDisruptionBudget selects.
+/// - When the pod belongs to a native service, which is a service that was not created from a Kubernetes object.
 pub(crate) fn plan(
     snapshot: &Snapshot,
     target: &Target,
@@ -84,7 +86,8 @@ pub(crate) fn plan(
     Ok((store(snapshot, pod, entry)?, shown))
 }
 
-/// Sets the fields of `entry` for the pod, and drops the entries of tasks that no longer exist.
+/// Updates the config that stores the added metadata of a workload's pods, with one entry per pod. Copies the
+/// fields of `entry` into this pod's entry, and drops the entries of tasks that no longer exist.
 fn store(snapshot: &Snapshot, pod: &Pod<'_>, entry: Value) -> Result<Changes, Error> {
     let stored = snapshot.pod_metadata(pod.record);
     let tasks = snapshot.tasks_of(pod.record).iter();

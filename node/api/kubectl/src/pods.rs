@@ -110,7 +110,7 @@ impl Located {
 }
 
 impl Container {
-    /// The container's name in the task. The first container has no such name.
+    /// The name of a sidecar or init container; `None` for the first container, which is the task's own program.
     pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::First => None,

@@ -8,7 +8,7 @@ use swarm_model::units::Timestamp;
 
 const DAMAGED: &str = "the protobuf encoding is damaged";
 
-/// A value on the wire. Kubernetes uses no other wire types.
+/// A value on the wire. Kubernetes uses only these two wire types.
 #[derive(Clone, Copy)]
 pub(crate) enum Wire<'a> {
     Varint(u64),
@@ -74,7 +74,8 @@ fn unknown(number: u64, message: &str) -> String {
     )
 }
 
-/// The fields 1 to `N` of a message that is not in the schema.
+/// Returns the fields with the numbers 1 to `N` of a message. This is for message types that are not in the
+/// schema.
 fn parts<'a, const N: usize>(
     wire: Wire<'a>,
     message: &str,
@@ -111,7 +112,8 @@ pub(crate) fn object(body: &[u8]) -> Result<Value, String> {
     Ok(object)
 }
 
-/// Decodes one value. The messages of the schema are not recursive, which limits the depth.
+/// Decodes one value of the schema type `form`. The depth of the recursion is limited, because no message type of
+/// the schema contains itself.
 fn value(form: &str, wire: Wire<'_>) -> Result<Value, String> {
     let int = |wire: Option<Wire<'_>>| wire.map_or(Ok(0), Wire::int);
     Ok(match form {

@@ -1,4 +1,5 @@
-//! Reads: one object, or a list. A list is sent piece by piece from the feed of its kind.
+//! Answers GET requests for one object or for a list. A list is sent piece by piece from a feed, which caches the
+//! objects of one kind as JSON text.
 
 use http::StatusCode;
 use serde_json::json;

@@ -23,9 +23,9 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// All resources; the preferred version of a kind comes first. Refused kinds are listed as resources without
-    /// objects. Because these kinds are listed, clients send their requests to the server, and the response can
-    /// give the reason for the refusal.
+    /// All resources; the preferred version of a kind comes first. Kinds that cannot be applied are listed too, as
+    /// resources without objects. Clients therefore send requests for these kinds to the server, which can then
+    /// explain why it refuses them.
     pub(crate) fn all() -> Vec<Self> {
         let refused = refused_kinds().filter(|it| !DERIVED.contains(it));
         let all = recorded_kinds().chain(DERIVED).chain(refused);

@@ -17,7 +17,7 @@ use crate::resource::Resource;
 
 pub(crate) const AUTHENTICATION: &str = "authentication.k8s.io/v1";
 pub(crate) const AUTHORIZATION: &str = "authorization.k8s.io/v1";
-/// The name in the only client certificate.
+/// The user name in the client certificate, which all clients of the TCP port share.
 pub(crate) const ADMIN: &str = "admin";
 const READING: [&str; 3] = ["get", "list", "watch"];
 
@@ -61,7 +61,7 @@ fn review(version: &str, kind: &str, status: &Value) -> Reply {
     reply::json(StatusCode::CREATED, &review)
 }
 
-/// Tells the client its user name. A client of the Unix socket has no certificate.
+/// Tells the client its user name. A client of the Unix socket has no certificate, so its name is `local`.
 pub(crate) fn user(call: &Call) -> Reply {
     let name = if call.head.extensions.get::<Lease>().is_some() { ADMIN } else { "local" };
     let status = json!({"userInfo": {"username": name, "groups": ["system:authenticated"]}});

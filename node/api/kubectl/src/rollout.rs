@@ -1,4 +1,5 @@
-//! The pod templates of one workload: its revisions, and the templates of its tasks.
+//! The revisions of one Kubernetes workload, and the revision that each of its tasks runs. Here a revision is one
+//! of the workload's pod templates.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +24,8 @@ pub(crate) struct Rollout {
 }
 
 impl Rollout {
-    /// The revisions of a workload from a manifest. `is_behind` means that the workload's service is older than
-    /// the workload's record.
+    /// The revisions of a workload that was applied as a Kubernetes object. `is_behind` means that the workload's
+    /// service does not match the stored copy of that object yet.
     pub(crate) fn recorded(
         history: &History<'_>,
         view: &View,

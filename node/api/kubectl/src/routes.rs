@@ -24,7 +24,7 @@ const NO_DEBUG: &str = "containers cannot be added to a running pod: use `kubect
     debug a copy of the pod with `kubectl debug POD -it --copy-to NAME --container FIRST --image IMAGE \
     --share-processes=false -- sh`";
 
-/// Answers a request. A change holds `write_lock` while it runs.
+/// Answers a request. A request that applies or deletes objects holds `write_lock` while it does so.
 pub(crate) fn answer(
     native: Native,
     write_lock: Arc<Semaphore>,
@@ -98,7 +98,8 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     Ok(reply::warned(write::answer(&call, target).boxed().await?, warning.as_slice()))
 }
 
-/// The warning for the first object in an undeclared namespace. The namespace's name may be misspelt.
+/// The warning for the first object in an undeclared namespace. The user is warned because the namespace's name
+/// may be misspelt.
 fn new_namespace(snapshot: &Snapshot, name: &str) -> Option<String> {
     let is_known =
         |it: &Record| it.namespace() == name || (it.kind(), it.name()) == ("Namespace", name);

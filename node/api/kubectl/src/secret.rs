@@ -1,4 +1,5 @@
-//! The values of Secrets. Records only have placeholders; a manager decrypts the values for each request.
+//! The values of Secrets. The stored copy of a Secret has only placeholders. A manager decrypts the values for
+//! each request.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -28,7 +29,8 @@ pub(crate) async fn reveal(node: &Node, object: &mut Value) -> Result<Option<Str
         let (name, owner) = secret_key(text("namespace"), text("name"), &key);
         match node.0.kube_secret(&name, &owner).await {
             Ok(Some((changed, value))) => {
-                // `swarm secret update` changes a value, but not the record.
+                // `swarm secret update` changes a value, but not the stored copy of the Secret. So the
+                // `resourceVersion` must also reflect the value's version.
                 version = version.map(|it| it.max(changed.0));
                 data.insert(key, STANDARD.encode(value.as_slice()).into());
             }
@@ -66,8 +68,8 @@ pub(crate) fn encode_strings(object: &mut Value) {
     }
 }
 
-/// If a merge patch removes keys from `stringData`, removes those keys from `data`, because a stored Secret has
-/// all its keys in `data`.
+/// If a merge patch removes keys from `stringData`, this function removes those keys from `data`. A stored Secret
+/// has all its keys in `data`, so the patch alone would have no effect.
 pub(crate) fn remove_strings(object: &mut Value, patch: &Value) {
     if object["kind"] == "Secret"
         && let Some(Value::Object(data)) = object.get_mut("data")

@@ -1,5 +1,5 @@
-//! Snapshots: the state of the cluster at one revision, with parsed records. A snapshot is immutable, and all
-//! requests at the same revision share one snapshot.
+//! Snapshots: the state of the cluster at one revision, with parsed records. A record is the config that stores an
+//! applied Kubernetes object. A snapshot is immutable, and all requests at the same revision share one snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -25,8 +25,8 @@ use crate::node::Node;
 use crate::reply::Error;
 use crate::rollout::Rollout;
 
-/// An applied object, with the id and the version of its record. A native service has a synthetic record with the
-/// service's own id and version.
+/// An applied object, with the id and the version of its record. A native service, which is a service that does
+/// not come from a manifest, has a synthetic record with the service's own id and version.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) object: Arc<Recorded>,
@@ -170,7 +170,7 @@ impl Snapshot {
         }))
     }
 
-    /// The state for a translation.
+    /// The cluster state in the form that `swarm_kube::translate` needs.
     pub(crate) fn state(&self) -> State {
         let services = self.services.iter().map(|it| (*it.service.spec).clone()).collect();
         State { objects: self.objects.clone(), services, nodes: self.nodes.len() }
@@ -181,7 +181,7 @@ impl Snapshot {
         self.records.iter().chain(&self.natives).filter(move |it| it.kind() == kind)
     }
 
-    /// The objects that have a service.
+    /// The workloads: the Kubernetes objects for which a swarm service exists.
     pub(crate) fn workloads(&self) -> impl Iterator<Item = &Record> {
         self.records.iter().filter(|it| it.service.is_some()).chain(&self.natives)
     }
@@ -205,7 +205,8 @@ impl Snapshot {
         })
     }
 
-    /// Whether the pod of a task is ready. The status of a task is outdated while its node is down.
+    /// Whether the pod of a task is ready. A pod on a node that is down is not ready, because the status of its
+    /// task is outdated.
     pub(crate) fn is_ready(&self, task: &Task) -> bool {
         let node = task.node.and_then(|id| self.view.nodes.get(&id));
         task.takes_work() && node.is_none_or(|it| it.status.reachability != Reachability::Down)
@@ -223,7 +224,7 @@ impl Snapshot {
         record.object.waits && service.is_none_or(|it| it.meta.version < record.meta.version)
     }
 
-    /// The revisions of a workload.
+    /// The rollout history of a workload: its pod templates, which Kubernetes calls revisions.
     pub(crate) fn rollout<'a>(&self, record: &'a Record) -> &'a Rollout {
         record.rollout.get_or_init(|| {
             let service = self.service(record).map(|it| &it.service);
@@ -245,7 +246,7 @@ impl Snapshot {
         })
     }
 
-    /// The balancer of a Service.
+    /// The balancer that implements a Kubernetes Service.
     pub(crate) fn balancer(&self, record: &Record) -> Option<&BalancerSpec> {
         BalancerSpec::of(&self.view.object_named(Kind::Balancer, &record.object.native)?.spec)
     }

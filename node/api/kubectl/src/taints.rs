@@ -14,7 +14,8 @@ pub(crate) fn shown(labels: &BTreeMap<String, String>) -> Vec<Value> {
     from_labels(labels).map(show).collect()
 }
 
-/// The labels for the taints of the Nodes `old` and `new`.
+/// Converts the taints of a Node to labels. Returns the labels for the `old` and for the `new` version of the
+/// Node.
 ///
 /// # Errors
 /// When `new` adds an invalid taint.

@@ -1,4 +1,4 @@
-//! Converts autoscalers between their two API versions. Every other kind has one version. Pure.
+//! Converts autoscalers between their two API versions. All other kinds have only one version. Pure.
 
 use serde_json::{Value, json};
 
@@ -43,8 +43,9 @@ pub(crate) fn stored(object: Value) -> Value {
     convert(object, SECOND)
 }
 
-/// The stored form of `new`, which replaces the stored object `old`. A field of `old` is kept if the field does
-/// not exist in the API version of `new`.
+/// The stored form of `new`, which replaces the stored object `old`. If `new` is in version 1, which lacks
+/// `behavior` and `metrics`, the result keeps the `behavior` of `old`. It also keeps the `metrics` of `old`,
+/// unless the CPU target has changed.
 pub(crate) fn replacing(old: &Value, new: Value) -> Value {
     if new["apiVersion"] != FIRST || !new["spec"].is_object() {
         return new;

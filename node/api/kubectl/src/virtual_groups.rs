@@ -1,4 +1,5 @@
-//! The API groups and subresources that have no stored objects: metrics, reviews, and the operations on pods.
+//! The API groups and subresources that have no stored objects: metrics, the operations on pods, and the reviews
+//! with which `kubectl auth` asks about the user's identity and permissions.
 
 use futures::FutureExt as _;
 use http::Method;

@@ -1,4 +1,6 @@
-//! Watches. The only state of a watch is its position in the feed and its unsent changes.
+//! Watches: responses that stream the changes to the objects of one kind. The changes come from a *feed*, which
+//! holds these objects and their recent changes for all watches. A watch keeps only its position in the feed and
+//! its unsent changes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use crate::resource::Resource;
 use crate::show;
 use crate::snapshot::Snapshot;
 
-/// After a change, a watch waits this long for further changes, so that a feed takes few steps.
+/// After a change, a watch waits this long for further changes, so that the feed is updated less often.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The time between two bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);

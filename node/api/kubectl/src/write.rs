@@ -1,4 +1,6 @@
 //! Write requests: each is translated, and then applied with one request to `/v1/apply`.
+//!
+//! A record is the config that stores an applied Kubernetes object.
 
 use futures::FutureExt as _;
 use http::{Method, StatusCode};
@@ -96,8 +98,8 @@ fn edit(call: &Call) -> Result<Edit, Error> {
     })
 }
 
-/// The object that the path names, in the form that clients see, and the object's record. An implied namespace has
-/// no record.
+/// The object that the path names, in the form that clients see, and the object's record. A namespace that exists
+/// without being declared, such as `default`, has no record.
 fn find<'a>(
     snapshot: &'a Snapshot,
     target: &Target,
@@ -170,8 +172,8 @@ async fn change(
     let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
     let mut changes = translate(target, vec![object.clone()], false, &snapshot)?;
     if is_settled && old.as_ref().is_some_and(|old| noop_update::is_echo(&new, old)) {
-        // The object is only an echo, so store just its record. Applying the translation would revert native
-        // changes that the object does not show.
+        // The client has sent back the object that it read, so store only the record. Applying the translation
+        // would revert changes that were made through the native API and that the object does not show.
         changes.keep_record_of(&object);
     }
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
@@ -199,7 +201,8 @@ async fn change(
     Ok(reply::warned(reply::json(code, &result), &warnings))
 }
 
-/// The object for the translation, with the metadata that its record keeps.
+/// Turns `new` into the input of the translation. Adds the metadata that the object's record must store: the
+/// managed fields and, for a Secret, the generation.
 fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object, Error> {
     let mut object = edit::only(&new.to_string(), &target.namespace)?;
     let managers = &new["metadata"]["managedFields"];
@@ -217,7 +220,7 @@ fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object
     Ok(object)
 }
 
-/// Deletes an object. Deleting a Namespace also deletes its objects. Frees the data of deleted claims.
+/// Deletes an object. Deleting a Namespace also deletes its objects. Frees the data of deleted volume claims.
 async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Reply, Failure> {
     let (mut shown, record) = find(snapshot, target)?.ok_or_else(|| target.not_found())?;
     let is_namespace = target.resource.kind == "Namespace";
@@ -244,8 +247,8 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
         let objects = inside.chain(record).map(|it| edit::only(&it.object.json.to_string(), ""));
         changes = translate(target, objects.collect::<Result<_, _>>()?, true, snapshot)?;
     }
-    // Drop warnings about selectors. It is normal for a Service or budget to lose its pods when their workload is
-    // deleted first.
+    // Drop warnings about selectors. It is normal for a Service or PodDisruptionBudget to lose its pods when the
+    // pods' workload is deleted first.
     changes.warnings.retain(|it| it.path != "spec.selector");
     changes.objects.extend(release.volumes);
     let mut warnings = apply(call, changes, snapshot, is_dry).await?;

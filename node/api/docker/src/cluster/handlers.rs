@@ -1,4 +1,7 @@
-//! The requests below `/swarm`.
+//! Handles the requests of Docker's API whose paths start with `/swarm`.
+//!
+//! The swarm's record holds the settings that only Docker's API has, and remembers whether the swarm was
+//! initialised or left. The cluster stores the record in a config.
 
 use std::net::SocketAddr;
 
@@ -137,8 +140,9 @@ async fn leave(call: &Call) -> Result<Reply, Error> {
         ));
     }
     if stored.record.phase == Phase::Left {
-        // This swarm counts as active only because it has services. Record it as active before the services are
-        // removed, so that a second request can finish the job if this request is interrupted.
+        // The record says that the swarm was left, so the swarm counts as active only because it has services.
+        // Record the swarm as active before the services are removed, so that a second request can finish the job
+        // if this request is interrupted.
         stored.replace(node, &Record::default()).await?;
         stored = Stored::read(node, false).await?;
     }

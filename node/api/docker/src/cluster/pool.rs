@@ -50,8 +50,8 @@ impl Pool {
         Ok(Self { ranges, size })
     }
 
-    /// Chooses a subnet that overlaps none of `taken` and contains no address of `nodes`. The cluster's own range
-    /// is tried first, because few local networks use that range.
+    /// Chooses a subnet that overlaps none of `taken` and contains no address of `nodes`. Subnets within the
+    /// cluster's default range ([`POOL`]) are tried first, because few local networks use that range.
     pub(crate) fn choose(&self, taken: &[Subnet], nodes: &[Ipv4Addr]) -> Option<Subnet> {
         let parts = || self.ranges.iter().flat_map(|range| range.parts(self.size));
         let is_free = |part: Subnet, prefix: u8| {

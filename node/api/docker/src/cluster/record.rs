@@ -25,10 +25,11 @@ pub(crate) const LABEL: &str = "swarm.docker.settings";
 /// The prefix of the labels that mark Kubernetes objects.
 const KUBERNETES: &str = "kubernetes.io/";
 
-/// The last membership request of a Docker client.
+/// Whether a Docker client last ran `docker swarm init` or `docker swarm leave`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) enum Phase {
-    /// There was no such request. The swarm is active, and `init` is still accepted.
+    /// Neither command was run, or the swarm became active again after `leave`. The swarm is active, but `init` is
+    /// accepted anyway.
     #[default]
     Untouched,
     Initialised,
@@ -47,8 +48,8 @@ pub(crate) struct Record {
     pub(super) force_rotate: u64,
     /// The fields of the spec that have no effect, by their paths, like `Raft.ElectionTick`.
     pub(super) unused: BTreeMap<String, Value>,
-    /// The warnings about the other fields of `init`. They are stored because the response to `init` has no field
-    /// for warnings.
+    /// The warnings about the `init` request, except for those about the fields in `unused`. They are stored
+    /// because the response to `init` has no field for warnings.
     pub(super) warnings: Vec<String>,
 }
 
@@ -141,8 +142,8 @@ impl Stored {
     }
 }
 
-/// Whether an object with these labels is part of the swarm. Registry logins, mirrors and Kubernetes objects are
-/// not.
+/// Whether an object with these labels is part of the swarm. Registry logins, registry mirrors, Kubernetes objects
+/// and this module's config are not.
 pub(super) fn is_of_swarm(labels: &BTreeMap<String, String>) -> bool {
     !labels.keys().any(|key| key == LABEL || key == REGISTRY_LABEL || key.starts_with(KUBERNETES))
 }
@@ -175,9 +176,9 @@ pub(super) fn not_a_manager() -> Error {
 }
 
 /// Refuses a request that needs a swarm if `docker swarm leave` has ended the swarm. A new service makes the swarm
-/// active again, and the next request other than GET stores that state in the record. Otherwise, the swarm would
-/// become inactive as soon as `docker stack rm` removes the last service, and the command's remaining requests
-/// would be refused.
+/// active again, and the next request other than GET stores that state in the record. If the state were not
+/// stored, the swarm would become inactive as soon as `docker stack rm` removes the last service, and the
+/// command's remaining requests would be refused.
 ///
 /// # Errors
 /// When the swarm is inactive.

@@ -1,4 +1,5 @@
-//! Translates the settings of a swarm in both directions. Pure.
+//! Translates the settings of a swarm between Docker's form and the cluster's spec. Settings that only Docker's
+//! API has are kept in a [`Record`], which the cluster stores in a config. Pure.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,7 +17,7 @@ use crate::body::is_set;
 use crate::error::Error;
 use crate::spec::millis;
 
-/// The `ListenAddr` that clients send if users choose none.
+/// The `ListenAddr` that clients send by default.
 const LISTEN_DEFAULT: &str = "0.0.0.0:2377";
 
 /// The body of `init`.
@@ -86,11 +87,11 @@ pub(super) fn no_autolock() -> Error {
 }
 
 impl Init {
-    /// Applies the request to `spec`, for a node with the address `own`. Returns the new record, and the
-    /// availability of the node if it is given.
+    /// Applies the request to `spec`, for a node with the address `own`. Returns the new record, and the node's
+    /// availability if the request sets one.
     ///
     /// # Errors
-    /// When a setting is invalid, or too important to be ignored.
+    /// When a setting is invalid, or is unsupported and too important to be ignored.
     pub(super) fn apply(
         self,
         spec: &mut ClusterSpec,
@@ -136,7 +137,7 @@ impl Spec {
     /// Applies the settings to the cluster's spec. Settings without a field in the spec are stored in `record`.
     ///
     /// # Errors
-    /// When a setting is invalid, or too important to be ignored.
+    /// When a setting is invalid, or is unsupported and too important to be ignored.
     pub(super) fn apply(self, spec: &mut ClusterSpec, record: &mut Record) -> Result<(), Error> {
         if self.encryption_config.auto_lock_managers {
             return Err(no_autolock());

@@ -23,7 +23,8 @@ const STAT: HeaderName = HeaderName::from_static("x-docker-container-path-stat")
 const TYPE: u32 = 0o170_000;
 const DIRECTORY: u32 = 0o040_000;
 const LINK: u32 = 0o120_000;
-/// File types and special bits: the mask, the value in `stat`, and the value in Go's `FileMode`.
+/// Maps file types and special bits to Go's `FileMode`. Each entry has a mask, the masked value in a Unix mode,
+/// and the corresponding bits in `FileMode`.
 const GO_MODES: [(u32, u32, u32); 9] = [
     (TYPE, DIRECTORY, 1 << 31),
     (TYPE, LINK, 1 << 27),
@@ -64,7 +65,8 @@ async fn next_output(from: &mut Output) -> Result<Option<Bytes>, Error> {
     }
 }
 
-/// Returns the parameter `path` and the metadata of that file. `slash` is appended for the lookup.
+/// Returns the query parameter `path`, and the metadata of the file at that path. `slash` is either empty or `/`,
+/// and is appended to the path for the lookup.
 async fn stat_path(
     call: &Call,
     container: &str,

@@ -195,7 +195,8 @@ pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
         "GraphDriver": { "Name": "swarm", "Data": null },
     });
     for key in container.standalone.iter().flat_map(|it| it.annotations.keys()) {
-        // Annotations can have arbitrary keys, so an annotation is applied only if its parent object exists.
+        // An annotation holds a setting as the client sent it. Its key is a path in the response, like
+        // `Config.Image`. Keys can be arbitrary, so an annotation is applied only if its parent object exists.
         let (above, name) = key.rsplit_once('.').unwrap_or_default();
         let above = shown
             .pointer_mut(&format!("/{}", above.replace('.', "/")))

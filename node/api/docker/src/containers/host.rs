@@ -16,7 +16,7 @@ use super::request::{Binding, Host, Restart};
 use crate::error::Error;
 use crate::spec;
 
-/// The annotation with the client's name for the restart policy.
+/// The annotation that stores the name of the restart policy, as the client has sent it.
 pub(super) const RESTART_NAME: &str = "HostConfig.RestartPolicy.Name";
 /// The period of CPU quotas in microseconds, if the client names none.
 const CPU_PERIOD: u64 = 100_000;
@@ -84,7 +84,7 @@ fn all_mounts(host: &Host) -> Result<Vec<Mount>, Error> {
         let refused = |reason| Error::invalid(format!("volume {text}: {reason}"));
         let mut mount = mounts::volume(text).map_err(refused)?;
         if let MountSource::Bind(bind) = &mut mount.source {
-            // Docker creates missing directories, but a socket cannot be created.
+            // As in Docker, a missing source is created as a directory, unless its name shows that it is a socket.
             bind.create = !bind.path.ends_with(".sock");
             bind.path = literal(&bind.path);
         }

@@ -15,7 +15,7 @@ pub(super) fn warning(field: &str, reason: &str) -> String {
     format!("HostConfig.{field} has no effect: {reason}")
 }
 
-/// Stores the fields of the request `body` that are named in `warnings` as annotations of `spec`.
+/// Adds an annotation to `spec` for each field of the request `body` that a warning names.
 pub(super) fn keep(body: &Value, warnings: &[String], spec: &mut StandaloneSpec) {
     let mut put = |key: String, value: &Value| {
         let text = value.to_string();

@@ -15,7 +15,8 @@ use crate::node::{Node, Pairs};
 use crate::reply::{self, Reply};
 use crate::volumes::{ANONYMOUS, local_path};
 
-/// Native start errors, each with the phrase that Docker's client maps to exit code 127 or 126.
+/// Pairs of phrases: a part of a start error from the native API, and the phrase to append to that error. Docker's
+/// client maps the appended phrase to exit code 127 or 126.
 const EXIT_WORDS: [(&str, &str); 2] = [
     ("is not in the image", "executable file not found"),
     ("cannot be executed", "permission denied"),

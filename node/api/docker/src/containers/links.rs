@@ -18,7 +18,8 @@ use crate::error::Error;
 use crate::networks::BRIDGE;
 use crate::node::Node;
 
-/// Splits `NAME[:ALIAS]`, or the form of `inspect`: `/NAME:/CONTAINER/ALIAS`.
+/// Splits a link into name and alias. A link is written as `NAME[:ALIAS]`, or as `docker inspect` shows it:
+/// `/NAME:/CONTAINER/ALIAS`.
 fn split(text: &str) -> Result<(&str, &str), Error> {
     let (name, alias) = text.split_once(':').unwrap_or((text, text));
     let alias = alias.rsplit('/').next().unwrap_or(alias);
@@ -26,8 +27,9 @@ fn split(text: &str) -> Result<(&str, &str), Error> {
     Ok((name.trim_start_matches('/'), alias))
 }
 
-/// Resolves the links of the container `own` in `networks`. As in Docker, a missing target is an error only in the
-/// default network, and only links in that network set environment variables.
+/// Resolves the links in `texts`. `own` is the name of the container that has the links, and `networks` are its
+/// networks. As in Docker, a missing target is an error only in the default network, and only links in that
+/// network set environment variables.
 pub(super) async fn resolve(
     node: &Node,
     texts: &[String],

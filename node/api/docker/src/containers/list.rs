@@ -29,7 +29,7 @@ fn is_named(name: &str, pattern: &str) -> bool {
     }
 }
 
-/// Whether a container matches one filter value; `None` for an unknown filter.
+/// Whether a container matches one filter value; `None` for an unknown filter or an invalid port number.
 pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<bool> {
     let mounts = &entry.task_template.runtime.program().mounts;
     Some(match key {

@@ -1,7 +1,8 @@
 //! `/containers`: the standalone containers of this node, and the containers of its tasks.
 //!
-//! `request` defines the body of `create`, and `template` translates it into a task template. `summary` and
-//! `details` translate back, for lists and for `inspect`.
+//! The module `request` defines the body of a request to create a container, and `template` translates that body
+//! into a task template. In the other direction, `summary` produces Docker's form for lists, and `details`
+//! produces it for `docker inspect`.
 
 pub(crate) mod archive;
 pub(crate) mod create;
@@ -30,7 +31,7 @@ use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
 use super::error::Error;
 use super::node::{Node, path};
 
-/// The native path of a container, or of one of its routes.
+/// The path of a container in the native API. `action` is appended to the path unless it is empty.
 pub(crate) fn route(container: &str, action: &str) -> String {
     let slash = if action.is_empty() { "" } else { "/" };
     format!("{}{slash}{action}", path("containers", container))
@@ -44,8 +45,8 @@ pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
     }
 }
 
-/// Replacements for error messages about the job behind a container: the prefix that names a field of the job, and
-/// the text that replaces this prefix.
+/// A standalone container is stored as a job, so native error messages begin with the name of a job's field. Each
+/// entry has such a prefix and the text that replaces it.
 const FIELDS: [(&str, &str); 4] = [
     ("TaskTemplate.Resources.Limits.MemoryBytes: ", "the memory limit "),
     ("TaskTemplate.Resources.Limits.CPUMilli: ", "the CPU limit "),

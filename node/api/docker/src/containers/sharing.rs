@@ -11,7 +11,9 @@ use super::find;
 use crate::error::Error;
 use crate::node::Node;
 
-/// Replaces the names in `sharing` with ids, and gives the container the host name that goes with its namespaces.
+/// Replaces the container names in `sharing` with ids, and sets the container's host name. A container that shares
+/// the network of a standalone container gets that container's host name by default. A container in the host's UTS
+/// namespace gets the node's host name.
 pub(super) async fn resolve(
     node: &Node,
     sharing: &mut Sharing,

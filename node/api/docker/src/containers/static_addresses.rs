@@ -14,7 +14,8 @@ use crate::objects::Object;
 /// Why a container cannot have both a chosen MAC address and IPv6.
 pub(super) const MAC_WITH_IPV6: &str = "in networks with IPv6, the cluster chooses the MAC address";
 
-/// The IPv4 address that is `wanted` in `network`, if any.
+/// The IPv4 address that the container has chosen in `network`, if any. `wanted` has the values of `--ip` and
+/// `--ip6`.
 ///
 /// # Errors
 /// When an address is malformed.
@@ -53,8 +54,8 @@ pub(super) fn mac(spec: &StandaloneSpec) -> Option<&str> {
     spec.annotations.get(MAC_ADDRESS).map(String::as_str)
 }
 
-/// Stores the MAC address `text` in `spec`, unless `text` is empty. Returns whether the container had no MAC
-/// address before.
+/// Stores the MAC address `text` in `spec`, unless `text` is empty. Returns `true` if a MAC address was added, and
+/// `false` if `text` is empty or the container already has this address.
 ///
 /// # Errors
 /// When the address is invalid, or the container already has a different MAC address.

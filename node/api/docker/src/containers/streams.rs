@@ -16,7 +16,7 @@ use crate::logs::{self, Source};
 use crate::reply::{self, Reply};
 use crate::session::{self, InputRelay, Streams};
 
-/// How long the session of a resize stays open.
+/// How long the `attach` connection that carries a resize stays open.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(1);
 
 async fn logs_of(call: &Call, entry: &ContainerEntry) -> Result<Reply, Error> {
@@ -33,7 +33,8 @@ pub(crate) async fn logs(call: &Call, container: &str) -> Result<Reply, Error> {
     logs_of(call, &find(&call.node, container).await?).await
 }
 
-/// Attaches a client to the main process of a container. Clients attach before they start the container.
+/// Attaches a client to the main process of a container. The container need not be running, because clients attach
+/// before they start it.
 pub(crate) async fn attach(call: &mut Call, container: &str) -> Result<Reply, Error> {
     let entry = find(&call.node, container).await?;
     let [stdin, stdout, stderr, past, live] =
@@ -63,7 +64,7 @@ pub(crate) async fn resize(call: &Call, container: &str) -> Result<Reply, Error>
         session::open(&call.node, &route(&entry.id, "attach"), &Value::Null).await?;
     let sent = input.send(&Chunk::Resize(size)).await;
     sent.map_err(|error| Error::internal(error.to_string()))?;
-    // A resize is not acknowledged, and closing the session at once could lose it.
+    // A resize is not acknowledged, and closing the connection at once could lose it.
     let linger =
         async move { while !matches!(session::next(&mut output).await, Chunk::Ended(_)) {} };
     call.node.0.spawn(

@@ -1,4 +1,5 @@
-//! A container in Docker's form for lists. `details` uses some of the same parts. Pure.
+//! Converts a container to an entry of Docker's container list. The module `details` also uses some of these
+//! functions. The functions are pure.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -86,7 +87,7 @@ pub(crate) fn labels(entry: &ContainerEntry) -> BTreeMap<String, String> {
     labels
 }
 
-/// A setting as the client sent it in `create`.
+/// A setting as the client sent it when it created the container.
 pub(super) fn annotation(entry: &ContainerEntry, key: &str) -> Option<Value> {
     serde_json::from_str(entry.task_template.standalone()?.annotations.get(key)?).ok()
 }

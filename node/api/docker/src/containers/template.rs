@@ -1,6 +1,7 @@
-//! Creates the task template of a new container from the request, with defaults from the image as in Docker. Pure.
+//! Creates the task template of a new container from the request, with defaults from the image as in Docker. This
+//! module does no I/O.
 //!
-//! `create` adds the references to other objects: networks, and the volumes of other containers.
+//! The module `create` then adds the references to other objects: networks, and the volumes of other containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +27,8 @@ const INTERVAL_MS: u64 = 30_000;
 /// The annotation with the variables that the client named without a value.
 pub(super) const UNSET_VARIABLES: &str = "UnsetEnv";
 
-/// The template for `request`, and the standalone options. The caller completes the options and stores them in the
-/// template.
+/// The template for `request`, and the options that only standalone containers have. The caller completes the
+/// options and stores them in the template.
 ///
 /// # Errors
 /// When a value is invalid, or is unsupported and cannot be ignored safely.
@@ -53,8 +54,8 @@ pub(super) fn from_request(
     let wanted = health(request, image);
     let (mut health, no_healthcheck) = health_probe(wanted.as_ref(), warnings)?;
     if let Some((probe, wanted)) = health.as_mut().zip(wanted) {
-        // For services, the interval is raised to at least the timeout. Standalone containers keep the requested
-        // interval.
+        // `health_probe` raises the interval to at least the timeout, which is the rule for services. A standalone
+        // container keeps the requested interval, so restore it.
         let interval = if wanted.interval > 0 { millis(wanted.interval) } else { INTERVAL_MS };
         probe.interval_ms = interval.max(PROBE_INTERVAL_MIN_MS);
     }
@@ -93,7 +94,7 @@ pub(super) fn grace_ms(seconds: i64) -> u64 {
     u64::try_from(seconds).unwrap_or(u64::MAX).saturating_mul(1000).min(STOP_GRACE_MAX_MS)
 }
 
-/// The name of the image with its digest, so that the node does not contact a registry.
+/// The name of the image with its digest. With the digest, the node does not need to contact a registry.
 fn pinned(given: &str, details: &ImageDetails) -> String {
     let image = &details.image;
     let is_id =
@@ -158,7 +159,8 @@ fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
     (merged != Healthcheck::default()).then_some(merged)
 }
 
-/// The standalone settings. Annotations store some fields as the client sent them, in JSON, for `inspect`.
+/// The spec of a standalone container. Its annotations store some fields as the client sent them, in JSON, so that
+/// `docker inspect` can show them.
 fn standalone(
     request: &Request,
     image: &ImageDetails,

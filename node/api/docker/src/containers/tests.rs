@@ -1,4 +1,5 @@
-//! Tests the round trip from the body of `create` through a template to the response of `inspect`.
+//! Tests the round trip: the body of a `create` request is converted to a task template, and the template is
+//! converted to the response of `inspect`.
 
 use serde_json::{Value, json};
 use swarm_model::runtime::RuntimeSpec;

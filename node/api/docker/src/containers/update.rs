@@ -115,7 +115,7 @@ async fn apply_limits(node: &Node, container: &str, old: Box<TaskTemplate>) -> R
     Err(refusal)
 }
 
-/// Removes a link of a container.
+/// Removes the link named `alias` from a container. Links are created with `docker run --link`.
 pub(crate) async fn unlink(call: &Call, container: &str, alias: &str) -> Result<Reply, Error> {
     let mut draft = Draft::of(&call.node, container).await?;
     let template = &mut draft.spec.task_template;
@@ -147,7 +147,8 @@ async fn link(
     network: &NetworkReference,
     texts: &[String],
 ) -> Result<(), Error> {
-    // The only warning is about a target outside of the network. The link works as soon as the target joins.
+    // Warnings are dropped. The only possible warning says that the linked container is not in the network, and
+    // the link works as soon as that container joins.
     let mut warnings = Vec::new();
     let own = (spec.name.as_str(), std::slice::from_ref(network));
     let added = links::resolve(node, texts, own, &mut warnings).await?;

@@ -94,7 +94,7 @@ impl Spec {
         Ok(())
     }
 
-    /// The body for the native API, and whether the network is local.
+    /// The body for the native API, and whether the network's scope is `local` rather than `swarm`.
     fn into_native(mut self, warnings: &mut Vec<String>) -> Result<(Value, bool), Error> {
         self.check()?;
         let bridge = self.driver != "overlay";

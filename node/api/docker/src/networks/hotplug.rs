@@ -10,11 +10,12 @@ use crate::error::Error;
 /// task keeps its network interface, so the task can join a network again.
 const DETACHED: &str = "swarm.docker.detached";
 
-/// Checks that the running container `entry` can join the network `joins`, or leave a network if `joins` is
-/// `None`. If the container leaves its last network, marks the container as detached in `spec`.
+/// Checks that the running container `entry` can join or leave a network. `joins` is the network to join, or
+/// `None` if the container leaves a network. If the container leaves its last network, marks the container as
+/// detached in `spec`.
 ///
 /// # Errors
-/// When the container is in that network already, or has no interface.
+/// When the container is already in the network to join, or has no network interface to join it with.
 pub(crate) fn prepare_change(
     entry: &ContainerEntry,
     spec: &mut ServiceSpec,

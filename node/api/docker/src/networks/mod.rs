@@ -32,15 +32,15 @@ use super::reply::{self, Reply};
 
 /// Names and drivers of the networks that always exist for clients.
 const PREDEFINED: [(&str, &str); 3] = [(BRIDGE, "bridge"), ("host", "host"), ("none", "null")];
-/// The filters of the list.
+/// The filters that a request for the list of networks may use.
 const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 /// How long the removal of a network waits for the tasks of removed services to stop.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause between two attempts.
+/// Pause between two attempts to remove a network.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A network with this id, name and driver. All other fields have default values, because some clients require
-/// these fields.
+/// A network with this id, name and driver. The other fields are filled with defaults instead of being left out,
+/// because some clients require them.
 fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
     json!({
         "Id": id,

@@ -1,4 +1,7 @@
 //! Applies a client's `ContainerSpec` to the task template of a service.
+//!
+//! In this file, `shown` is the service's current spec in Docker's form, and `wanted` is the spec that the client
+//! sent.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +21,10 @@ use super::units::{millis, non_empty};
 use crate::error::Error;
 use crate::version::Version;
 
-/// The first version with `Privileges.Seccomp`, `Privileges.NoNewPrivileges` and `Healthcheck.StartInterval`.
+/// The first Docker API version with `Privileges.Seccomp`, `Privileges.NoNewPrivileges` and
+/// `Healthcheck.StartInterval`.
 const WITH_PRIVILEGES: Version = Version(1, 44);
-/// The first version with capabilities and ulimits.
+/// The first Docker API version with capabilities and ulimits.
 const WITH_CAPABILITIES: Version = Version(1, 41);
 
 /// Copies fields from `shown` to `wanted` if the client's API version is too old to know them. Otherwise the

@@ -1,4 +1,5 @@
-//! Applies a spec in Docker's form to the native spec of a service.
+//! Applies a spec in Docker's form to the native spec of a service. In this file, `shown` is the current spec in
+//! Docker's form, and `wanted` is the spec that the client sent.
 
 use std::collections::BTreeMap;
 
@@ -130,7 +131,7 @@ fn mode(wanted: &Mode, before: ServiceMode) -> ServiceMode {
     }
 }
 
-/// Translates an update or rollback policy. An empty string selects the default.
+/// Translates an update or rollback policy. An empty failure action or order selects the default.
 fn update(
     before: UpdatePolicy,
     shown: &UpdateConfig,
@@ -266,7 +267,8 @@ fn change_resources(current: &mut ResourceRequirements, shown: &Resources, wante
     current.reservations.generic = generic.map(|it| (it.kind.clone(), it.value)).collect();
 }
 
-/// Applies the placement. Preferences that Docker does not have are kept.
+/// Applies the placement. The service keeps its preferences other than `spread`, because Docker's form cannot
+/// express them.
 fn place(
     template: &mut TaskTemplate,
     shown: &Placement,

@@ -113,8 +113,8 @@ pub(crate) fn show(spec: &service::ServiceSpec, with_defaults: bool) -> Value {
             fields.insert(name.to_owned(), value);
         }
     }
-    // Only a default `RollbackConfig` is hidden, never `UpdateConfig`. If that were missing, Docker's client would
-    // fill in its own defaults, which pause a failed update.
+    // Only a default `RollbackConfig` is hidden, never `UpdateConfig`. If `UpdateConfig` were missing, Docker's
+    // client would fill in its own defaults, which pause a failed update.
     if let Some(fields) = shown.as_object_mut()
         && !shows_defaults
         && spec.rollback == UpdatePolicy::default()

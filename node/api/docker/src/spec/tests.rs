@@ -41,7 +41,8 @@ fn client(version: Version, warnings: Vec<String>) -> Client {
     Client { version, networks, warnings }
 }
 
-/// The spec after a request of a client of `version`, with the warnings.
+/// Applies the request `body` to the spec `before`, for a client that uses API `version`. Returns the new spec and
+/// the warnings.
 fn sent(
     before: &service::ServiceSpec,
     body: &str,

@@ -60,7 +60,8 @@ impl UpdateConfig {
     }
 }
 
-/// The values of fields that a client omits. An empty string selects the default for updates or rollbacks.
+/// The values of fields that a client omits. `failure_action` and `order` are empty, which selects the native
+/// default. The default failure action differs between updates and rollbacks.
 impl Default for UpdateConfig {
     fn default() -> Self {
         let default = Self::of(&UpdatePolicy::default(), FailureAction::Rollback);
@@ -168,7 +169,7 @@ fn restart_policy(policy: &restart::RestartPolicy) -> RestartPolicy {
     }
 }
 
-/// The container spec of a task. For a host program, `Image` is its path.
+/// The container spec of a task. If the task runs a program directly on the host, `Image` is that program's path.
 fn container(template: &TaskTemplate) -> ContainerSpec {
     let program = template.runtime.program();
     let words = |words: &[String]| words.iter().map(|word| plain(word)).collect();

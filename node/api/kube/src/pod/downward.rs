@@ -10,7 +10,9 @@ use crate::object_index::{pod_labels, template};
 use crate::quantity;
 
 impl<'a> Pod<'a> {
-    /// The value of the `fieldRef` or `resourceFieldRef` in `from`: plain text if `is_file`, otherwise a template.
+    /// The value of the `fieldRef` or `resourceFieldRef` in `from`. If `is_file` is true, the value goes into a
+    /// file and is plain text. Otherwise the value may have placeholders like `{{.Task.ID}}`, which are expanded
+    /// for each task.
     pub(super) fn downward(
         &self,
         container: &Cursor<'a>,
@@ -67,7 +69,7 @@ impl<'a> Pod<'a> {
         }
     }
 
-    /// A field that differs between pods, as a template.
+    /// A field that differs between pods. The result may have placeholders that are expanded for each task.
     fn varying(&self, path: &str) -> Option<String> {
         let has_address = !self.spec.get("hostNetwork").is_true();
         let template = match path {

@@ -1,4 +1,4 @@
-//! The state that the translation of one pod accumulates.
+//! The intermediate results of translating one pod.
 
 use swarm_model::config::ConfigSpec;
 use swarm_model::id::ObjectId;
@@ -33,7 +33,7 @@ impl<'a> Pod<'a> {
         Self { world, root, spec, mode, program, configs, volume_affinities }
     }
 
-    /// The name of each pod, as a template.
+    /// The template for the pods' names, like `web-{{.Task.ID}}`.
     pub(super) fn name(&self) -> String {
         pod_name(&self.root.key().kind, &self.root.key().name)
     }
@@ -43,7 +43,8 @@ impl<'a> Pod<'a> {
         [self.spec.get("initContainers").items(), self.spec.get("containers").items()].concat()
     }
 
-    /// Mounts a config or secret at `target`. `source` is the suffix of the name of a new config.
+    /// Mounts a config or secret at `target`. Plain content becomes a new config, which is named after the
+    /// workload with `source` as a suffix.
     pub(super) fn add_file(&mut self, target: String, source: &str, content: Content, mode: u32) {
         let (id, uid, version) = (ObjectId::default(), None, None);
         let gid = self.spec.get("securityContext.fsGroup").count();

@@ -1,4 +1,5 @@
-//! The environment of a container, and `$(NAME)` in its texts.
+//! The environment of a container, and the expansion of `$(NAME)` in the container's command, variables and mount
+//! subpaths.
 //!
 //! Values of ConfigMaps become part of the service. Values of Secrets never do: the node adds them when the task
 //! starts.
@@ -45,7 +46,8 @@ impl Env {
         }
     }
 
-    /// The text at `at` as a template, with the values of known variables in place of `$(NAME)`. `$$` is `$`.
+    /// Converts the text at the cursor into a template. Each `$(NAME)` of a known variable is replaced with the
+    /// variable's value, and `$$` is replaced with `$`.
     pub(super) fn expand(&self, at: &Cursor<'_>) -> String {
         let (mut out, mut rest) = (String::new(), at.str());
         let variable = |text: &str| Some(text.strip_prefix('(')?.split_once(')')?.0.to_owned());
@@ -81,7 +83,9 @@ impl Env {
 }
 
 impl<'a> Pod<'a> {
-    /// The variables of a container. `start` is the prefix of the container's mount targets.
+    /// The variables of a container. A variable from a Secret is mounted as a file, and `start` is the prefix of
+    /// that file's path. The prefix is empty for the pod's first container, and is the companion's directory for
+    /// any other container.
     pub(super) fn env(&mut self, container: &Cursor<'a>, start: &str) -> Env {
         let mut env = Env::default();
         if self.root.get("spec.completionMode").str() == "Indexed"

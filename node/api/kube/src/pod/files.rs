@@ -12,15 +12,16 @@ use crate::finding::missing_key;
 /// A file in a volume.
 struct File {
     path: String,
-    /// The suffix of the name of the file's config.
+    /// Plain content is stored in a new config. The config's name is the workload's name with this suffix.
     source: String,
     content: Content,
     mode: Option<u32>,
 }
 
 impl<'a> Pod<'a> {
-    /// Adds the files of a volume of this kind. Returns an empty directory to mount at `target`, so that the
-    /// image's files are hidden. Returns `None` if `target` is a single file.
+    /// Adds a volume's files to the task. `kind` is the volume's type, such as `configMap`, and `at` points to its
+    /// settings. Returns an empty directory to mount at `target`, so that the image's files are hidden. Returns
+    /// `None` if `target` is a single file.
     pub(super) fn files(
         &mut self,
         kind: &str,

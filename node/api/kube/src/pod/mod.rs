@@ -1,4 +1,4 @@
-//! The template of a pod: a task with a container and its companions.
+//! Translates a pod template into a task template with one container and its companions.
 
 mod container;
 mod downward;
@@ -60,8 +60,9 @@ impl<'a> Pod<'a> {
             ..TaskTemplate::default()
         };
         pod.probes(first, &mut task);
-        // A task counts as running only once its companions run, but the pod's name under a headless Service must
-        // already resolve before then. `wait_for_ready` makes the name resolve during that wait.
+        // A task counts as running only once its companions run. However, a headless Service must resolve the
+        // pod's name while the companions are still starting. With `wait_for_ready`, the name resolves before the
+        // task counts as running.
         task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;

@@ -16,7 +16,7 @@ pub(crate) fn protocol(port: &Cursor<'_>) -> Protocol {
     if port.get("protocol").str() == "UDP" { Protocol::Udp } else { Protocol::Tcp }
 }
 
-/// The number of a container's port with this name.
+/// The number of the port that has this `name` in `container`.
 pub(crate) fn named_port(container: &Cursor<'_>, name: &str) -> Option<u16> {
     let ports = container.get("ports").items();
     ports.iter().find(|it| it.get("name").str() == name)?.get("containerPort").port()
@@ -68,7 +68,8 @@ impl Pod<'_> {
             if published.port().is_none() && !published.is_empty() {
                 published.refuse("must be a port from 1 to 65535");
             }
-            // On the node's network, two pods cannot listen on the same port.
+            // With `hostNetwork`, every container port counts as published, because two pods on the node's network
+            // cannot listen on the same port.
             if let Some(published) = published.port().or(is_on_host.then_some(target)) {
                 task.ports.push(Port {
                     protocol: protocol(&port),

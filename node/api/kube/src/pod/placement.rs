@@ -64,7 +64,8 @@ impl Pod<'_> {
         placement
     }
 
-    /// Returns the node labels that the pods are spread over. Also sets the maximum number of pods per node.
+    /// Returns the node labels that the pods are spread over. Also limits the pods to one per node, if their
+    /// anti-affinity requires it.
     fn spread(&self, placement: &mut Placement) -> Vec<(&str, Cursor<'_>)> {
         let mut labels = Vec::new();
         for at in self.spec.get("topologySpreadConstraints").items() {

@@ -51,7 +51,7 @@ fn probe(container: &Cursor<'_>, at: &Cursor<'_>) -> Option<Probe> {
         at.get("successThreshold").warn("has no effect: one success is enough");
     }
     Some(Probe {
-        // A probe ends before the next one begins.
+        // The interval is at least the timeout, so that a probe ends before the next one begins.
         interval_ms: millis("periodSeconds", 10_000).max(timeout_ms),
         timeout_ms,
         retries: at

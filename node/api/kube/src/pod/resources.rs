@@ -8,7 +8,8 @@ use swarm_model::units::{Bytes, MilliCpu};
 use crate::cursor::Cursor;
 use crate::quantity::thousandths;
 
-/// A container's request or limit in thousandths. The request defaults to the limit.
+/// A container's request or limit for the resource `name`, in thousandths of the resource's unit. `list` is either
+/// `requests` or `limits`. The request defaults to the limit.
 pub(super) fn amount(container: &Cursor<'_>, list: &str, name: &str) -> Option<u128> {
     let given = |list| {
         let amounts = container.get("resources").get(list).fields();

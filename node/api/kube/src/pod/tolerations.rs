@@ -6,8 +6,8 @@ use crate::cursor::Cursor;
 const LABEL: &str = "swarm.tolerations";
 /// The taints that Kubernetes gives to nodes that are down.
 const DOWN: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-/// Kubernetes adds tolerations of [`DOWN`] with this duration to each pod, so exported manifests contain such
-/// tolerations.
+/// Kubernetes gives each pod tolerations for the [`DOWN`] taints with this duration. Exported manifests contain
+/// these tolerations, so they are ignored without a warning.
 const DEFAULT_SECONDS: i64 = 300;
 
 /// The label for the pod with this `spec`; `None` if the pod tolerates nothing.

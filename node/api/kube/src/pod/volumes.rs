@@ -1,4 +1,4 @@
-//! The mounts of a container: empty directories, directories of the node, and claims.
+//! The mounts of a container: empty directories, directories of the node, and persistent volume claims.
 
 use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
 use swarm_model::service::ServiceMode;
@@ -20,13 +20,15 @@ pub(super) fn joined(parts: &[&str]) -> String {
 /// How a volume is mounted.
 struct MountOptions<'a> {
     at: Cursor<'a>,
-    /// The path to mount within the volume, as a template; empty for the whole volume.
+    /// The path within the volume that is mounted; empty for the whole volume. The path may contain placeholders
+    /// such as `{{.Task.Index}}`.
     subpath: String,
     read_only: bool,
 }
 
 impl<'a> Pod<'a> {
-    /// Adds the mounts of a container. `start` is the prefix of their targets.
+    /// Adds the mounts of a container. `start` is put before each target path: it is empty for the pod's first
+    /// container, and is the companion's directory for any other container.
     pub(super) fn mounts(&mut self, container: &Cursor<'a>, start: &str, env: &Env) {
         for at in container.get("volumeMounts").items() {
             let (name, target) =

@@ -1,4 +1,5 @@
-//! The table of fields: their types, and whether they are honoured, ignored with a warning, or refused.
+//! The table of the fields of Kubernetes objects. It gives each field's type, and says whether the field is
+//! honoured, ignored with a warning, or refused.
 //!
 //! `fields.txt` has the rows. Validation, the OpenAPI schemas and the support matrix of docs/kubernetes.md are
 //! derived from that file.
@@ -13,7 +14,7 @@ use std::sync::LazyLock;
 pub use matrix::matrix;
 pub use openapi::add_schemas;
 
-/// The effect of a field or a kind.
+/// The effect of a field, or of a kind of object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// The same effect as in Kubernetes.
@@ -42,18 +43,18 @@ impl Field {
         self.form.trim_start_matches(['[', ']', '{', '}'])
     }
 
-    /// The allowed words; `None` if the field's type is not a choice of words.
+    /// The allowed values, if the field's type is an enumeration like `a|b`; `None` otherwise.
     fn words(&self) -> Option<impl Iterator<Item = &'static str>> {
         let is_type = SCALARS.contains(&self.item()) || TYPES.contains_key(self.item());
         (!is_type).then(|| self.item().split('|'))
     }
 }
 
-/// The scalar types, apart from choices of words.
+/// The scalar types, apart from enumerations.
 pub(crate) const SCALARS: [&str; 9] =
     ["any", "text", "label", "int", "bool", "port", "port-or-name", "share", "quantity"];
 
-/// The fields by the name of their type.
+/// The fields of each object type, by the name of that type.
 pub(crate) static TYPES: LazyLock<BTreeMap<&str, Vec<Field>>> = LazyLock::new(|| {
     let mut types: BTreeMap<&str, Vec<Field>> = BTreeMap::new();
     let mut owners = "";

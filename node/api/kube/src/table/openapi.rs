@@ -1,4 +1,7 @@
-//! OpenAPI schemas. The description of each field says what it does here, for `kubectl explain`.
+//! OpenAPI schemas for `kubectl explain`. The description of each field states the field's effect in swarm.
+//!
+//! A *message* is a protobuf message of the Kubernetes API, such as `PodSpec`. The *table of fields* is
+//! `fields.txt`, which lists the effect of each field.
 
 use serde_json::{Map, Value, json};
 

@@ -16,8 +16,8 @@ pub struct Member {
     pub number: u64,
     /// Its name in JSON.
     pub name: &'static str,
-    /// `text`, `bytes`, `bool`, `int`, `time`, `quantity`, `int-or-text`, `json` or a message. A list has the
-    /// prefix `[]`, and a map `{}`.
+    /// `text`, `bytes`, `bool`, `int`, `time`, `quantity`, `int-or-text`, `json` or the name of a message. A list
+    /// has the prefix `[]`, and a map has the prefix `{}`.
     pub form: &'static str,
     flags: &'static str,
 }
@@ -49,8 +49,8 @@ impl Member {
         keys.map(|key| key.split_once(':').map_or((key, None), |(key, it)| (key, Some(it))))
     }
 
-    /// The rest of the flag that begins with `start`. The flags `patch=` and `by=` have the strategy and the key
-    /// for strategic merge patches.
+    /// Finds the flag that begins with `start`, and returns the text after `start`. For strategic merge patches,
+    /// the flag `patch=` gives the strategy and the flag `by=` gives the key.
     pub(super) fn flag(&self, start: &str) -> Option<&'static str> {
         self.flags.split(' ').find_map(|flag| flag.strip_prefix(start))
     }
@@ -133,7 +133,8 @@ mod tests {
     use super::*;
     use crate::table::TYPES;
 
-    /// Adds each field of `message` and of its nested messages to `seen`. Panics if the table lacks one of them.
+    /// Adds each field of `message` and of its nested messages to `seen`. Panics if `fields.txt` lacks one of
+    /// them. `owner` is the name of the message's type in that file.
     fn visit(message: &str, owner: &'static str, seen: &mut BTreeSet<(&str, &str)>) {
         for member in json_members(message) {
             let field = TYPES[owner].iter().find(|it| it.name == member.name);

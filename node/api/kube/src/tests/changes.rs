@@ -23,7 +23,7 @@ fn with_spec(workload: &str, fields: &str) -> String {
     workload.replace("replicas: 2", fields)
 }
 
-/// The refusal of `new` in a cluster that has `old`; empty if `new` is accepted.
+/// The error message for applying `new` to a cluster that has `old`; empty if `new` is accepted.
 fn refusal(old: &str, new: &str) -> String {
     let mut state = State::default();
     apply(&mut state, old);

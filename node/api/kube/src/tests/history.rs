@@ -1,4 +1,5 @@
-//! Revisions of workloads, and changes by `swarm service`.
+//! The revisions of a workload, as `kubectl rollout history` shows them. This includes the revisions that result
+//! from *native* changes, which are made with `swarm service`.
 
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;

@@ -79,8 +79,8 @@ fn a_service_that_is_not_from_a_manifest_is_not_taken_over() {
     let mut own = service(&web("", ""));
     own.labels.clear();
     let mut state = State { services: vec![own], ..State::default() };
-    let refused =
-        change(&mut state, &request(&web("", "")).expect("is read")).expect_err("is taken");
+    let refused = change(&mut state, &request(&web("", "")).expect("is read"))
+        .expect_err("the name is taken");
     assert!(refused.contains("service web exists, and was not made from a manifest"), "{refused}");
 }
 

@@ -1,4 +1,4 @@
-//! Requests that change a Deployment, and bad input with its `Status`.
+//! Tests of requests that change a Deployment, and of the `Status` objects with which bad input is refused.
 
 use super::*;
 

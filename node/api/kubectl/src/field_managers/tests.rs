@@ -1,4 +1,5 @@
-//! Several managers change one object.
+//! Several field managers change one object. In Kubernetes, a field manager is a client that owns fields of an
+//! object.
 
 use super::*;
 

@@ -29,8 +29,8 @@ use crate::reply::{self, Reply};
 
 pub use keys::Access;
 
-/// The route on the Unix socket that manages the port. POST opens the port at the address `listen`, and DELETE
-/// closes the port.
+/// The route on the Unix socket that manages the port. POST opens the port at the address in the query parameter
+/// `listen`, and DELETE closes the port.
 pub const PORT_PATH: &str = "/swarm/port";
 /// The file with the keys in the data directory.
 const FILE: &str = "kubectl.json";
@@ -65,7 +65,7 @@ struct Listener {
 }
 
 impl ListenerHandle {
-    /// Answers a request for [`PORT_PATH`], with errors as in the native API.
+    /// Answers a request for [`PORT_PATH`]. Errors have the format of the native API.
     pub(crate) async fn answer(
         self: Arc<Self>,
         native: Native,

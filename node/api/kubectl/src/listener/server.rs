@@ -69,7 +69,8 @@ async fn connection(
     if let Err(error) = requests(stream, lease, native.clone(), write_lock.clone()).await {
         tracing::debug!(%error, "a connection to a kubectl client failed");
     }
-    // After an upgrade, the connection continues in a task of its own.
+    // After an HTTP upgrade, the connection continues in a separate task. Wait for that task, so that the
+    // connection still counts towards `CONNECTIONS_MAX`.
     returned.await;
 }
 

@@ -1,18 +1,19 @@
-//! Finds the lines and the runs of one container in the log of its task. No I/O.
+//! Finds the lines of one container in the log of its task, and divides them into runs. Here, a run lasts from a
+//! start of the container to its exit. No I/O.
 
 use swarm_model::units::Timestamp;
 
 use crate::pods::Container;
 
-/// The mark of the supervisor's lines.
+/// The prefix of the lines that the task's supervisor writes.
 const SUPERVISOR: &str = "[swarm] ";
 
-/// The marks that identify a container's lines. A mark is a line prefix. Only the lines of the first container
-/// have no mark.
+/// The marks that identify a container's lines. A mark is a line prefix. Only the lines of the pod's first
+/// container, which is the task's own program, have no mark.
 #[derive(Debug)]
 pub(super) struct Marks {
-    /// The container's own mark, and the start of the supervisor's line that reports the container's exit. `None`
-    /// for the first container.
+    /// Two prefixes: the container's own mark, and the prefix of the line in which the supervisor reports the
+    /// container's exit. `None` for the first container.
     own: Option<(String, String)>,
     /// All marks in the log.
     all: Vec<String>,
@@ -76,8 +77,8 @@ impl Index {
         !self.restarts.is_empty()
     }
 
-    /// The lines of the current run, or of the previous run. Until the current run has written a line, the
-    /// previous run is treated as the current run.
+    /// The lines of the current run. Selects the previous run instead if `previous` is set, or if the current run
+    /// has not written a line yet.
     pub(super) fn window(
         &self,
         previous: bool,
@@ -113,7 +114,8 @@ mod tests {
         (4, "[side] e"),
     ];
 
-    /// Runs both passes over the first `length` lines of the log, and returns the selected lines.
+    /// Indexes the first `length` lines of the log, then reads them again and returns the lines that the window
+    /// selects.
     fn read(name: &str, length: usize, previous: bool, since: u64, tail: Option<usize>) -> String {
         let others = [Container::Init("setup".into()), Container::Sidecar("side".into())];
         let container = others.iter().find(|it| it.name() == Some(name));

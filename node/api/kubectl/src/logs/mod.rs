@@ -1,7 +1,8 @@
 //! The output of a pod's container.
 //!
-//! A task has one log for all its containers, so the native API cannot count the lines of a single container. For
-//! a pod with several containers, a first pass over the log finds the position where the response begins.
+//! A task has one log for all its containers, so the native API cannot return the last N lines of a single
+//! container. For a pod with several containers, this module therefore reads the log twice: first to find the
+//! position where the response begins, then to send the lines.
 
 mod index;
 

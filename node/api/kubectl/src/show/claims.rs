@@ -48,7 +48,7 @@ fn of_member(member: &Member<'_>) -> Option<Value> {
     )
 }
 
-/// The fields that the cluster adds to a declared claim.
+/// The fields that the cluster adds to a claim that a user has applied as an object of its own.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record) -> Value {
     let mut fields = json!({"status": {"phase": "Bound"}});
     if let Some(time) = claims::volume_of(snapshot, record).and_then(claims::released_at) {
@@ -57,8 +57,9 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record) -> Value {
     fields
 }
 
-/// The namespaces that have claims of StatefulSets or released volumes. If a namespace has a released volume but
-/// no records, the namespace is being deleted, and its value in the map is the time of the deletion.
+/// The namespaces that have claims of StatefulSets or released volumes. A volume is released when its claim is
+/// deleted. A namespace with a released volume maps to the time of that deletion. The caller shows such a
+/// namespace as being deleted if it has no applied objects left.
 pub(super) fn namespaces(snapshot: &Snapshot) -> BTreeMap<&str, Option<&str>> {
     let mut names: BTreeMap<_, _> =
         claims::members(snapshot).iter().map(|it| (it.namespace, None)).collect();

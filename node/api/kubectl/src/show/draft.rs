@@ -8,7 +8,8 @@ use serde_json::Value;
 pub(crate) struct Draft<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) name: String,
-    /// If two drafts of an object have the same stamp, their JSON is the same.
+    /// A hash of the inputs from which the object is rendered, if they are known. If two drafts of an object have
+    /// the same hash, their JSON is the same.
     pub(crate) stamp: Option<u64>,
     render: Box<dyn FnOnce() -> Option<Value> + 'a>,
 }

@@ -1,4 +1,4 @@
-//! Services, their addresses, and the pods that they route to.
+//! Shows Kubernetes Services, their addresses, and the pods that they route to.
 
 use std::net::SocketAddr;
 
@@ -14,8 +14,8 @@ use super::draft::Draft;
 use super::pod::Pod;
 use crate::snapshot::{Record, Snapshot};
 
-/// Completes a Service with the addresses and ports that the cluster has chosen, and returns the Service's
-/// defaults.
+/// Completes a Service with the addresses and ports that the cluster has chosen, and returns the default
+/// values of the Service's fields.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
     let (balancer, kind) = (snapshot.balancer(record)?, record.text("/spec/type"));
     for port in

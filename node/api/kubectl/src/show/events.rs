@@ -1,5 +1,5 @@
-//! Events. No event is stored: events are derived from the tasks, runs, updates and nodes that the cluster still
-//! has.
+//! Kubernetes events. No event is stored: events are derived from the tasks, runs, updates and nodes that the
+//! cluster still has.
 
 use serde_json::{Value, json};
 use swarm_model::job::RunPhase;
@@ -16,7 +16,7 @@ use super::owner::Owner;
 use super::pod::Pod;
 use crate::snapshot::{Record, Snapshot};
 
-/// The reasons of the events whose type is `Warning`.
+/// An event has the type `Warning` if its `reason` is in this list.
 const WARNINGS: [&str; 8] = [
     "BackOff",
     "Failed",
@@ -100,7 +100,8 @@ fn source(record: &Record, subject: Owner, id: impl ToString, version: u64) -> S
 
 fn of_node(entry: &NodeEntry) -> Draft<'static> {
     let (node, name) = (&entry.node, &entry.node.description.hostname);
-    // As in Kubernetes, the events of a node use the node's name as its uid. `kubectl describe` relies on that.
+    // As in Kubernetes, the events of a node give the node's name in place of the node's uid. `kubectl describe`
+    // relies on that.
     let subject = Owner {
         version: "v1".to_owned(),
         kind: "Node".to_owned(),

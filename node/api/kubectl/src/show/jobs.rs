@@ -1,4 +1,4 @@
-//! Jobs: the status of a run, and the runs of CronJobs as Jobs.
+//! Shows the status of Kubernetes Jobs and CronJobs. Each run of a CronJob is shown as a Job.
 
 use serde_json::{Value, json};
 use swarm_model::job::{Run, RunPhase};

@@ -1,4 +1,7 @@
-//! Renders objects for clients: records with their defaults and status, and objects derived from the cluster.
+//! Renders Kubernetes objects for clients.
+//!
+//! An object that a user has applied is rendered from its record, which is the copy that the cluster stores.
+//! Defaults and the status are added. Other objects are derived from the cluster's state.
 
 mod claims;
 mod cluster;
@@ -27,7 +30,7 @@ pub(crate) use draft::Draft;
 pub(crate) use pod::Pod;
 pub(crate) use table::{table, table_head, table_row};
 
-/// The drafts of all objects of a kind, in the order of their namespaces and names.
+/// All objects of a kind as drafts, which are rendered only on demand. They are sorted by namespace and name.
 pub(crate) fn drafts<'a>(snapshot: &'a Snapshot, kind: &str) -> Vec<Draft<'a>> {
     let draft = |it: &'a Record| Draft::new(it.namespace(), it.name(), move || shown(snapshot, it));
     let mut all: Vec<Draft<'a>> = snapshot.of_kind(kind).map(draft).collect();
@@ -84,8 +87,8 @@ pub(crate) fn planned(snapshot: Snapshot, target: &Target, json: Value) -> Optio
 pub(crate) fn declared(snapshot: &Snapshot, record: &Record) -> Value {
     let mut object = record.object.json.clone();
     let Some(entry) = snapshot.service(record) else { return object };
-    // If the record waits for missing objects, the record's replica count is not applied to the service until
-    // those objects exist.
+    // A workload may refer to objects that do not exist yet. Until they exist, the record's replica count is not
+    // applied to the service, so show the record's count.
     let is_pending = snapshot.is_behind(record) && !object["spec"]["replicas"].is_null();
     if let ServiceMode::Replicated { replicas } = entry.service.spec.mode
         && record.kind() != "Pod"

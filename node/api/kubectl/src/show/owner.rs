@@ -1,5 +1,5 @@
-//! The names of the intermediate objects between a workload and its pods, and the owner references to these
-//! objects.
+//! The names of the objects between a workload and its pods, such as a Deployment's `ReplicaSet`, and the owner
+//! references to these objects.
 
 use serde_json::{Value, json};
 

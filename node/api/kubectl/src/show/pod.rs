@@ -1,4 +1,5 @@
-//! Pods: the tasks of workloads.
+//! Shows tasks as pods. Each pod belongs to a workload, such as a Deployment or a Job. A workload's *record* is
+//! the stored copy of the applied object.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +15,15 @@ use super::owner::Owner;
 use super::{jobs, pod_defaults, pod_status, revisions};
 use crate::snapshot::{Record, Snapshot};
 
-/// A task that is the current task of its slot, or is still running.
+/// A task that is shown as a pod: it has not ended, it is the current task of its slot, or its job keeps it after
+/// its end.
 #[derive(Debug)]
 pub(crate) struct Pod<'a> {
     /// The record of the pod's workload.
     pub(crate) record: &'a Record,
     pub(crate) name: String,
     pub(crate) task: &'a TaskEntry,
-    /// The earlier tasks in the same slot and with the same template that have ended by themselves, newest first.
+    /// The slot's earlier tasks that had the same template and ended without being stopped, newest first.
     pub(crate) earlier: Vec<&'a TaskEntry>,
 }
 
@@ -46,7 +48,8 @@ impl<'a> Pod<'a> {
         let mut terminating: Vec<Self> =
             snapshot.terminating().map(|(record, entry)| Self::new(record, entry)).collect();
         if !terminating.is_empty() {
-            // A StatefulSet that is created again has pods with the same names.
+            // If a StatefulSet is deleted and created again, its new pods have the same names as the terminating
+            // ones. Only the new pods are shown.
             let key = |it: &Self| (it.record.namespace(), it.name.clone());
             let mut names: BTreeSet<_> = all.iter().map(key).collect();
             terminating.retain(|it| names.insert(key(it)));
@@ -101,7 +104,7 @@ impl<'a> Pod<'a> {
                 };
                 let earlier = tasks[at + 1..].iter().copied().filter(is_earlier).collect();
                 let pod = Self { earlier, ..Self::new(record, entry) };
-                // A task and its replacement may have the same name.
+                // A task and its replacement may have the same pod name. The newer task is shown.
                 pods.entry(pod.name.clone()).or_insert(pod);
             }
         }

@@ -1,5 +1,5 @@
-//! The Kubernetes defaults in the spec of a pod. Without these defaults, `kubectl describe` prints zeros, and
-//! `kubectl debug` crashes.
+//! Adds the default values of Kubernetes to the spec of a pod. Without these defaults, `kubectl describe` prints
+//! zeros, and `kubectl debug` crashes.
 
 use serde_json::{Value, json};
 

@@ -25,7 +25,7 @@ pub(super) fn host(snapshot: &Snapshot, task: &Task) -> Option<String> {
     Some(address.ip().to_string())
 }
 
-/// The status of `pod`, which has this `spec`.
+/// The status of `pod`. `spec` is the pod's Kubernetes spec.
 pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value {
     let (task, status) = (&pod.task.task, &pod.task.task.status);
     // With `restartPolicy: Never`, each attempt of a job is a separate pod, so earlier attempts do not count as

@@ -1,5 +1,5 @@
 //! The revisions of workloads: the ReplicaSets of Deployments, and the ControllerRevisions of StatefulSets and
-//! DaemonSets.
+//! DaemonSets. Here a revision is one of a workload's pod templates, not a log index.
 
 use serde_json::{Value, json};
 use swarm_kube::{REVISION_ANNOTATION, Revision};
@@ -9,7 +9,8 @@ use super::draft::Draft;
 use super::owner::Owner;
 use crate::snapshot::{Record, Snapshot};
 
-/// The label with the hash of a pod's template, by the kind of its workload.
+/// The name of the label that holds the hash of a pod's template. The name depends on the kind of the pod's
+/// workload.
 pub(super) fn hash_label(kind: &str) -> Option<&'static str> {
     match kind {
         "Deployment" => Some("pod-template-hash"),
@@ -42,7 +43,7 @@ pub(super) fn controller_revisions(snapshot: &Snapshot) -> Vec<Draft<'_>> {
             let owner = Owner::below(record, "ControllerRevision", &revision.hash);
             all.push(Draft::new(record.namespace(), owner.name.clone(), move || {
                 let mut object = common(snapshot, record, revision, &owner, &[])?;
-                // kubectl sends the data as a patch in order to return to this revision.
+                // To roll back to this revision, kubectl sends the field `data` as a patch.
                 let mut template = revision.template.clone();
                 template["$patch"] = "replace".into();
                 object["data"] = json!({"spec": {"template": template}});

@@ -29,7 +29,8 @@ pub(super) fn complete_autoscaler(snapshot: &Snapshot, record: &Record, object: 
     set_status(snapshot, record, &workloads, status, object);
 }
 
-/// Adds the status to a budget. The budget applies to each selected workload separately, so the numbers are sums.
+/// Adds the status to a budget. The budget applies to each selected workload separately, so each number in the
+/// status is the sum over these workloads.
 pub(super) fn complete_budget(snapshot: &Snapshot, record: &Record, object: &mut Value) {
     let counted = |it| Some((it, Count::of(snapshot, record, it)?));
     let (workloads, counts): (Vec<&Record>, Vec<Count>) =

@@ -14,8 +14,8 @@ use crate::snapshot::{Record, Snapshot};
 pub(super) const CONTINUE: &str =
     "change the template, or try again with `kubectl rollout restart`";
 
-/// Adds the status to a workload, and returns the defaults that clients need; `None` if the workload's service was
-/// removed.
+/// Adds the status to the workload `object`. Returns default values for the fields that clients expect to be set,
+/// or `None` if the workload's service was removed.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
     let rolling = |field: &str, limits: Value| match object["spec"][field]["type"].as_str() {
         None | Some("RollingUpdate") => json!({"type": "RollingUpdate", "rollingUpdate": limits}),

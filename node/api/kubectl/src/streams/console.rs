@@ -85,7 +85,8 @@ impl Wanted {
     }
 }
 
-/// Connects a client with `program`, which returns its exit code. Drops the program if the client disconnects.
+/// Connects a client's streams to `program`. The future that `program` returns yields the exit code. That future
+/// is dropped if the client disconnects.
 pub(super) async fn serve(
     from: &mut Reader,
     transport: Transport,

@@ -82,7 +82,8 @@ async fn run(
     Ok(code)
 }
 
-/// Connects a client with a session until the session ends. `first` precedes the client's input.
+/// Relays data between a client and an `exec` or `attach` session of the native API, until the session ends.
+/// `first` is a chunk that was already read from the client, and is sent before the remaining input.
 async fn relay(
     Console { input, screen }: &mut Console,
     first: Option<Chunk>,

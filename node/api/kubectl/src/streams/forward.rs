@@ -38,7 +38,7 @@ const PORTS_MAX: usize = 127;
 const PIECES_MAX: usize = 4;
 /// Size limit for the id of a connection.
 const ID_MAX: usize = 64;
-/// The exit code of a native session whose TCP connection has failed.
+/// The exit code with which the native API ends a forwarding stream if the TCP connection to the pod breaks.
 const RESET_BY_POD: u8 = 1;
 
 /// The pod that connections are forwarded to.
@@ -50,7 +50,7 @@ struct Pod {
 
 /// The handle of a connection. Dropping it ends the connection.
 struct Connection {
-    /// `None` when the client has sent everything.
+    /// The queue of the client's data for the pod; `None` once the client has sent everything.
     input: Option<mpsc::Sender<Bytes>>,
     /// Closed when the connection has ended.
     alive: oneshot::Sender<()>,
@@ -172,7 +172,8 @@ impl Pod {
         (Connection { input: Some(input), alive }, relay.boxed())
     }
 
-    /// Relays data until the pod has sent everything. If an error is reported, kubectl closes all its connections.
+    /// Relays data until the pod has sent everything. A connection that the pod resets does not count as an error,
+    /// because kubectl closes all its connections when one of them reports an error.
     async fn relay(
         &self,
         port: u16,

@@ -52,7 +52,8 @@ pub(super) fn choose(call: &Call, known: &[Protocol]) -> Result<Protocol, Error>
     })
 }
 
-/// Responds with 101, and then runs `session` on the connection until the session ends or the port is closed.
+/// Responds with 101, and then runs `session` on the connection until the session ends or the node closes its port
+/// for kubectl.
 ///
 /// # Errors
 /// When the request lacks a part of the handshake.

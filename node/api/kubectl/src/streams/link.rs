@@ -1,4 +1,5 @@
-//! An upgraded connection: reads the client's messages, and writes the messages of many senders in turn.
+//! A connection that was upgraded to WebSocket or SPDY: reads the client's messages, and writes the messages of
+//! many senders in turn.
 
 use std::io;
 use std::sync::Arc;
@@ -17,13 +18,13 @@ use super::websocket::{self, Event};
 
 /// Maximum number of frames that are queued for the client.
 const FRAMES_MAX: usize = 8;
-/// The interval of keep-alives while a program does not read its input. During that time, the server does not read
-/// the client's pings either. The keep-alives stand in for the missing pongs, because kubectl gives up after a
-/// minute without a pong.
+/// The interval between keep-alives while the program in the container does not read its input. During that time,
+/// the server does not read the client's pings either. The keep-alives stand in for the missing pongs, because
+/// kubectl gives up after a minute without a pong.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// When no input is pending, a keep-alive is sent only once in this many intervals. This rate is enough to notice
-/// a lost client. More frequent keep-alives would prevent kubectl from timing out when kubectl can no longer
-/// write.
+/// When no input is pending, a keep-alive is sent only once in this many `KEEP_ALIVE` intervals. This rate is
+/// enough to notice a lost client. More frequent keep-alives would prevent kubectl from timing out when kubectl
+/// can no longer write.
 const SPARSE: u32 = 18;
 /// How long to wait for a silent client to close the connection after its session has ended.
 const LINGER: Duration = Duration::from_secs(30);
@@ -130,7 +131,8 @@ async fn write(
     io.shutdown().await
 }
 
-/// The event that a decoder has returned. A protocol violation gives `None`, which ends the session.
+/// Takes the event out of a decoder's result. A protocol violation is logged and gives `None`, which ends the
+/// session.
 pub(super) fn decoded<T>(result: Result<T, &'static str>) -> Option<T> {
     result.inspect_err(|error| tracing::debug!(error, "a kubectl client sent invalid data")).ok()
 }

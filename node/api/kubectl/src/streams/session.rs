@@ -22,7 +22,7 @@ type Io = TokioIo<Upgraded>;
 /// The two halves of a session. The session stays open until both halves are dropped.
 pub(super) type Session = (ChunkWriter<WriteHalf<Io>>, ChunkReader<ReadHalf<Io>>);
 
-/// Opens a session.
+/// Opens a session: posts `body` to the route `path` of the native API, and upgrades the connection.
 ///
 /// # Errors
 /// When the node refuses.

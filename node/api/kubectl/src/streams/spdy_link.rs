@@ -14,7 +14,8 @@ pub(super) struct SpdyLink<'a> {
     from: &'a mut Reader,
     buffer: BytesMut,
     decoder: Decoder,
-    /// The bytes to send before the next header block.
+    /// The bytes to send before the next header block: the zlib header for the first block, and nothing
+    /// afterwards.
     prefix: &'static [u8],
 }
 

@@ -1,4 +1,5 @@
-//! The decoders with valid, split and damaged input, and the limits of a connection.
+//! Tests the WebSocket and SPDY decoders with valid, split and damaged input. Also tests the limits of a
+//! connection.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ fn masked(first: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Header blocks with one header each. The blocks contain back-references to the dictionary and to earlier blocks.
+/// Compressed SPDY header blocks with one header each. The blocks contain back-references to SPDY's compression
+/// dictionary and to earlier blocks.
 fn blocks(headers: &[(&str, &str)]) -> Vec<Vec<u8>> {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     let mut compress = |plain: &[u8]| {
@@ -54,7 +56,7 @@ fn websocket_sample(payload: &[u8]) -> Vec<u8> {
     frames.into_iter().flat_map(|(first, payload)| masked(first, payload)).collect()
 }
 
-/// A SPDY session: two streams, settings, data with the end of a stream, a ping, and a reset.
+/// A SPDY session: two frames that open streams, settings, a data frame that ends its stream, a ping, and a reset.
 fn spdy_sample(payload: &[u8]) -> Vec<u8> {
     let blocks = blocks(&[("Content-Type", "text/plain"), ("content-type", "image/png")]);
     let open = |id, block: &[u8]| spdy::control(1, id, &[&[0; 6], block].concat());
