@@ -51,7 +51,7 @@ use swarm_runtime::Registry;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
 
-/// Time limit for the first node to become the leader of its own group.
+/// Time limit for the first node of a cluster to become the leader of the new consensus group.
 const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The parts of a node.
@@ -210,7 +210,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     Ok(Node::new(core))
 }
 
-/// Starts the loops of a member, lets the member's replica take part in the consensus group, and founds the
+/// Starts the node's background loops, lets the node's replica take part in the consensus group, and founds the
 /// cluster if no cluster exists yet.
 async fn join_group(
     core: &Arc<Core>,
@@ -266,8 +266,9 @@ struct Notes {
     loss: Option<Loss>,
 }
 
-/// Reads the records about earlier starts. Sets the node's epoch before the node communicates with other nodes. If
-/// the node is fenced or cannot write, its list of peers is cleared.
+/// Reads the records about earlier starts. Sets the node's epoch before the node communicates with other nodes.
+/// Each recovery of the cluster begins a new epoch, and a node that a recovery has excluded is fenced. If the node
+/// is fenced or cannot write, its list of peers is cleared.
 async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
     let (dir, writes) = (parts.data_dir.clone(), parts.read_only.is_none());
     let files = move || {
@@ -330,7 +331,8 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
 /// through the checks in `readmission`.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
     let voters = core.consensus.status_now().voters;
-    // The stored addresses may have been lost. A sole voter still has to ask its workers.
+    // The stored addresses may have been lost. Use the replica's addresses in that case, because even a sole voter
+    // asks its workers to confirm that this is its newest incarnation.
     let has_run = core.incarnation.boot() > 1;
     let peers = if peers.is_empty() && has_run { core.peers() } else { peers };
     // A replica counts as new if there is no other node, or if this is the node's first start and it knows no

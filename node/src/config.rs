@@ -299,7 +299,7 @@ mod tests {
     #[test]
     fn offered_resources_are_kept_until_they_are_removed() {
         let dir = tempfile::tempdir().expect("temp dir");
-        // The format of a daemon that did not support generic resources.
+        // The settings as written by a release that did not support generic resources.
         let old = r#"{"ClusterID": "0000000000000000000000001", "NodeID": "0000000000000000000000002",
             "Listen": "0.0.0.0:2377", "Advertise": "127.0.0.1:2377", "SnapshotInterval": 1000}"#;
         fs::write(dir.path().join(CONFIG_FILE), old).expect("written");

@@ -1,5 +1,5 @@
 //! Deletes the files of standalone containers that the cluster has removed. Also unpauses a container if the
-//! previous daemon paused it for a commit and did not finish the commit.
+//! previous daemon paused it for `docker commit` and did not finish the commit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,8 +26,8 @@ pub(crate) async fn run(core: Arc<Core>) {
             while !sweep(&core).await {
                 tokio::time::sleep(RETRY).await;
             }
-            // A container may be created and removed between two views, so any change to the services triggers a
-            // sweep.
+            // Sweep after any change to the services. Looking only for removed services would miss a container
+            // that was created and removed between two views.
             let changed = views.wait_for(|view| !view.services.ptr_eq(&seen));
             if changed.await.is_err() {
                 return;

@@ -54,23 +54,24 @@ pub struct Core {
     pub(crate) place: watch::Sender<SocketAddr>,
     /// Its data directory.
     pub data_dir: PathBuf,
-    /// Its own description.
+    /// The description that this node reports about itself.
     pub description: NodeDescription,
     /// When this process started.
     pub started_at: Timestamp,
     /// The wall clock.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of random ids.
     pub ids: Ids,
     /// Consensus.
     pub consensus: Consensus,
-    /// The member list and the epoch for the transport.
+    /// Tells the transport which nodes are members, and the epoch of this node. Each recovery of the cluster
+    /// begins a new epoch.
     pub(crate) members: Arc<ReplicaMembers>,
     /// Calls and streams to other nodes.
     pub transport: Arc<dyn Transport>,
     /// Gossip about other nodes.
     pub gossip: Gossip,
-    /// A manager's keys.
+    /// The keys that only managers hold, such as the CA's key.
     pub keys: KeyRing,
     /// The identity of this node. It changes when the certificate is renewed.
     pub identity: watch::Sender<Identity>,
@@ -94,7 +95,7 @@ pub struct Core {
     pub tasks: TaskGroup,
     /// Monitors the free disk space.
     pub disk: DiskGuard,
-    /// Runs the blocking access to small files and the agent's table.
+    /// Runs blocking I/O from async code: access to small files and to the agent's table of tasks.
     pub work: Blocking,
     /// Cancelled when this node no longer belongs to the cluster. The daemon then stops all tasks and exits.
     pub dismissed: CancellationToken,
@@ -108,7 +109,8 @@ pub struct Core {
     pub quarantine: watch::Sender<Option<String>>,
     /// Cancelled when the node must restart at once.
     pub restart: CancellationToken,
-    /// The reason why this node is fenced; `None` if it is not. See [`crate::recovery::epoch`].
+    /// The reason why this node is fenced; `None` if it is not. A fenced node takes no part in the cluster,
+    /// because a recovery has excluded the node. See [`crate::recovery::epoch`].
     pub fence: Option<String>,
     /// Whether this node has met a node of another epoch, and does not know yet whether it still belongs to the
     /// cluster. See [`crate::recovery::epoch`].
@@ -116,10 +118,11 @@ pub struct Core {
     /// A message about a rival cluster, with the time of this node's last contact with that cluster. A rival
     /// cluster has split off from this cluster through a second recovery.
     pub(crate) rival: watch::Sender<Option<(Timestamp, String)>>,
-    /// A message about replicas with different histories, set while none of the histories has a majority. See
-    /// [`crate::recovery::divergence`].
+    /// A message that reports that the replicas have diverged. It is set while no majority of the replicas has the
+    /// same history. See [`crate::recovery::divergence`].
     pub(crate) difference: watch::Sender<Option<String>>,
-    /// Records of this node that the cluster no longer has: [`crate::recovery::loss`].
+    /// Describes log records that this node's replica had, but that the cluster has lost. See
+    /// [`crate::recovery::loss`].
     pub loss: Option<Loss>,
     /// Instructions for the next start, if a user decided to continue without a majority.
     pub(crate) order: Mutex<Option<RecoveryRequest>>,

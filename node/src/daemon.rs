@@ -1,7 +1,7 @@
 //! `swarm daemon`: runs the node of a data directory until the daemon is stopped. Restarts the node when
 //! necessary.
 //!
-//! [`crate::lifecycle`] is a single run of the node.
+//! [`crate::lifecycle`] implements a single run of the node.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -54,10 +54,11 @@ pub enum DaemonError {
     /// The identity or the address cannot be used.
     #[error(transparent)]
     Net(#[from] swarm_net::Error),
-    /// The tables are damaged, in use, or belong to another node.
+    /// The tables of the node's store are damaged, in use, or belong to another node.
     #[error(transparent)]
     Store(#[from] store::Error),
-    /// The tables must not be opened.
+    /// The node's store cannot or must not be opened, for example because another process has taken over the
+    /// node's identity.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The identity in the data directory belongs to another node.
@@ -87,7 +88,7 @@ pub enum DaemonError {
         #[source]
         source: io::Error,
     },
-    /// The node must restart at once, with an empty replica or a new start count.
+    /// The node must restart at once, for example because it has lost its replica or its disk is writable again.
     #[error("the node restarts at once")]
     Restart,
     /// A user has ordered the node to restart and continue without a majority.
@@ -110,10 +111,13 @@ pub enum Ended {
     Left,
 }
 
-/// Runs the node in `dir` until `stop` is cancelled. A start that fails for a temporary reason is retried. If the
-/// node has run before, every failed start is retried, because the machine may be unattended. `offers` are stored
-/// in the node's settings. `upgrader` replaces the program when a manager sends a new program. `translators` are
-/// the APIs that are served in addition to the native API.
+/// Runs the node in `dir` until `stop` is cancelled. A start that fails for a temporary reason is retried. Once
+/// the node has run in this process, every failed start is retried, because the machine may be unattended. The
+/// only exception is that another process has taken over the node's identity.
+///
+/// `offers` has the node's counted resources, devices, labels and name, which are stored in the node's settings.
+/// `upgrader` replaces the program when a manager sends a new program. `translators` are the APIs that are served
+/// in addition to the native API.
 ///
 /// # Errors
 /// See [`DaemonError`]. Tasks keep running in any case.
@@ -287,7 +291,7 @@ mod tests {
         let used = || store::Error::InUse { dir: other.path().to_owned(), pid: None }.into();
         assert_eq!(patience(&used()), STOP_PATIENCE);
         let _daemon = UnixListener::bind(other.path().join(api::SOCKET_NAME)).expect("bound");
-        assert_eq!(patience(&used()), Duration::ZERO, "a running daemon serves the directory");
+        assert_eq!(patience(&used()), Duration::ZERO, "a running daemon is not waited for");
         assert_eq!(patience(&DaemonError::MixedUp { dir: PathBuf::new() }), Duration::ZERO);
 
         assert_eq!(no_node(&home.path().join("swarm")), MOUNT_PATIENCE);

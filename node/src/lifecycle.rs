@@ -78,7 +78,7 @@ pub(crate) async fn live(
     let tasks = TaskGroup::new();
     let given = Given { dir: &dir, offers, upgrader, translators, config, identity, read_only };
     let ended = serve(given, &tasks, stop).await;
-    // After a failed start, the port and the tables must be free for the next start.
+    // Stop the background tasks even after a failed start, because the next start needs the port and the tables.
     for task in tasks.shutdown(SHUTDOWN).await {
         tracing::warn!(task, "a part of the node did not shut down in time");
     }
@@ -106,12 +106,12 @@ pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     }
     let networks = dir.clone();
     Blocking::Threads.run(move || network::clean_up(&networks)).await;
-    // Most nodes have no files in memory.
+    // Ignore errors, because most nodes have no in-memory directory.
     swarm_runtime::remove_tree(&disk::memory_dir(&dir)).ok();
     setup::directory_lock::clear(&dir).map_err(io_error(format!("empty {}", dir.display())))
 }
 
-/// The inputs of a run.
+/// The inputs for one run of the node.
 struct Given<'a> {
     dir: &'a Path,
     offers: &'a Offers,
@@ -310,7 +310,7 @@ async fn start(
         Ok(node) => return Ok((node, mesh)),
         Err(error) => error,
     };
-    // The next start needs the port.
+    // Close the mesh, because the next start needs its port.
     if let Some(mesh) = mesh {
         mesh.close().await;
     }
@@ -334,7 +334,8 @@ fn open_store(given: Given<'_>, peers: bool) -> Result<(Store, Given<'_>), Daemo
     reserve::release(dir);
     let (store, _quarantine) = quarantine::open(dir, peers, &RealHome(dir))?;
     store.meta.claim(store::Identity { cluster: config.cluster_id, node: config.node_id })?;
-    // Only now is it certain that no other daemon uses this directory.
+    // The other files are updated only now, because only the open store proves that no other daemon uses this
+    // directory.
     config::renew(dir);
     keys::renew(dir);
     let config = given.config.offering(dir, given.offers)?;
@@ -386,7 +387,7 @@ async fn follow_identity(mesh: Mesh, core: Arc<crate::core::Core>) {
     }
 }
 
-/// Stops all tasks, because a node without a cluster must not run any tasks.
+/// Stops all tasks, because a node that has left its cluster or was excluded from it must not run any tasks.
 async fn end_tasks(dir: &Path) {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let runtime = process_runtime(dir, true, &clock);

@@ -73,7 +73,7 @@ impl Node {
         others.filter_map(said).collect()
     }
 
-    /// The shared state.
+    /// The state that all parts of the node share.
     pub fn core(&self) -> &Arc<Core> {
         &self.core
     }
@@ -357,8 +357,8 @@ fn unavailable(why: &str) -> ProposeError {
     ProposeError::Unavailable { reason: why.to_owned() }
 }
 
-/// The rotation number from which the secret of a limited token is derived. The top bit is set, so no permanent
-/// token ever has the same number.
+/// The number from which the secret of a limited token is derived. A permanent token uses the count of its
+/// rotations instead. The top bit is set here, so that the two kinds of token never have the same number.
 fn secret_number(request: RequestId) -> u64 {
     let folded = request.raw() ^ (request.raw() >> 64);
     u64::try_from(folded & u128::from(u64::MAX)).unwrap_or_default() | (1 << 63)

@@ -80,8 +80,8 @@ pub(crate) async fn propose(
     propose_if(core, None, actor, request, op, PATIENCE).await
 }
 
-/// Proposes `op` to the leader for at most `patience`. The leader refuses it if specs, nodes or
-/// configs have changed since `if_revision`.
+/// Proposes `op` to the leader, and keeps trying for at most `patience`. The leader refuses `op` if specs, nodes
+/// or configs have changed since `if_revision`.
 ///
 /// # Errors
 /// See [`ProposeError`].
@@ -177,13 +177,14 @@ async fn local(
 async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) -> Attempt {
     let body = frame::encode(forward);
     let format = frame::format(&body).unwrap_or(Format::NEWEST);
-    // An older leader could not even decode the request.
+    // Check the format before sending, because a leader with an older program could not even decode the request.
     if let Some(reason) = unreadable(&core.consensus.view(), core.id, format, forward) {
         return Attempt::Failed(ProposeError::Unreadable { reason });
     }
     let until = Instant::now() + left.min(ATTEMPT);
     let left = || until.saturating_duration_since(Instant::now());
-    // A command that was never sent cannot have been proposed, so its result is not uncertain.
+    // Connect in a separate step. If connecting fails, the command was never sent, so it is certain that the
+    // command was not proposed.
     let connect = core.transport.connect(leader, Method::Propose, left());
     match while_leading(core, leader, connect).await {
         Some(Ok(())) => {}
@@ -328,7 +329,7 @@ pub(crate) mod fuzz {
             let command = sample::command(op);
             let request = command.request.expect("sample commands have a request id");
             let (actor, op) = (command.actor, command.op);
-            // One of the operations has a field that the first format does not know.
+            // One sample sets `if_revision`, a field that the first encoding format lacks.
             let if_revision = matches!(op, super::Op::RemoveService { .. }).then_some(Revision(7));
             frame::encode(&Forward { actor, request, op, if_revision }).to_vec()
         };

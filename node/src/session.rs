@@ -28,7 +28,8 @@ const LOCAL_MESSAGES: usize = 16;
 #[derive(Debug)]
 pub(crate) struct MeshSessions {
     core: Arc<Core>,
-    /// This node's address. The value that the newest session reported to the leader is marked as seen.
+    /// This node's address. Opening a session reports the address to the leader, and marks the value as seen in
+    /// this receiver. A later change therefore means that the session is outdated.
     told: Mutex<watch::Receiver<SocketAddr>>,
 }
 

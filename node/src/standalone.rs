@@ -23,7 +23,8 @@ use crate::core::Core;
 use crate::remote::exec::{refuse, relay};
 use crate::standalone_options::StandaloneOptions;
 
-/// Maximum number of queued messages of a session.
+/// Maximum number of queued messages of a session. Here, a session is the stream of an attached client or of a
+/// copy of files.
 const MESSAGES: usize = 4;
 /// How long the client of a session may be silent. The limit can be long: both ends of a session are in this
 /// process, so each end notices at once when the other end closes.
@@ -71,8 +72,9 @@ impl LocalContainers {
         self.runtime()?.set_paused(task, is_paused).await.map_err(|failure| failure.to_line())
     }
 
-    /// Pauses `task` for a commit. Returns `false` if the task is already paused or has just exited. Otherwise
-    /// [`Self::end_commit`] must be called later, by this daemon or by the next one.
+    /// Pauses `task` for `docker commit`, which saves the container as an image. Returns `false` if the task is
+    /// already paused or has just exited. Otherwise [`Self::end_commit`] must be called later, by this daemon or
+    /// by the next one.
     pub(crate) async fn pause_for_commit(&self, task: TaskId) -> Result<bool, String> {
         if !self.paused(vec![task]).await.is_empty() {
             return Ok(false);

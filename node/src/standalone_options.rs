@@ -76,8 +76,8 @@ impl StandaloneOptions {
         }
     }
 
-    /// The settings that affect the ports of a task. This also works for tasks of services, whose templates list
-    /// the addresses of their ports.
+    /// The settings that affect the ports of a task. This also works for the task of an ordinary service: the
+    /// listen addresses in its template are added to `bound`.
     ///
     /// # Errors
     /// When the settings cannot be read. No port may be published in that case.

@@ -27,8 +27,9 @@ pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Serv
     })
 }
 
-/// Whether `task` is unfinished and has access to a volume's data on the task's node. With `slot`, only the
-/// directory of that slot counts.
+/// Whether `task` is unfinished and has access to a volume's data on the task's node. A volume may have a
+/// directory for each slot. If `slot` is given, the question is only about that slot's directory, so a task of
+/// another slot does not count if it mounts only its own directory.
 pub fn uses_data(task: &Task, volume: ObjectId, slot: Option<u32>) -> bool {
     let is_other = matches!((task.slot, slot), (Slot::Replica(own), Some(slot)) if own != slot);
     let is_own_directory = |mount: &VolumeSource| {
@@ -42,7 +43,7 @@ pub fn uses_data(task: &Task, volume: ObjectId, slot: Option<u32>) -> bool {
     volumes::uses(task, volume) && !(is_other && mounts.all(is_own_directory))
 }
 
-/// The record of the PersistentVolumeClaim that a volume was made from, if the claim still exists.
+/// The config that stores the PersistentVolumeClaim from which `volume` was made, if the claim still exists.
 pub(crate) fn claim_record<'a>(view: &'a View, volume: &Object) -> Option<&'a Arc<Object>> {
     let owner = volume.spec.labels().get(KUBE_OWNER_LABEL);
     let owner = owner.filter(|it| it.starts_with("PersistentVolumeClaim/"))?;
@@ -51,8 +52,8 @@ pub(crate) fn claim_record<'a>(view: &'a View, volume: &Object) -> Option<&'a Ar
     })
 }
 
-/// The Kubernetes object that claims a volume. A StatefulSet counts while at least one of its slots has data in
-/// the volume.
+/// The Kubernetes object that claims a volume: a PersistentVolumeClaim or a StatefulSet. A StatefulSet claims the
+/// volume while at least one of its slots has data in the volume.
 pub(crate) fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String> {
     let owner = volume.spec.labels().get(KUBE_OWNER_LABEL)?;
     let data = view.volume_data.get(&volume.id);

@@ -1,7 +1,7 @@
 //! Tells the cluster which volumes have data on this node, and deletes the data that a user has removed.
 //!
-//! The directory of a volume that the replica does not know is kept, because the replica may be behind or restored
-//! from a backup.
+//! If the replica does not know a volume, the volume's directory is kept, because the replica may be behind or
+//! restored from a backup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use swarm_model::view::View;
 use crate::core::Core;
 use crate::{propose, volume_users};
 
-/// Pause between two rounds. The pause is usually long enough for reports to be recorded. Failed steps are
-/// repeated in the next round.
+/// Pause between two rounds of deletions, and between retries. The pause is usually long enough for the cluster to
+/// record this node's reports. Failed steps are repeated in the next round.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Removes incomplete volumes that a crash left behind.
@@ -70,9 +70,10 @@ async fn announce_data_of_hooks(core: &Core) {
     }
 }
 
-/// The unrecorded volumes of the failed tasks on `node` that have a `--pre` hook, as pairs of task and volume. A
-/// volume is skipped if the cluster has already recorded data for it on any node, for example from an import. A
-/// second record could make the scheduler choose this node, which has only the hook's files.
+/// Finds the failed tasks on `node` that have a `--pre` hook, and returns their volumes as pairs of task and
+/// volume. A volume is skipped if the cluster has already recorded data for it on any node, for example from an
+/// import. The reason is that a second record could make the scheduler choose this node, which has only the hook's
+/// files.
 fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
     let hooked = view.services.values().filter(|it| it.template.runtime.program().pre.is_some());
     let tasks = hooked.flat_map(|service| view.tasks_of(service.id));

@@ -22,7 +22,7 @@ use crate::execute::{self, CONTEXT, Caches, Caller, Scratch, Shared, free_bytes}
 use crate::files::TreeNode;
 use crate::options::Options;
 
-/// Size limit of the line with the options.
+/// Size limit of a request's first line, which holds the build options.
 const OPTIONS_MAX: u64 = 16 << 20;
 /// Docker's clients give a random name with this prefix to a Dockerfile from outside the context.
 const ADDED_DOCKERFILE: &str = ".dockerfile.";
@@ -86,8 +86,8 @@ impl Builder {
         self.recovered.get_or_init(recover).await;
     }
 
-    /// Reads a request: the line of [`Options::to_line`], then the context as a tar archive, which may be
-    /// compressed. The context is written to disk as it arrives. Blocks.
+    /// Reads a request. The first line holds the build options, in the format of [`Options::to_line`]. The context
+    /// follows as a tar archive, which may be compressed. The context is written to disk as it arrives. Blocks.
     ///
     /// # Errors
     /// When the request or the Dockerfile is invalid, or the disk is full. No files are left behind in that case.
@@ -181,7 +181,7 @@ fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let ignore = decode_ignore(".dockerignore", &rules)?;
     for name in [name, ".dockerignore"] {
         let path: PathBuf = crate::pattern::names(name).into_iter().collect();
-        // `at` does not follow symlinks, so the file cannot be outside the context.
+        // `TreeNode::at` does not follow symlinks, so the file cannot be outside the context.
         if ignore.excludes(&path) && root.at(&path)?.is_some_and(|node| !node.is_directory()) {
             std::fs::remove_file(context.join(&path))
                 .map_err(|why| Error::file("remove", &path, why))?;

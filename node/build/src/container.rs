@@ -19,8 +19,8 @@ use crate::plan::{Action, Bases, plan};
 
 /// Maximum number of changes in a list.
 const CHANGES_MAX: usize = 1_000_000;
-/// Maximum total length of the changed paths, in bytes. The container controls the paths, and each can be 4 KiB
-/// long.
+/// Maximum total length of the changed paths, in bytes. The limit is needed because the container chooses the
+/// paths, and each path can be 4 KiB long.
 const PATHS_MAX: usize = 64 << 20;
 /// The files that the runtime mounts in every container.
 const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];

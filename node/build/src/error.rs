@@ -27,7 +27,8 @@ impl Error {
         }
     }
 
-    /// The node's disk is full, apart from its reserved space.
+    /// The error for a node whose disk has no free space left, other than the space that the node keeps in
+    /// reserve.
     pub(crate) fn disk_full() -> Self {
         let why = "the disk of the node is full: free some space, for example with `swarm image prune`, and try \
             again";

@@ -37,7 +37,7 @@ pub enum Event {
         /// Its exit code.
         code: i32,
     },
-    /// A warning that something has no effect.
+    /// A warning that a part of the Dockerfile or of the build's options has no effect.
     Warning(String),
     /// The image with this id is complete. This is the last line.
     Done(String),

@@ -15,7 +15,7 @@ const MATCHED_MAX: usize = 1024;
 
 /// Expands words with the variables of one instruction.
 pub(crate) struct Expander<'a> {
-    /// The value of a variable.
+    /// Returns the value of the variable with the given name.
     pub(crate) lookup: &'a dyn Fn(&str) -> Option<&'a str>,
     /// The character that escapes the next character.
     pub(crate) escape: char,
@@ -43,7 +43,7 @@ impl Expander<'_> {
         Ok(self.until(&mut text.chars().peekable(), &[], Quoting::Heredoc, 0)?.0)
     }
 
-    /// Expands the input up to one of `ends`. Returns the result and the terminator.
+    /// Expands the input up to the first character that is in `ends`. Returns the result and that character.
     fn until(
         &self,
         input: &mut Input<'_>,

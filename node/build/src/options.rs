@@ -1,4 +1,4 @@
-//! The options of a build, which precede the context in a request.
+//! The options of a build. A build request contains the options, followed by an archive of the build context.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,13 +40,14 @@ pub struct Options {
     pub hosts: Vec<(String, IpAddr)>,
     /// Contents for `RUN --mount=type=secret`, by id.
     pub secrets: BTreeMap<String, Secret>,
-    /// Images that replace names in `FROM` and in `from` options, including the names of stages.
+    /// Maps names to images. Where the Dockerfile uses such a name in `FROM` or in a `from` option, the build uses
+    /// the image instead, even if a stage has that name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub contexts: BTreeMap<String, String>,
     /// Images whose steps this build may reuse.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cache_from: Vec<String>,
-    /// Whether only the steps in `cache_from` are reused, and the node's cache is ignored.
+    /// Whether only the steps of the images in `cache_from` are reused, and the node's cache is ignored.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_cache_from: bool,
     /// Whether the layers above the base image are merged into one.
@@ -60,7 +61,8 @@ impl Options {
         if self.file.is_empty() { "Dockerfile" } else { &self.file }
     }
 
-    /// The start of a request's body. The archive of the context follows this line.
+    /// The options as one line of JSON, which begins a request's body. The archive of the context follows this
+    /// line.
     pub fn to_line(&self) -> Vec<u8> {
         let mut line = serde_json::to_vec(self).expect("the options serialize to JSON");
         line.push(b'\n');

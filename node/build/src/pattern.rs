@@ -84,7 +84,7 @@ pub(crate) fn absolute(base: &str, path: &str) -> String {
 /// How a path relates to a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PathMatch {
-    /// The path or one of its directories matches.
+    /// The path or one of its parent directories matches.
     Matches,
     /// Only paths below this path can match.
     Below,

@@ -2,8 +2,8 @@
 //!
 //! `pull_speed REGISTRY DIR [ROUNDS]` builds an image of about 100 MB from this machine's libraries, pushes it to
 //! a registry on a loopback address, and pulls it into new folders below DIR. Between the pulls, as a baseline,
-//! one thread decompresses the same blob, computes its digest and writes it to a file. Neither the pull nor the
-//! baseline syncs anything to disk, except for the pulled blob.
+//! one thread decompresses the same blob, computes its digest and writes it to a file. The pull syncs only the
+//! pulled blob to disk, and the baseline syncs nothing.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,

@@ -1,10 +1,10 @@
 //! Removes images that are not needed, and frees space before the disk is full.
 //!
 //! An image is needed if it has a tag, or if a service may start it or roll back to it ([`Images::pin`]). An image
-//! is also needed while a task runs on it ([`Tasks`](crate::Tasks)), and while it is being started or pulled
-//! (leases). Needed images stay even if disk space is low. When space is low, unneeded images are removed earlier
-//! than usual, and so are blobs that can be downloaded again from a registry. The cached steps of builds stay for
-//! a week, or until space is low.
+//! is also needed while a task runs on it ([`Tasks`](crate::Tasks)), and while a starting container or a pull
+//! holds a lease on it. Needed images stay even if disk space is low. When space is low, unneeded images are
+//! removed earlier than usual, and so are blobs that can be downloaded again from a registry. The cached steps of
+//! builds stay for a week, or until space is low.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -81,11 +81,13 @@ impl Images {
         self.names().pin(images)
     }
 
-    /// Removes data that has not been needed for an hour. Removes more if the free space is less than twice the
-    /// reserve. Also makes new layers durable. Call this function every few minutes. Blocks on the disk.
+    /// Removes unneeded data that was stored more than an hour ago. Removes more if the free space is less than
+    /// twice the setting `reserve_bytes`. Also makes new layers durable. Call this function every few minutes.
+    /// Blocks on the disk.
     ///
     /// # Errors
-    /// When the disk fails, or a task's record is unreadable. If a record is unreadable, nothing is removed.
+    /// When the disk fails, or the images that a task uses cannot be determined. In the second case, nothing is
+    /// removed.
     pub fn collect(&self, now: SystemTime) -> Result<Freed, Error> {
         self.settle()?;
         let freed = self.sweep(Reach::Older(now - AGE_MIN))?;
@@ -103,7 +105,8 @@ impl Images {
         self.layers().settle()
     }
 
-    /// Removes data until `wanted` bytes are free, or nothing more may be removed.
+    /// Removes all unneeded data if fewer than `wanted` bytes are free. If that is not enough, also removes the
+    /// blobs that can be downloaded again.
     ///
     /// # Errors
     /// The same as for [`Images::collect`].

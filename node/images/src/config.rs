@@ -42,7 +42,7 @@ pub struct ImageConfig {
     /// Labels.
     #[serde(deserialize_with = "absent", skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// The shell for commands that are written as text.
+    /// The shell that runs commands in shell form, such as `RUN make all`.
     #[serde(deserialize_with = "absent", skip_serializing_if = "Vec::is_empty")]
     pub shell: Vec<String>,
     /// Instructions for images that are built from this one.

@@ -131,7 +131,8 @@ impl Images {
         }
     }
 
-    /// All blobs of an image that may be stored here.
+    /// The digests of an image's blobs: the image itself, each manifest that is stored here, and the
+    /// configurations and layers that these manifests list. A listed blob need not be stored here.
     pub(crate) fn parts(&self, image: Digest) -> BTreeSet<Digest> {
         let mut parts = BTreeSet::from([image]);
         for (digest, manifest) in self.manifests(image) {

@@ -92,7 +92,7 @@ pub enum Error {
     /// An entry of an archive is refused.
     #[error("{what} is refused: {entry}: {why}")]
     Refused {
-        /// Describes the archive: either a layer, with the digest of its content, or plain files.
+        /// Names the archive. A layer is named by the digest of its content.
         what: String,
         /// The entry's path.
         entry: String,
@@ -258,7 +258,7 @@ pub enum Error {
 pub enum Lack {
     /// The missing resource is not known.
     Unknown,
-    /// The disk lacks space. Both numbers include the reserve that images leave free.
+    /// The disk lacks space. The image store always leaves a reserve free, and both numbers include that reserve.
     Bytes {
         /// Approximate number of bytes that must be free.
         needs: u64,
@@ -325,7 +325,8 @@ impl Error {
         }
     }
 
-    /// Wraps a failed operation on `path`; a full disk has a separate variant.
+    /// Returns a function that wraps the error of the operation `what` on `path`. The result is `DiskFull` if the
+    /// disk is full, and `Io` otherwise.
     pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |why| match why.kind() {

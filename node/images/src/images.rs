@@ -59,7 +59,8 @@ pub struct Unpacked {
     pub digest: Digest,
     /// The directories for overlayfs, the top one first. Empty for an image without files.
     pub layers: Vec<PathBuf>,
-    /// Owner and mode of the container's `/`, which overlayfs takes from the upper directory.
+    /// Owner and mode of the container's `/`. They must be set on the writable upper directory, because overlayfs
+    /// takes them from there.
     pub root: Root,
     /// The image's defaults for its containers.
     pub config: ImageConfig,
@@ -217,12 +218,13 @@ impl Images {
         self.names().images().get(&digest).is_some_and(|known| known.is_pulled)
     }
 
-    /// Whether the registry decides which image `name` refers to. `digest` is the image that `name` refers to on
-    /// this node.
+    /// Whether `name` should be looked up in its registry, instead of keeping the local image. `digest` is the
+    /// image that `name` refers to on this node.
     ///
-    /// A bare name like `app:1` is looked up at Docker Hub only if the local image came from that Docker Hub
-    /// repository. It is not enough that the image counts as pulled, because a local image also counts as pulled
-    /// after a push under another name. An unrelated public `app:1` must not replace such an image.
+    /// A name without a registry and a namespace, like `app:1`, is looked up at Docker Hub only if the local image
+    /// came from that Docker Hub repository. [`Images::is_pulled`] alone is not enough, because it is also true
+    /// for a local image that was pushed under another name. An unrelated public `app:1` must not replace such an
+    /// image.
     pub fn follows_registry(&self, name: &Reference, digest: Digest) -> bool {
         let Some(known) = self.names().images().remove(&digest) else { return false };
         let is_its_source = known.source.is_none_or(|source| source.shares_repository(name));

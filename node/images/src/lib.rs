@@ -1,7 +1,8 @@
 //! The container images of one node: the image store, the unpacked layers, and the import and export of images.
 //!
 //! The crate knows nothing of the cluster and runs no programs except credential helpers. Calls block on the disk
-//! unless they are `async`. docs/design/images.md describes the folder's layout and the reasons for it.
+//! unless they are `async`. docs/design/images.md describes the layout of the image store's directory and the
+//! reasons for it.
 //!
 //! A service uses the calls in this order. [`Images::resolve`] pins a name to a digest, and [`Images::pull`]
 //! brings that image to each node. [`Images::image`] returns the layer directories for starting a container.

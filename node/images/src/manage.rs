@@ -168,7 +168,8 @@ impl Images {
         Ok(Removed { untagged, deleted: vec![digest], freed })
     }
 
-    /// Removes unneeded images that have no tag. With `all`, also removes unneeded images that have a tag.
+    /// Removes the images that have no tag and are not in use. With `all`, also removes unused images that have a
+    /// tag.
     ///
     /// # Errors
     /// Errors of the disk.

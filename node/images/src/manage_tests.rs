@@ -20,7 +20,8 @@ fn name(text: &str) -> Reference {
     text.parse().unwrap()
 }
 
-/// A node with one task. `None` means that the task's record cannot be read.
+/// A node with one task. The value says which image and layers the task uses; `None` means that the task's record
+/// cannot be read.
 #[derive(Debug)]
 struct Running(Mutex<Option<InUse>>);
 
@@ -59,7 +60,8 @@ fn count(dir: &Path) -> (usize, usize) {
     (count("blobs/sha256"), count("layers"))
 }
 
-/// Two hours after the last change of `dir`'s name table, when unneeded data is old enough to be collected.
+/// The time two hours after the image names in `dir` last changed. At that time, unneeded data is old enough to be
+/// collected.
 fn later(dir: &Path) -> SystemTime {
     fs::metadata(dir.join("names")).unwrap().modified().unwrap() + 2 * HOUR
 }
@@ -140,7 +142,8 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
     }
     assert_eq!(registry.tag("v1"), Some(one));
     assert!(registry.blob(one).is_some());
-    // A pull under the image's other name, as for a task that starts, does not change the image's source.
+    // A starting task may pull the image under its other name. Such a pull does not change which registry the
+    // image is known to come from.
     images.pull(&name("one").pinned(one), &Pull::default()).await.unwrap();
     assert!(images.follows_registry(&there, one), "a newer push of the tag is noticed");
     assert!(!images.follows_registry(&name("one"), one), "Docker Hub is not asked");
@@ -206,7 +209,7 @@ fn images_of_services_and_tasks_are_never_collected() {
     // Without tags, only the task and the service keep the images, including all blobs and layers.
     images.names().remove(&[name("one"), name("two")], &[]).unwrap();
     drop(images);
-    // After a restart, there are no leases yet.
+    // A restart drops all leases, which protect data from collection while the data is being used.
     let images = open();
     images.collect(later(dir.path())).unwrap();
     assert_eq!(count(dir.path()), (7, 3));
@@ -247,7 +250,8 @@ async fn only_blobs_that_a_registry_has_are_removed_to_make_room() {
     let freed = images.make_room(u64::MAX).unwrap();
     assert!(freed.bytes > 100_000, "{freed:?}");
     assert!(matches!(images.image(two), Err(Error::Incomplete { .. })));
-    // Containers can start from both images. The loaded image exists only here, so its blobs stay.
+    // Containers can still start from the pulled image and from "one". Image "one" is in no registry, so its blobs
+    // stay.
     assert_eq!(images.image(pulled).unwrap().layers.len(), 1);
     assert_eq!(images.missing(one), None);
     assert!(images.missing(pulled).is_some());
@@ -350,7 +354,7 @@ fn layers_that_a_power_cut_may_have_damaged_are_not_used() {
     assert!(images.image(two).is_err_and(|error| error.is_unwritable()));
     drop(images);
     let images = Images::open(dir.path(), settings()).unwrap();
-    assert_eq!(images.image(two).unwrap().layers.len(), 2, "unpacked again");
+    assert_eq!(images.image(two).unwrap().layers.len(), 2, "the layer is unpacked again");
 }
 
 /// The environment variable that names the image folder of the process that is killed.
@@ -421,7 +425,7 @@ fn survive_kills(dir: &Path, pulled: Option<Reference>, digest: Digest) {
             }
         }
         if seconds != "0.5" {
-            // The next attempt has to do everything again.
+            // Remove the image, so that the next attempt has to do everything again.
             images.collect(later(dir)).unwrap();
             images.prune(true).unwrap();
         }
@@ -429,5 +433,5 @@ fn survive_kills(dir: &Path, pulled: Option<Reference>, digest: Digest) {
     assert!(work("100").success());
     let images = open_after_kill(dir);
     images.collect(later(dir)).unwrap();
-    assert_eq!(count(dir), (5, 3), "files of the killed process are left");
+    assert_eq!(count(dir), (5, 3), "no files of the killed processes are left");
 }

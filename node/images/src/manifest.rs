@@ -111,8 +111,8 @@ impl Document {
 }
 
 impl Index {
-    /// The manifests that are suitable for `platform`, the best one first. A manifest without a platform may be
-    /// suitable.
+    /// The manifests that are suitable for `platform`, the best one first. A manifest that names no platform is
+    /// included too, because it may be suitable.
     pub(crate) fn suiting(&self, platform: &Platform) -> Vec<&Descriptor> {
         let rank =
             |it: &Descriptor| it.platform.as_ref().map_or(Some(0), |its| platform.suits(its));

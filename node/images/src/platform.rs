@@ -22,8 +22,8 @@ pub struct Platform {
     pub variant: Option<String>,
 }
 
-/// For each kernel architecture, the possible platforms of a node, the usual platform first. There can be several
-/// platforms, because a 64-bit kernel may run a 32-bit node.
+/// Maps each kernel architecture to the platforms that a node can have on it. The usual platform comes first.
+/// There can be several platforms, because a 64-bit kernel may run a 32-bit build of `swarm`.
 const MACHINES: [(&str, &[&str]); 9] = [
     ("x86_64", &["linux/amd64", "linux/386"]),
     ("i686", &["linux/386"]),
@@ -71,7 +71,8 @@ impl Platform {
         (is_same && offered.version() <= self.version()).then(|| offered.version())
     }
 
-    /// The version number of the variant. The default is the oldest variant that images are still built for.
+    /// The version number of the variant. Without a variant, the number is 8 for `arm64`, 7 for `arm`, and 1 for
+    /// all other architectures.
     fn version(&self) -> u32 {
         let digits = self.variant.as_deref().unwrap_or_default().trim_start_matches('v');
         let usual = match self.architecture.as_str() {
@@ -134,7 +135,7 @@ mod tests {
         assert_eq!(
             machines_without(&[Platform::default()]),
             BTreeMap::new(),
-            "the platform is unknown"
+            "an image without a platform excludes no machine"
         );
         assert_eq!(machines_without(&["linux/386".parse().unwrap()])["armv7l"], "linux/arm/v7");
     }

@@ -14,7 +14,8 @@ pub type Report = Arc<dyn Fn(Progress) + Send + Sync>;
 impl Images {
     /// Pushes the image `name` to its registry, under its tag. Blobs that the registry already has are not sent
     /// again. If this node stores only some platforms of an index, only the image for this node's platform is
-    /// pushed. After the push, the image counts as pulled, so the registry decides which image the name refers to.
+    /// pushed. After the push, the image counts as pulled, unless it also has a name in another repository. The
+    /// name of a pulled image is looked up in the registry, which may have a newer image by then.
     ///
     /// # Errors
     /// Why the push failed.
@@ -57,7 +58,8 @@ impl Images {
     /// image during the push.
     fn note_pushed(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
         // Marking the image as pulled affects all its names. Do not mark the image if it also has a name in
-        // another repository, because that repository may not have the image.
+        // another repository, because that repository may not have the image. Bare names like `app:1` do not
+        // count.
         let is_elsewhere = |(tag, image): (Reference, Digest)| {
             image == digest && !tag.is_bare() && !tag.shares_repository(name)
         };

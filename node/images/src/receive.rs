@@ -33,7 +33,8 @@ impl Images {
         self.need_writes("receive an image")?;
         let mut lease = self.lease();
         lease.add(digest);
-        // Unlike `missing`, this call reports why a document is invalid.
+        // Parse the manifest or index first to report why it is invalid. `Self::missing` would only report it as
+        // absent.
         let _valid: Document = self.document(digest)?;
         if let Some((what, digest)) = self.missing(digest) {
             return Err(Error::Incomplete { what, digest });

@@ -37,7 +37,8 @@ impl Reference {
         &self.registry
     }
 
-    /// Whether the name has neither a registry nor a namespace, like `app:1`. Users cannot push such names.
+    /// Whether the short form of the name has neither a registry nor a namespace, like `app:1`. Such a name refers
+    /// to Docker Hub's official images, so users cannot push it.
     pub(crate) fn is_bare(&self) -> bool {
         self.registry() == DOCKER_HUB && self.repository().starts_with("library/")
     }
@@ -68,7 +69,7 @@ impl Reference {
         Self { digest: Some(digest), ..self.clone() }
     }
 
-    /// The same name without its digest. Tags are stored in this form. `None` if the name has no tag.
+    /// The same name without its digest. The image store records tags in this form. `None` if the name has no tag.
     pub fn tagged(&self) -> Option<Self> {
         self.tag.is_some().then(|| Self { digest: None, ..self.clone() })
     }

@@ -38,7 +38,7 @@ pub struct Scrub {
 /// The result of a part of a scrub.
 #[derive(Debug)]
 pub enum Scrubbed {
-    /// Nothing was found so far, and there is more to read.
+    /// This part found no damage, and there is more to read.
     Part,
     /// All layers have been read.
     All,

@@ -1,4 +1,4 @@
-//! Flipped bits in the files of unpacked layers are found, and the layers replaced.
+//! Checks that flipped bits in the files of unpacked layers are found, and that the damaged layers are replaced.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -10,7 +10,8 @@ use crate::testing::registry::Registry;
 use crate::testing::{Layout, Tar, images, is_root};
 use crate::{Damage, Digest, Error, Images, Pull, Scrub, Scrubbed};
 
-/// File sizes near the sizes of a block and of a read.
+/// File sizes to test. Most are close to the size of a disk block, or to the number of bytes that are read at
+/// once.
 const SIZES: [usize; 8] = [1, 511, 4096, 4097, 262_143, 262_144, 262_145, 700_001];
 const FLIPS: usize = 45;
 
@@ -99,7 +100,10 @@ async fn a_damaged_layer_stays_until_a_container_has_started_from_it() {
     let damage = scrub(&images).unwrap();
     images.renew(&damage, &Pull::default()).await.unwrap();
     assert_eq!(images.free_all().unwrap().count, 0);
-    assert!(starting.layers.iter().all(|layer| layer.exists()), "the lease keeps the layers");
+    assert!(
+        starting.layers.iter().all(|layer| layer.exists()),
+        "the layers are kept while a container is starting from them"
+    );
     drop(starting);
     assert_eq!(images.free_all().unwrap().count, 1);
 }
@@ -131,7 +135,7 @@ fn a_file_whose_path_is_too_long_on_the_node_is_not_damaged() {
         return;
     }
     let (_dir, images) = images();
-    // This path is short enough within the layer.
+    // This path is within the kernel's length limit, but exceeds it once the layer's directory is put in front.
     let path = format!("{}/", "d".repeat(250)).repeat(16) + &"f".repeat(60);
     let layer = Tar::new().pax(&[("path", path.as_bytes())]).file("file", "text");
     let mut layout = Layout::default();

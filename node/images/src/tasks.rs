@@ -1,5 +1,5 @@
-//! The images of this node's tasks. The list is read from the run directories, so it is available even while no
-//! daemon runs.
+//! The images of this node's tasks. The list is read from the directories that the runtime keeps for its tasks
+//! (run directories), so it is available even while no daemon runs.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -27,7 +27,7 @@ pub struct InUse {
 }
 
 impl InUse {
-    /// The numbers of its layers: `layers/N/fs`.
+    /// The numbers of the image's layers. A layer's number is the `N` in its path `layers/N/fs`.
     pub(crate) fn numbers(&self) -> BTreeSet<u64> {
         let number =
             |path: &PathBuf| path.parent().and_then(Path::file_name)?.to_str()?.parse().ok();

@@ -70,7 +70,7 @@ impl Tar {
         self
     }
 
-    /// Adds a file whose header says that it is empty.
+    /// Adds a file with `content`, but leaves the size in the file's header at 0.
     pub(crate) fn short(mut self, path: &str, content: &[u8]) -> Self {
         self.append(Self::header(EntryType::Regular, path, ""), content);
         self

@@ -216,7 +216,7 @@ fn layers_are_found_without_the_index() {
         &|| {},
         &|| fs::remove_dir_all(&index).unwrap(),
         &|| spoil(&index),
-        // The remains of a layer after a power cut.
+        // A directory like the one that an incomplete layer leaves after a power cut.
         &|| fs::create_dir_all(dir.path().join("layers/7/fs")).unwrap(),
     ];
     for harm in harms {
@@ -267,5 +267,5 @@ fn a_flipped_bit_of_a_manifest_is_corrected_and_a_damaged_one_is_missing() {
     fs::write(&path, &damaged).unwrap();
     let error = images.image(digest).unwrap_err();
     assert!(matches!(error, Error::Incomplete { .. }), "{error}");
-    assert!(!path.exists(), "the damaged file was removed");
+    assert!(!path.exists(), "the damaged file must be removed");
 }

@@ -5,7 +5,11 @@
 //! responds to each connection and each datagram with the text and the client's address. `data_plane ask
 //! ADDRESS:PORT` and `data_plane ask-udp ADDRESS:PORT` print such a response. `ask-udp` sends a datagram for each
 //! line of its input.
-#![expect(clippy::panic, clippy::unwrap_used, reason = "it serves tests only, which see it fail")]
+#![expect(
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "only tests run this program, and they notice a panic"
+)]
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};

@@ -1,5 +1,6 @@
-//! The difference between two topologies when tasks start or end. The time to apply a change depends on the
-//! changed services, not on the size of the cluster. Pure.
+//! The difference between two topologies when tasks start or end. A topology is everything that the data plane of
+//! a node needs to know. The time to apply a change depends on the changed services, not on the size of the
+//! cluster. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -9,7 +10,8 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 
 use crate::topology::{LocalTask, Network, PublishedPort, Service, Topology};
 
-/// The difference to the next topology. List entries are identified by position, and `None` removes a map entry.
+/// The difference to the next topology. A changed entry of a topology's list is identified by its position. A
+/// changed entry of a map is identified by its key, and the value `None` removes the entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Change {
     services: BTreeMap<ObjectId, Vec<(usize, Service)>>,

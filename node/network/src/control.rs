@@ -2,6 +2,10 @@
 //!
 //! The client and the data plane may have different versions: unknown fields are ignored, and missing fields have
 //! defaults.
+//!
+//! The *topology* is everything that a data plane needs to know about the networks. Data planes send packets to
+//! each other in encrypted *frames*. A *ticket* allows one node to send frames to another. Two data planes
+//! exchange tickets in a handshake: an offer, followed by an answer.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
@@ -25,8 +29,8 @@ use crate::{Change, device};
 const SOCKET: &str = "socket";
 /// Maximum size of a message. This size is enough for a topology with tens of thousands of tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
-/// Maximum number of pauses while a task waits for the data plane's socket. Together, the pauses and the wait for
-/// the response stay within the 10 s limit for a task's start.
+/// Maximum number of pauses between attempts to connect to the data plane's socket when a task starts. Together,
+/// the pauses and the wait for the response stay within the 10 s limit for a task's start.
 const PAUSES_MAX: u32 = 150;
 /// Why a node cannot run the containers of networks with IPv6.
 pub(crate) const NO_IPV6: &str =
@@ -43,7 +47,7 @@ pub enum Request {
     Set(Box<Topology>),
     /// Applies a change to the current topology.
     Change(Box<Change>),
-    /// Gives the network namespace of the caller an interface with the task's addresses.
+    /// Adds an interface with the task's addresses to the network namespace of the caller.
     Attach {
         /// The task.
         task: TaskId,
@@ -52,7 +56,7 @@ pub enum Request {
     },
     /// Removes the interface of a task that has ended but whose network namespace is still in use.
     Detach(TaskId),
-    /// Issues a ticket to a node.
+    /// Issues a ticket for an offer to a node.
     Offer(NodeId),
     /// Accepts the ticket in a node's offer, and issues a ticket in return.
     Answer(NodeId, Hello),
@@ -219,7 +223,7 @@ impl Client {
         }
     }
 
-    /// Gives the network namespace of this process an interface with the addresses of `task`. Waits up to three
+    /// Adds an interface with the addresses of `task` to the network namespace of this process. Waits up to three
     /// seconds for a data plane that is starting.
     ///
     /// # Errors

@@ -1,4 +1,5 @@
-//! The state that the threads of a data plane share: DNS names and resolvers of the newest topology.
+//! The state that the threads of a data plane share: the DNS names and resolvers of the newest topology. A
+//! topology is the desired state of this node's networks.
 
 use std::collections::BTreeMap;
 use std::mem::replace;
@@ -14,7 +15,7 @@ use crate::Change;
 use crate::dns::Zone;
 use crate::topology::Topology;
 
-/// The newest topology, and the data that is derived from it.
+/// The data that is derived from the newest topology.
 #[derive(Debug, Default)]
 struct Current {
     zone: Arc<Zone>,
@@ -56,7 +57,7 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// Applies a change. `before` and `after` are the affected parts of the topology.
+    /// Applies a change. `before` and `after` are the affected part of the topology before and after the change.
     pub(crate) fn change(&self, change: &Change, [before, after]: [&Topology; 2]) {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         Arc::make_mut(&mut current.zone).change(change, [before, after]);

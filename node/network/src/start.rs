@@ -9,8 +9,8 @@ use swarm_model::id::NodeId;
 
 use crate::plane::ARGUMENT;
 
-/// Starts the data plane of a node. `program` is the binary whose `main` calls [`run_if_asked`], `dir` the data
-/// plane's directory, and `listen` the address for frames.
+/// Starts the data plane of a node. `program` is the binary whose `main` calls [`run_if_asked`]. `dir` is the data
+/// plane's directory. `listen` is the address at which the data plane receives encrypted frames from other nodes.
 ///
 /// # Errors
 /// When the program cannot be executed. Success does not mean that the data plane works: only its response to a

@@ -11,7 +11,8 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Waits after `accept` has failed. Without free descriptors, the next call would fail at once, too.
+/// Waits after `accept` has failed. If the process has run out of file descriptors, an immediate retry would fail
+/// too.
 #[expect(clippy::disallowed_methods, reason = "the calling thread does nothing but accept")]
 pub(crate) fn pause_after_failed_accept() {
     std::thread::sleep(Duration::from_millis(50));

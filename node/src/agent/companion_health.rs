@@ -1,7 +1,8 @@
-//! Decides whether the companions that run beside a task's program are starting, steady or crashing. Pure: no
-//! clock, no tasks, no I/O.
+//! Decides whether the companions that run beside a task's program are starting, steady or crashing. Pure: it uses
+//! no clock, async code or I/O.
 //!
-//! All times are relative to the start of monitoring.
+//! Here, a *run* of a companion lasts from one start of its program to the exit. All times are relative to the
+//! start of monitoring.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +36,7 @@ enum CompanionState {
 #[derive(Debug)]
 struct Companion {
     state: CompanionState,
-    /// The companion's current run, and when that run was first seen.
+    /// The number of the companion's current run, and when that run was first seen.
     run: Option<(u64, Duration)>,
 }
 
@@ -43,7 +44,7 @@ struct Companion {
 #[derive(Debug)]
 pub(super) struct CompanionHealth {
     all: BTreeMap<String, Companion>,
-    /// Whether all companions have ever been steady at the same time.
+    /// Whether there has been a moment at which all companions were steady.
     have_started: bool,
 }
 
@@ -75,12 +76,13 @@ impl CompanionHealth {
         self.all.is_empty()
     }
 
-    /// Whether the task may count as running.
+    /// Whether all companions have been steady together at least once. Until then, the task does not count as
+    /// running.
     pub(super) fn have_started(&self) -> bool {
         self.have_started
     }
 
-    /// Whether the task may be ready.
+    /// Whether all companions are steady now. Otherwise the task is not ready.
     pub(super) fn are_steady(&self) -> bool {
         self.all.values().all(|it| it.state == CompanionState::Steady)
     }
@@ -112,7 +114,8 @@ impl Companion {
             (SidecarRun::Unknown, None) if self.state == CompanionState::Starting => {
                 self.state = CompanionState::Crashing;
             }
-            // An unknown run indicates a problem of the node, which must not take the node's tasks out of service.
+            // Otherwise, `Unknown` means that the node cannot read the companion's record. The state stays the
+            // same, because a problem of the node must not take its tasks out of service.
             (SidecarRun::Unknown, _) => {}
         }
     }

@@ -1,4 +1,5 @@
-//! Chooses this node's devices for a task, and builds the environment variables that hold their paths. Pure.
+//! Chooses this node's devices for a task, and builds the environment variables that hold their paths. This module
+//! does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +7,10 @@ use swarm_model::resources::DEVICE_PREFIX;
 
 use crate::agent::node_settings::Devices;
 
-/// Chooses the devices for a task that needs `needs`. For each class, the function picks the first devices in
-/// `offered` that exist and are not `taken`. `there` lists the devices that exist. If the node has only a count
-/// for a class and no paths, no devices are chosen for that class.
+/// Chooses the devices for a task. `needs` says how many devices of each class, such as `camera`, the task needs.
+/// For each class, the function picks the first devices in `offered` that exist and are not `taken`. The set
+/// `there` lists the devices that exist. If the node has only a count for a class and no paths, no devices are
+/// chosen for that class.
 ///
 /// # Errors
 /// When a class has too few devices. The error gives the state of each device.

@@ -31,11 +31,12 @@ use super::task::Beginning;
 use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, REWRITE};
 use crate::agent::node_settings::Devices;
 
-/// How long to wait for an assignment's configs to reach the replica, and how long until an assignment whose
-/// configs are late is tried again. The configs usually arrive within a heartbeat or two.
+/// How long the agent waits for an assignment's configs to reach the replica. If the configs are late, the agent
+/// tries the assignment again after the same time. The configs usually arrive within a heartbeat or two.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Waits until the agent may start its stored assignments without hearing from the leader.
+/// Waits until the agent may start its stored assignments without hearing from the leader. The wait does not end
+/// while `epoch_unclear` is true, which means that this node may have been excluded from its cluster.
 async fn patience(mut epoch_unclear: watch::Receiver<bool>) {
     tokio::time::sleep(LEADER_PATIENCE).await;
     if epoch_unclear.wait_for(|unclear| !unclear).await.is_err() {
@@ -111,8 +112,8 @@ impl Agent {
         }
     }
 
-    /// Starts the tasks that are held, for example since the daemon's restart. If `task` is given, only that task
-    /// is started.
+    /// Starts the tasks that the agent has held back, for example after a restart of the daemon. If `task` is
+    /// given, only that task is started.
     pub(super) async fn release(&mut self, task: Option<TaskId>) {
         let held: Vec<_> = self
             .entries
@@ -251,8 +252,8 @@ impl Agent {
     }
 
     /// Chooses numbers for the ports that `assignment` publishes without a number. The result is empty if there
-    /// are no such ports. `runs` means that an earlier daemon started the task. In that case, the ports are taken
-    /// from the cluster's state, which is the only remaining record of the earlier choice.
+    /// are no such ports. If `runs` is true, an earlier daemon has started the task. In that case, the ports are
+    /// taken from the cluster's state, which is the only remaining record of the earlier choice.
     fn choose_ports(&self, assignment: &Assignment, runs: bool) -> Result<Vec<Port>, String> {
         let wanted = &assignment.template.ports;
         let runtime = self.options.runtime_of(assignment);

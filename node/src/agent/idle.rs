@@ -1,4 +1,5 @@
-//! The launch of an idle task, which gives access to the files of a stopped standalone container.
+//! Prepares an idle task: a task that only sleeps, so that the files of a stopped standalone container can be
+//! copied.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -13,11 +14,12 @@ use super::container::{ImageProvider, Order, VolumeDisk};
 use super::launch::{expanded, expanded_spec};
 use super::probe::Probes;
 
-/// A launch with the image, the writable layer and the volumes of `service`. It has the default isolation and no
-/// network, and executes nothing. Also returns the lease that keeps the image on this node.
+/// Returns the `Launch` that starts an idle task with the image, the writable layer and the volumes of `service`.
+/// The task has the default isolation and no network, and executes nothing. Also returns the lease that keeps the
+/// image on this node.
 ///
 /// # Errors
-/// The reason why the image or a volume is not available, for users.
+/// A message for users that says why the image or a volume is not available.
 pub(crate) async fn launch(
     service: &Service,
     task: TaskId,

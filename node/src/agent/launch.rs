@@ -1,4 +1,5 @@
-//! Converts an assignment into a launch for a runtime: expands templates, completes the environment. Pure.
+//! Converts an assignment into a launch for a runtime: expands templates and completes the environment. The
+//! functions are pure. In this file's comments, a template is a text with placeholders, such as `{{.Task.Slot}}`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +38,8 @@ pub(super) struct Here<'a> {
     pub(super) hostname: &'a str,
     /// The directories with the task's files.
     pub(super) dirs: FileDirs,
-    /// Whether the task connects to its networks through the proxy, instead of through an interface.
+    /// Whether the task connects to its networks through the daemon's proxy for nodes without root, instead of
+    /// through an interface.
     pub(super) is_proxied: bool,
 }
 
@@ -115,8 +117,8 @@ fn environment(
     if let Some(run) = assignment.slot.run() {
         env.insert("SWARM_TASK_RUN".to_owned(), run.to_string());
     }
-    // For a standalone container, `env` already includes the variables of its image. Remove the MAC variable,
-    // because an image must not choose the MAC address.
+    // `MAC_VARIABLE` sets the task's MAC address. Remove that variable, because an image must not choose the
+    // address, and `env` of a standalone container already includes the variables of its image.
     env.remove(swarm_runtime::MAC_VARIABLE);
     if let Some(mac) =
         assignment.template.standalone().and_then(|it| it.annotations.get(MAC_ADDRESS))

@@ -59,7 +59,8 @@ const ENDED_MAX: usize = 256;
 const REWRITE: Duration = Duration::from_secs(5);
 /// Maximum number of ended tasks that are removed at the same time.
 const CLEARED_AT_ONCE: usize = 8;
-/// How long the agent waits for changes from the leader after a reboot, before it starts its stored assignments.
+/// How long the agent waits for changes from the leader after the daemon has started. After this time, the agent
+/// starts the stored assignments that are not running.
 const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Everything that an agent needs.
@@ -89,12 +90,12 @@ pub struct Options {
     pub views: watch::Receiver<Arc<View>>,
     /// For timestamps.
     pub clock: Arc<dyn Clock>,
-    /// The task group that owns the actors.
+    /// The task group that owns the actors. An actor is the async task that drives one of the node's tasks.
     pub tasks: TaskGroup,
     /// Runs the blocking access to the table.
     pub work: Blocking,
-    /// Whether this node may have been excluded from its cluster. If so, tasks from before a reboot are not
-    /// restarted.
+    /// Whether this node may have been excluded from its cluster. While this is true, the agent does not restart
+    /// tasks from before a reboot without hearing from the leader.
     pub epoch_unclear: watch::Receiver<bool>,
 }
 
@@ -130,7 +131,7 @@ struct Entry {
 /// The state of one task in the agent.
 #[derive(Debug)]
 enum Life {
-    /// The task has an actor. The channels carry the desired state and the record.
+    /// The task has an actor. The channels send the task's desired state and its record to the actor.
     Live(watch::Sender<DesiredState>, watch::Sender<Arc<Record>>),
     /// The task has no actor yet. After a restart of the daemon, a task that is not running stays in this state
     /// until the leader answers or a timeout expires.
@@ -151,8 +152,8 @@ pub struct Agent {
     late: BTreeMap<TaskId, Assignment>,
     /// Tasks whose record on disk is outdated because a write failed.
     unwritten: BTreeSet<TaskId>,
-    /// Running tasks without a record. The table may have been lost, so the leader decides what happens to these
-    /// tasks.
+    /// Tasks that the runtimes reported at startup while the table of assignments was empty. The table may have
+    /// been lost, so the leader decides what happens to these tasks.
     unclaimed: BTreeMap<TaskId, (Arc<dyn TaskRuntime>, AdoptedState)>,
     /// Limits how many tasks are removed at the same time.
     clearing: Arc<Semaphore>,
@@ -164,7 +165,8 @@ impl Agent {
     /// Continues the work of the previous daemon process: running tasks are adopted at once.
     ///
     /// # Errors
-    /// When the table or the runtimes cannot be read. No task was started or stopped.
+    /// When the table cannot be read, or a runtime cannot list its tasks. In that case, no task was started or
+    /// stopped.
     pub async fn start(options: Options) -> Result<Self, Error> {
         let mut agent = Self {
             options,
@@ -269,7 +271,7 @@ impl Agent {
         });
     }
 
-    /// Starts the actor of a held task.
+    /// Starts the actor of a task in the state `Life::Held`.
     fn begin(&mut self, task: TaskId) {
         let Some(entry) = self.entries.get_mut(&task) else { return };
         let assignment = &entry.record.assignment;
@@ -297,7 +299,7 @@ impl Agent {
             // The receiver is only closed when the daemon shuts down.
             drop(ended.send((task, end)).await);
         };
-        // The task outlives the daemon: the next daemon adopts it.
+        // Cancellation ends only the actor. The task outlives the daemon, and the next daemon adopts it.
         self.options.tasks.spawn("task actor", async move {
             cancel.run_until_cancelled(Box::pin(life)).await.unwrap_or_default();
         });
@@ -393,8 +395,8 @@ impl Agent {
     }
 }
 
-/// The time between the moment when a task stops getting new connections and its stop signal. If the task is in a
-/// network, the other nodes need a moment to learn that the task is stopping.
+/// How long the stop signal is delayed after a task stops getting new connections. A service's task in a network
+/// gets a minimum delay, because the other nodes need a moment to learn that the task is stopping.
 fn drain_delay(assignment: &Assignment) -> Duration {
     const TOLD_WITHIN: Duration = Duration::from_millis(500);
     let wanted = Duration::from_millis(assignment.template.drain_delay_ms);
@@ -403,7 +405,7 @@ fn drain_delay(assignment: &Assignment) -> Duration {
     if is_balanced { wanted.max(TOLD_WITHIN) } else { wanted }
 }
 
-/// The task whose record `write` changes.
+/// The id of the task that `write` applies to.
 fn task_of(write: &AgentWrite) -> TaskId {
     match write {
         AgentWrite::Put(task, _) | AgentWrite::Remove(task) => *task,

@@ -1,6 +1,8 @@
-//! A node's own settings for scheduling: counted resources, devices by path, and labels.
+//! A node's own settings for scheduling: its labels, its devices, and the resources that are only counted, such as
+//! licences.
 //!
-//! The leader only counts devices. The agent assigns individual devices to tasks.
+//! Devices are listed by path, and grouped into classes such as `camera`. The leader only counts the devices of
+//! each class. The agent assigns individual devices to tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,8 +71,8 @@ impl Offers {
     /// Checks the rules that the types cannot express.
     ///
     /// # Errors
-    /// For too many kinds, an invalid name, a class with both a number and paths, an invalid or repeated path, and
-    /// a label without key or value.
+    /// When there are too many kinds of resources, a name is invalid, a class has both a number and paths, a path
+    /// is invalid or repeated, or a label lacks its key or value.
     pub fn validate(&self) -> Result<(), SpecError> {
         let invalid = |reason| Err(SpecError::new("Devices", reason));
         let mut seen = BTreeSet::new();

@@ -9,8 +9,8 @@ use swarm_model::assignment::Assignment;
 use swarm_model::port::{HostPort, Port};
 
 /// Assigns a number to each port in `ports` that has no number. A port keeps the number that it had in the slot's
-/// previous task (`before`). Any other port gets the next free number. The search starts at position `first` of
-/// `range`.
+/// previous task (`before`), if that number is free. Any other port gets the next free number. The search starts
+/// at position `first` of `range`.
 ///
 /// # Errors
 /// When no port of the range is free.

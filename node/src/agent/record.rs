@@ -19,8 +19,8 @@ use crate::agent::node_settings::Devices;
 pub(super) struct Record {
     /// The leader's last assignment.
     pub(super) assignment: Assignment,
-    /// The contents of the task's configs: those from when the task was accepted, or the newest ones with
-    /// `OnChange::Signal`.
+    /// The contents of the task's configs. With `OnChange::Signal`, these are the newest contents. Otherwise they
+    /// are the contents at the time when the node accepted the task.
     pub(super) configs: Configs,
     /// The task's final status. The status is stored until the leader removes the task, so that the task never
     /// runs again.

@@ -1,6 +1,7 @@
 //! New versions of configs and secrets for a running task, with `--on-change signal`.
 //!
-//! The runtime knows which versions the task has, so applying the same record again is harmless.
+//! The versions come from the task's [`Record`], in which the agent stores the task's assignment. The runtime
+//! knows which versions the task has, so applying the same record again is harmless.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,9 +25,9 @@ const RETRY: Duration = Duration::from_secs(5);
 pub(super) struct Renewer {
     /// The task's record, which changes with each assignment.
     pub(super) records: watch::Receiver<Arc<Record>>,
-    /// This node, for templates.
+    /// This node's id, which is used to expand templates.
     pub(super) node: NodeId,
-    /// The node's host name, for templates.
+    /// The node's host name, which is used to expand templates.
     pub(super) hostname: String,
     /// The secrets of this node's tasks.
     pub(super) secrets: Secrets,
@@ -36,7 +37,7 @@ pub(super) struct Renewer {
 
 /// The newest configs of a task, and its secrets without their contents.
 pub(super) struct Newest {
-    /// The task's launch, with the configs.
+    /// The description from which the runtime starts the task. It includes the configs.
     pub(super) launch: Launch,
     /// The secrets.
     pub(super) secrets: Vec<SecretFile>,

@@ -9,11 +9,12 @@ use swarm_model::units::{Bytes, MilliCpu};
 use crate::agent::node_settings::Offers;
 use crate::proxy::ROOTLESS_LABEL;
 
-/// Describes this machine: its CPUs and memory, and the configured `offers`.
+/// Describes this machine: its CPUs and memory, and the name, labels and generic resources that are configured in
+/// `offers`.
 pub fn describe(offers: &Offers) -> NodeDescription {
     let uname = rustix::system::uname();
     let mut labels = offers.labels.clone();
-    // Other nodes rely on this label, so users cannot set it.
+    // Ignore any value that a user has configured for this label, because other nodes rely on the label.
     labels.remove(ROOTLESS_LABEL);
     if !rustix::process::geteuid().is_root() {
         labels.insert(ROOTLESS_LABEL.to_owned(), "true".to_owned());

@@ -17,14 +17,14 @@ use tokio_util::sync::CancellationToken;
 use super::status_table::{StatusTable, Urgency};
 use crate::dispatch::wire::{REPORTS_PER_MESSAGE, StatusBatch};
 
-/// How long intermediate states are delayed, so that several are reported together.
+/// How long the report of a status that is not urgent is delayed, so that several statuses are reported together.
 const LINGER: Duration = Duration::from_millis(50);
 /// Initial pause before a session is opened again. The pause doubles after each failure, up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_millis(20);
 /// Maximum pause before a session is opened again.
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// A session that lasted this long resets the pause.
+/// After a session that lasted at least this long, the pause is reset to [`RETRY_MIN`].
 const SETTLED: Duration = Duration::from_secs(1);
 
 /// Opens sessions: over the mesh, or directly with this node's own leader loop.
@@ -32,7 +32,8 @@ pub trait OpenSession: Send + Sync + 'static {
     /// Opens a session with `leader`.
     fn open(&self, leader: NodeId) -> BoxFuture<'static, Result<MessageStream, CallError>>;
 
-    /// Completes when the node's description in the newest session is outdated, so that a new session is needed.
+    /// Completes when this node's address has changed since the newest session was opened. A new session is then
+    /// needed to send the address to the leader.
     fn outdated(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())
     }
@@ -229,9 +230,12 @@ mod tests {
     }
 
     async fn told(leader: &mut MessageStream) -> usize {
-        let bytes = tokio::time::timeout(LIMIT, leader.recv()).await.expect("in time");
+        let bytes = tokio::time::timeout(LIMIT, leader.recv())
+            .await
+            .expect("a message within the time limit");
         let batch: StatusBatch =
-            frame::decode(&bytes.expect("whole").expect("open")).expect("statuses");
+            frame::decode(&bytes.expect("the stream is intact").expect("the stream is open"))
+                .expect("statuses");
         batch.reports.len()
     }
 
@@ -265,7 +269,7 @@ mod tests {
             let (_, mut leader) = bench.opened().await;
             leader.send(full(1)).await.expect("sent");
             let only = bench.inputs.recv().await.expect("passed on");
-            assert_eq!(only.generation().sequence, 1, "a message after a gap was passed on");
+            assert_eq!(only.generation().sequence, 1, "the message after the gap is not passed on");
             bench.cancel.cancel();
         };
         tokio::join!(running, script);

@@ -2,6 +2,9 @@
 //!
 //! The actor posts the task's status to the status table (`board`), and receives the task's desired state through
 //! a watch channel. Only the leader decides whether to replace a task.
+//!
+//! The *launch* is the description from which the runtime starts the task. A *pre hook* is a command that runs
+//! before the task's program, and a *post hook* runs after the program.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -64,13 +67,13 @@ pub(super) enum End {
 pub(super) struct TaskActor {
     /// The launch for the runtime.
     pub(super) launch: Arc<Launch>,
-    /// The task's secrets. The launch contains them only during the start.
+    /// The task's secrets. Their contents are in the launch only while the task starts.
     pub(super) secrets: Vec<SecretFile>,
     /// The contents of the secrets.
     pub(super) store: Secrets,
     /// Gives the task new versions of its configs and secrets while it runs.
     pub(super) renewer: Renewer,
-    /// Its probes.
+    /// The task's probes.
     pub(super) probes: Probes,
     /// The image and the container's settings, if the task is a container.
     pub(super) order: Option<Order>,
@@ -80,19 +83,19 @@ pub(super) struct TaskActor {
     pub(super) drain_delay: Duration,
     /// The published ports that this node chose.
     pub(super) chosen_ports: Vec<HostPort>,
-    /// Its runtime.
+    /// The runtime that runs the task.
     pub(super) runtime: Arc<dyn TaskRuntime>,
-    /// The table to which its statuses are posted.
+    /// The table to which the task's statuses are posted.
     pub(super) board: Arc<StatusTable>,
     /// For timestamps.
     pub(super) clock: Arc<dyn Clock>,
     /// The replica, with the cluster's record of the task.
     pub(super) views: watch::Receiver<Arc<View>>,
-    /// Its desired state.
+    /// The task's desired state.
     pub(super) desired: watch::Receiver<DesiredState>,
     /// Keeps the task's image on this node.
     pub(super) lease: Option<Box<dyn Any + Send + Sync>>,
-    /// The volumes that are filled when the task starts.
+    /// The new volumes that are filled with files from the image when the task starts.
     pub(super) fresh: Option<FreshVolumes>,
 }
 
@@ -126,8 +129,8 @@ impl TaskActor {
         TaskStatus { error: failure.to_line(), ..self.status(state, "did not start") }
     }
 
-    /// Pulls the task's image, provides its volumes, and completes the task with the image's defaults. Ends early
-    /// if the task is no longer desired.
+    /// Pulls the task's image, provides its volumes, and adds the image's defaults to the launch and the probes.
+    /// Returns early if the task is told to stop.
     ///
     /// # Errors
     /// The reason why the task cannot run.
@@ -149,8 +152,9 @@ impl TaskActor {
         Ok(())
     }
 
-    /// Waits until the proxy has opened the task's endpoints, and adds them to the task's environment. Ends early
-    /// if the task is no longer desired.
+    /// Waits until the proxy has opened the task's endpoints, and adds them to the task's environment. An endpoint
+    /// is a loopback address at which the task reaches a service in its networks. Returns early if the task is
+    /// told to stop.
     async fn await_endpoints(&mut self) {
         let (Some(proxy), task) = (self.proxy.clone(), self.launch.task) else { return };
         self.post(ObservedState::Preparing, "waiting for the endpoints of its networks");
@@ -198,8 +202,8 @@ impl TaskActor {
         }
     }
 
-    /// Completes a running task with the defaults of its image, which is on this node. If the image is missing,
-    /// the task continues with the settings of its service.
+    /// Adds the image's defaults to the launch and the probes of a task that is already running. The image is not
+    /// pulled. If it is missing from this node, the task continues with the settings of its service.
     async fn remember(&mut self) {
         let Some(order) = self.order.take() else { return };
         match order.again(&self.launch, &self.probes).await {
@@ -309,7 +313,7 @@ impl TaskActor {
         let started = tokio::select! {
             biased;
             started = &mut start => started,
-            // Only a start with a hook needs to be interrupted. Without a hook, the start completes within
+            // Only a start with a pre hook needs to be interrupted. Without a hook, the start completes within
             // moments.
             () = self.wait_for(DesiredState::Shutdown), if has_hook => {
                 return self.stop_start(start).await;

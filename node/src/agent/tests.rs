@@ -240,7 +240,7 @@ async fn a_restarted_daemon_adopts_its_tasks_and_can_stop_at_once() {
     assert!(machine.runtime.running().is_empty(), "the task is still running");
 }
 
-/// Tasks 1 and 2 are running, and their daemon has stopped.
+/// A machine on which tasks 1 and 2 are running, and whose daemon has stopped.
 async fn runs_two_without_a_daemon() -> Machine {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
@@ -259,7 +259,11 @@ async fn after_the_loss_of_the_table_assigned_tasks_keep_running_and_others_are_
     Store::set_aside_on(&disk, Path::new("/d"), Table::Agent).expect("the table is set aside");
     let mut daemon = machine.boot().await;
     tokio::time::sleep(LEADER_PATIENCE * 2).await;
-    assert_eq!(machine.runtime.running().len(), 2, "the leader has not decided yet");
+    assert_eq!(
+        machine.runtime.running().len(),
+        2,
+        "both tasks must keep running until the leader decides"
+    );
     daemon.full(&[1]).await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
     let adopted = daemon.until(1, RUNNING).await.expect("a status");

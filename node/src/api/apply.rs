@@ -43,7 +43,7 @@ const BODY_MAX: usize = 16 << 20;
 /// How many times the change is recomputed if other users change the same objects at the same time.
 const TRIES: usize = 5;
 
-/// A request whose services are in the stored form.
+/// A validated request. Its services have been converted to the form in which the cluster stores them.
 struct Complete {
     declared: Declared,
     /// The secrets, not encrypted yet. How a secret is encrypted depends on whether it already exists.
@@ -151,7 +151,8 @@ async fn make(
     ))
 }
 
-/// Refuses a dry run whose command would be too large. `omitted` is the number of bytes that `steps` leave out.
+/// Refuses a dry run whose command would be too large. `omitted` is the size of the new secrets, whose content is
+/// missing from `steps` in a dry run.
 fn check_size(api: &Api, write: &Write, steps: &Steps, omitted: usize) -> Result<(), ApiError> {
     let Some(op) = op(steps) else { return Ok(()) };
     let command = Command {
@@ -203,11 +204,11 @@ impl Complete {
     }
 
     /// The declaration with encrypted secrets. If the content of a secret is unchanged, the leader returns the
-    /// stored encrypted form, so that a comparison finds no difference. New secrets are encrypted only if
-    /// `is_stored` is set; in a dry run, their content is omitted.
+    /// stored encrypted form, so that a comparison finds no difference. `is_stored` is false in a dry run. The
+    /// content of new secrets is then omitted instead of encrypted.
     ///
     /// # Errors
-    /// When no leader can encrypt, or users of this node may not store secrets.
+    /// When no leader is available to encrypt the secrets, or users of this node may not store secrets.
     async fn sealed(&self, api: &Api, view: &View, is_stored: bool) -> Result<Declared, ApiError> {
         let mut declared = self.declared.clone();
         for secret in &self.secrets {
@@ -298,7 +299,8 @@ fn reference(text: &str) -> Result<(Kind, Name), ApiError> {
     })
 }
 
-/// Converts a declared service to its stored form, except for the ids of its configs and secrets.
+/// Converts a declared service to its stored form, but does not fill in the ids of its configs and secrets. With
+/// `pull`, the tags of its images are resolved again.
 async fn service(
     api: &Api,
     view: &View,

@@ -85,8 +85,8 @@ impl<E> Write for BodyWriter<E> {
     }
 }
 
-/// The body that `write` produces in a thread. If `write` fails after it has written something, the connection is
-/// aborted, so that the client notices that the body is incomplete.
+/// Runs `write` in a thread, and returns its output as a response body. If `write` fails after it has written
+/// something, the connection is aborted, so that the client notices that the body is incomplete.
 ///
 /// # Errors
 /// The error of `write`, if `write` fails before it has written anything.
@@ -160,6 +160,6 @@ mod tests {
             Err(io::Error::other("the disk is gone"))
         });
         let broken = broken.await.expect("begins").collect().await;
-        assert!(broken.is_err(), "the body looks complete");
+        assert!(broken.is_err(), "the body ends with an error");
     }
 }

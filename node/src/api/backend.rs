@@ -41,7 +41,7 @@ pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// How long the node keeps trying a change before it tells the client that there is no quorum.
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
-/// The message of a node without a data disk.
+/// The error message for an operation that needs a data disk, on a node that has none.
 const NO_DISK: &str = "this operation needs a data disk, and this node has none";
 
 /// The node behind the API.
@@ -98,7 +98,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// result is empty if the leader does not respond. Replicas whose lag is unknown are left out.
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>>;
 
-    /// The reason why this node does not translate published ports; `None` if translation works.
+    /// The reason why this node cannot translate published ports to the ports on which programs listen; `None` if
+    /// translation works.
     fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
         async { None }.boxed()
     }
@@ -126,7 +127,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         patience: Duration,
     ) -> BoxFuture<'_, Result<Applied, ProposeError>>;
 
-    /// Proposes a change without a revision guard, and with the default time limit.
+    /// Proposes a change as [`Backend::propose_if`] does, but without `if_revision` and with the default time
+    /// limit.
     fn propose(
         &self,
         caller: Actor,
@@ -149,7 +151,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The permanent join token of a role, according to the local view.
     fn join_token(&self, role: Role) -> BoxFuture<'_, Result<String, ProposeError>>;
 
-    /// Creates the permanent token of `role` for the given `rotation`, unless the token already exists.
+    /// Creates the permanent token of `role` with the number `rotation`. The number counts how often the role's
+    /// token has been replaced. If `rotation` is the current number and the token exists, the token is kept.
     fn draw_token<'a>(
         &'a self,
         caller: &'a Actor,
@@ -167,7 +170,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
         request: RequestId,
     ) -> BoxFuture<'_, Result<Applied, ProposeError>>;
 
-    /// Creates a limited join token.
+    /// Creates a join token whose use is restricted by `limits`.
     fn limited_token(
         &self,
         caller: Actor,
@@ -204,8 +207,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
-    /// Makes this node the only voter, without the nodes in `lost`. This takes effect at the next start of the
-    /// node. The caller must have checked that there is no quorum.
+    /// Makes this node the only voter, and removes the nodes in `lost` from the cluster. This takes effect at the
+    /// next start of the node. The caller must have checked that there is no quorum.
     ///
     /// # Errors
     /// The reason why the recovery is impossible. Nothing was changed.
@@ -214,7 +217,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
-    /// An unencrypted archive of the whole local state and the managers' keys. `stale` is recorded in the archive.
+    /// An unencrypted archive of the whole local state and the managers' keys. `stale` means that the state may
+    /// lack newer changes; the archive records this flag.
     fn backup(&self, stale: bool) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
         let _ = stale;
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()

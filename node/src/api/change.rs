@@ -1,5 +1,5 @@
-//! The code that updates and removals share: a request to change the object named in the URL path. Nodes are
-//! handled separately, because a change to a node is computed from its current state.
+//! A request to change the object that the URL path names. The handlers for updates and for removals share this
+//! code. Nodes are handled separately, because a change to a node is computed from its current state.
 
 use std::fmt::Display;
 
@@ -18,7 +18,7 @@ use super::state::Api;
 use super::types::Written;
 use super::write_response;
 
-/// A change of the object `{ref}`.
+/// A request to change the object that the path parameter `{ref}` names.
 #[derive(Debug)]
 pub(super) struct Change {
     api: Api,
@@ -38,12 +38,12 @@ impl FromRequestParts<Api> for Change {
 }
 
 impl Change {
-    /// The reference in the path.
+    /// The object's name or id, as given in the path.
     pub(super) fn reference(&self) -> &str {
         &self.reference
     }
 
-    /// The request's caller, id, deadline and revision guard.
+    /// The request's caller, id and deadline, and its `if-revision` parameter.
     pub(super) fn write(&self) -> &Write {
         &self.write
     }

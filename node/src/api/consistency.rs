@@ -71,8 +71,8 @@ impl Read {
         Ok(Self { view, stale, lost, silent })
     }
 
-    /// Passes on the result of a lookup in this view. An error is tagged with the revision, and is marked as stale
-    /// if newer changes may be missing.
+    /// Returns `found`, the result of a lookup in this view. If it is an error, this method adds the view's
+    /// revision, and marks the error as stale if newer changes may be missing.
     pub(super) fn found<T>(&self, found: Result<T, ApiError>) -> Result<T, ApiError> {
         found.map_err(|error| ApiError {
             stale: self.stale,

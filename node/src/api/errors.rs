@@ -11,7 +11,7 @@ use super::headers::{REVISION, STALE};
 use super::types::ErrorBody;
 use crate::api::backend::ProposeError;
 
-/// The code for a reference that matches several objects.
+/// The error code for a name or id prefix that matches several objects.
 pub(super) const AMBIGUOUS: &str = "ambiguous";
 
 /// A failed request.
@@ -41,7 +41,7 @@ impl ApiError {
         Self::from(Rejection::NotFound { kind, reference: reference.to_owned() })
     }
 
-    /// The reference matches several objects, or is too short for a change.
+    /// A name or id prefix matches several objects, or a request to change an object gives too short an id prefix.
     pub(super) fn ambiguous(message: String) -> Self {
         Self::new(StatusCode::CONFLICT, AMBIGUOUS, message)
     }
@@ -91,12 +91,12 @@ impl ApiError {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message)
     }
 
-    /// The change may have been made.
+    /// It is unknown whether the change was made.
     pub(super) fn unknown_outcome(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unknown_outcome", message)
     }
 
-    /// The history is no longer stored.
+    /// The requested events are no longer stored.
     pub(super) fn gone(message: impl Into<String>) -> Self {
         Self::new(StatusCode::GONE, "gone", message)
     }
@@ -177,7 +177,7 @@ impl ApiError {
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = self.status;
-        // The rest of the body is not read, so the connection cannot be reused.
+        // After these two errors, the rest of the request's body is not read, so the connection cannot be reused.
         let close = matches!(status, StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT);
         let (stale, revision) = (self.stale, self.revision);
         let mut response = super::answer::json(status, &self.body());

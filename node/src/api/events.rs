@@ -39,10 +39,12 @@ use super::state::Api;
 use super::types::{ErrorBody, EventEntry, EventLine};
 use crate::api::backend::Backend;
 
-/// Filters; `name` and `id` match prefixes, `service` and `node` also match their tasks.
+/// The filter keys. `name` and `id` match by prefix. The keys `service` and `node` also match the events of the
+/// tasks of that service or node.
 const FILTERS: &[&str] = &["action", "event", "id", "name", "node", "service", "type"];
 
-/// The header with the time of the oldest stored event. It is set if the client asked for older events.
+/// The header with the time of the oldest stored event. It is set if the client asked for older events that are no
+/// longer stored.
 const EVENTS_FROM: HeaderName = HeaderName::from_static("swarm-events-from");
 /// Interval between two position markers.
 const POSITION_PAUSE: Duration = Duration::from_secs(1);
@@ -133,8 +135,8 @@ pub(super) async fn stream(
         Some(Point::Event(cursor)) => (Some(cursor), None),
         Some(Point::Time(time)) => (None, Some(time)),
     };
-    // The history returns only whole revisions. For a cursor within a revision, read that whole revision; `had`
-    // skips the events that the client already has.
+    // The history returns only whole revisions. For a cursor within a revision, read that whole revision. `Watch`
+    // then skips the events that the client already has.
     let whole = after.map(|Cursor(revision, number)| match number {
         u64::MAX => revision,
         _ => Revision(revision.0.saturating_sub(1)),
@@ -349,8 +351,8 @@ struct EventFilter {
     filters: Filters,
     /// The node ids for each node name. Several nodes may have the same name.
     node_ids: BTreeMap<String, Vec<String>>,
-    /// Maps each reference to the services that match it, including removed services. Several services may have
-    /// had the same name.
+    /// Maps each value of the `service` filter to the services that match it, including removed services. Several
+    /// services may have had the same name.
     services: BTreeMap<String, BTreeSet<ServiceId>>,
 }
 

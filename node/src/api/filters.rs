@@ -1,7 +1,8 @@
-//! `filters=` for lists and events: Docker's JSON formats, the keys of each noun, and their meaning.
+//! The query parameter `filters` of lists and events: parses Docker's JSON formats, and matches objects against
+//! the filters.
 //!
-//! An object must match every key. A key matches if any of its values matches. Labels are the exception: all their
-//! values must match. Pure.
+//! An object must match every key. A key matches if any of its values matches. Label filters are the exception:
+//! all their values must match. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

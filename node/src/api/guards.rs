@@ -1,4 +1,4 @@
-//! The description of the parameters that guard a change, for the OpenAPI document.
+//! Describes, for the OpenAPI document, the query parameters that make a change conditional.
 //!
 //! The module `request` parses these parameters.
 
@@ -8,7 +8,7 @@ use utoipa::{IntoParams, PartialSchema as _};
 
 use super::request::{GUARD, VERSION};
 
-/// `if-revision`, for changes that are based on a plan.
+/// The parameter `if-revision`, for changes that the client has previewed at some revision, as with `swarm plan`.
 #[derive(Debug)]
 pub(super) struct IfRevision;
 
@@ -21,7 +21,7 @@ impl IntoParams for IfRevision {
     }
 }
 
-/// `version`, for changes that are based on one object.
+/// The parameter `version`, for changes to an object that the client has read before.
 #[derive(Debug)]
 pub(super) struct IfVersion;
 

@@ -38,8 +38,8 @@ pub(super) async fn read(
     Ok(response)
 }
 
-/// Stores a blob. If names are given, the blob is the manifest or index of an image whose other blobs are already
-/// stored.
+/// Stores a blob. If names are given, the blob must be the manifest or index of an image, and that image gets the
+/// names. The image's other blobs must already be stored.
 #[utoipa::path(post, path = "/v1/images/blobs", tag = "images",
     params(("name" = Option<Vec<String>>, Query, description = "a name for the image; may be repeated")),
     request_body(content = Vec<u8>, description = "the blob", content_type = "application/octet-stream"),

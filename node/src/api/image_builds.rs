@@ -21,7 +21,7 @@ use super::state::Api;
 use super::types::ErrorBody;
 use crate::images::{NodeImages, not_provided};
 
-/// Maximum number of lines that wait for a client. While the queue is full, the build waits.
+/// Maximum number of progress lines that are queued for a client. While the queue is full, the build waits.
 const LINES: usize = 256;
 
 /// Builds an image from a Dockerfile. The build ends when the client disconnects.

@@ -1,4 +1,5 @@
-//! Image names in requests, and the responses for image errors. `image_pins` replaces names by digests.
+//! Image names in requests, and the responses for image errors. The module `image_pins` replaces the names by
+//! digests.
 
 use swarm_images::{Error, Images, Reference};
 use swarm_runtime::blocking::Blocking;

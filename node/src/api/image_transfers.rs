@@ -21,7 +21,8 @@ use super::request::{Json, Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, ImageLine, ImageName, ImageProgress, ImageRequest};
 
-/// Maximum number of lines that wait for a client. While the queue is full, progress is not reported.
+/// Maximum number of progress lines that are queued for a client. While the queue is full, progress is not
+/// reported.
 const LINES: usize = 256;
 
 fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
@@ -116,7 +117,8 @@ where
     answer::lines(lines, &api.ending)
 }
 
-/// Returns a callback that sends the progress of each part to `lines`, at most once per percent.
+/// Returns a callback that sends the progress of each part of the image, such as a layer, to `lines`, at most once
+/// per percent.
 fn report(lines: mpsc::Sender<Result<ImageLine, ApiError>>) -> Report {
     let steps = Mutex::<BTreeMap<Digest, u64>>::default();
     Arc::new(move |Progress { digest, done, size }| {

@@ -15,8 +15,8 @@ use super::state::Api;
 /// How long a request waits for the configuration of an image that this node does not have.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// A warning if the image declares volumes whose data would be deleted with each task. A registry is asked with
-/// the logins that `caller` may use.
+/// A warning if the image declares volumes whose data would be deleted with each task. If the image's
+/// configuration has to come from a registry, the request uses only logins that `caller` may use.
 pub(super) async fn warning(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Option<String> {
     let container = spec.task_template.runtime.container()?;
     let name: Reference = container.image.parse().ok()?;

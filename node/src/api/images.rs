@@ -1,4 +1,5 @@
-//! `/v1/images`: the container images of the node that serves the request. `image_transfers` transfers images.
+//! `/v1/images`: the container images of the node that serves the request. The routes that transfer images are in
+//! the module `image_transfers`.
 //!
 //! Image names contain slashes, so they are passed in query parameters or request bodies.
 

@@ -1,4 +1,4 @@
-//! `/v1/ping`, `/v1/version`, `/v1/info`, `/v1/status`: this node, and an overview of the cluster.
+//! `/v1/ping`, `/v1/version`, `/v1/info`, `/v1/status`, `/v1/clocks`: this node, and an overview of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -212,9 +212,14 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
     short.collect()
 }
 
-/// The reason why tasks do not run. In order of preference, this is a permanent obstacle, that the tasks have
-/// completed, that the node with a task's volume data is down, the newest error of a task, or
-/// the reason why tasks are waiting.
+/// Why tasks of `service` do not run. Returns the first of these reasons that applies:
+///
+/// 1. A task has ended, and the restart policy does not replace it although it should be running.
+/// 2. All tasks have completed.
+/// 3. The node with a task's volume data is down.
+/// 4. A task has an error. The newest error is used, and active tasks take precedence.
+/// 5. A task is waiting.
+/// 6. The tasks are still starting.
 fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
     let tasks = || view.tasks_of(service).map(AsRef::as_ref);
     let (mut given_up, mut waits, mut done, mut open) = (None, None, 0, 0);

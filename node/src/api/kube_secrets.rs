@@ -1,5 +1,5 @@
-//! Decides which secrets the Kubernetes API may read. It may read only the secrets that hold a key of a Kubernetes
-//! Secret.
+//! Decides which secrets the Kubernetes API may read. It may read only the secrets that were made from an entry of
+//! a Kubernetes Secret.
 //!
 //! No route of the native API returns the content of a secret.
 

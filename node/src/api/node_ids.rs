@@ -1,6 +1,6 @@
 //! Completes node ids in service specs. Users may write a prefix of an id, or a host name. The complete id is
-//! stored, because constraints compare ids, and because another node may get the same name later. Configs and
-//! secrets may be given by name.
+//! stored, because constraints compare ids, and because another node may get the same name later. This file also
+//! adds the ids of configs, secrets and networks that a spec gives by name.
 
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::{INGRESS, INGRESS_ID};
@@ -15,8 +15,8 @@ use super::errors::ApiError;
 use super::resolve;
 use super::state::Api;
 
-/// Replaces short node ids in `spec` by complete ids, and names of configs and secrets by ids. In an update, `of`
-/// is the service being updated.
+/// Replaces short node ids in `spec` by complete ids, and adds the ids of configs, secrets and networks that are
+/// given by name. If `spec` is for an update, the parameter `of` names the service being updated.
 ///
 /// # Errors
 /// When a reference matches no node or several nodes, or when a config, secret or network does not exist.
@@ -63,7 +63,8 @@ pub(super) fn with_objects(view: &View, mut spec: ServiceSpec) -> Result<Service
     Ok(spec)
 }
 
-/// Completes only the node ids in `spec`, using `view`. `this` is the node that the reference "self" stands for.
+/// Completes only the node ids in `spec`, using `view`. The parameter `this` is the node that the reference "self"
+/// stands for. If `spec` is for an update, the parameter `of` names the service being updated.
 ///
 /// # Errors
 /// When a reference matches no node, or several.

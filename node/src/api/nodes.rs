@@ -24,10 +24,10 @@ use super::types::{ErrorBody, ManagerStatus, NodeEntry, NodeUpdate, Written};
 use super::write_response;
 use crate::api::backend::{Applied, ProposeError};
 
-/// Filters of the list; `name` and `id` match prefixes, and `label` matches both kinds of labels.
+/// Filters of the list; `name` and `id` match prefixes, and `label` matches both node labels and engine labels.
 const FILTERS: &[&str] =
     &["availability", "engine.label", "id", "label", "membership", "name", "node.label", "role"];
-/// How many times a change without a version is retried after a conflict.
+/// How many times an update is retried after a version conflict, if the request names no version.
 const ATTEMPTS: u128 = 8;
 
 /// Returns a function that builds the entry of a node. Consensus and gossip are queried only once for all nodes.

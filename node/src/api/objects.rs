@@ -246,10 +246,10 @@ pub(super) async fn update<S: Declaration>(
     Ok(answer::json(StatusCode::OK, &done))
 }
 
-/// Marks configs in `spec` so that the cluster fills in their newest version. Normally only the configs that
-/// `spec` adds are marked. A forced update marks all configs that still exist; after a rollback, a service may use
-/// a config that has been removed. The service keeps the chosen versions until its next update. `of` is the
-/// service being updated.
+/// Marks configs and secrets in `spec` so that the cluster fills in their newest version. Normally only those
+/// without a version are marked, such as the ones that `spec` adds. A forced update also marks the others, unless
+/// they have been removed. A service can use a removed config after a rollback. The service keeps the chosen
+/// versions until its next update. `of` names the service that is being updated.
 pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpec) -> ServiceSpec {
     let reads = |node: &Arc<Node>| Format::of_program(&node.description.version);
     if view.nodes.values().any(|node| reads(node) < Format::Fourth) {

@@ -141,8 +141,8 @@ fn whole() -> serde_json::Result<Value> {
         let Some(Value::Object(entries)) = document.pointer_mut(part) else { continue };
         let like = entries.iter().filter(|(name, _)| is_like(name));
         let like: Map<String, Value> = like.map(|(name, it)| (name.clone(), it.clone())).collect();
-        // The handlers of named objects are documented for configs only, so adapt their descriptions to the other
-        // kinds.
+        // Configs, secrets and the other kinds in `Kind::NAMED` share their handlers. The handlers are documented
+        // for configs only, so copy the descriptions and adapt them to each of the other kinds.
         for kind in Kind::NAMED.iter().filter(|kind| **kind != Kind::Config) {
             let (word, schema) = (kind.to_string(), format!("{kind:?}"));
             let copy =

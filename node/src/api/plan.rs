@@ -31,9 +31,9 @@ use super::state::Api;
 use super::types::{ErrorBody, Forecast, PlanRequest, Planned};
 use crate::clock::RandomIds;
 
-/// Maximum number of changes in one plan.
+/// Maximum number of changes in one request.
 const CHANGES_MAX: usize = 100;
-/// Time limit for a plan. After that, the results so far are returned.
+/// Time limit for a forecast. After that, the results so far are returned.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// A copy of the state for trying changes.
 struct Trial {
@@ -86,7 +86,8 @@ pub(super) async fn plan(
 /// Forecasts the effects of applying `ops` to `view` now.
 ///
 /// # Errors
-/// When the state refuses `ops`, or other plans take too long.
+/// When the state machine refuses `ops`, or the wait for other forecasts takes too long. A node computes one
+/// forecast at a time.
 pub(super) async fn forecast_of(
     api: &Api,
     view: &View,

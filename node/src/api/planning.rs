@@ -1,4 +1,5 @@
-//! Limits plans to one at a time, because each plan uses a whole CPU.
+//! Lets the API compute only one plan at a time, because the computation uses a whole CPU. Here, a plan is the
+//! forecast for a request to `/v1/plan`, or the moves of a rebalance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +61,7 @@ mod tests {
             assert!(poll!(&mut first).is_pending());
             begins.await.expect("the first plan begins");
         }
-        assert!(planning.0.try_lock().is_err(), "two plans are computed at the same time");
+        assert!(planning.0.try_lock().is_err(), "the abandoned plan still holds the lock");
         end.send(()).expect("the first plan is still running");
         assert_eq!(planning.alone(|| 7).await, Ok(7));
     }

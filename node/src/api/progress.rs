@@ -34,7 +34,7 @@ use super::resolve;
 use super::state::{Api, ELECTING};
 use super::types::{ErrorBody, ProgressEntry, ProgressReason, ProgressState};
 
-/// The message before the first report.
+/// The message that is sent if the progress has not been evaluated yet.
 const UNKNOWN: &str = "the state of its tasks is not known yet";
 /// Minimum time between two checks of the state.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
@@ -144,7 +144,7 @@ struct Watch {
     subject: Subject,
     /// The name of the service, for the error after its removal. Empty for other subjects.
     name: String,
-    /// The revision of the change. Earlier views are ignored.
+    /// The revision of the change that the client waits for. Earlier views are ignored.
     after: Revision,
     seen: Seen,
     began: Instant,
@@ -208,7 +208,7 @@ impl Watch {
     async fn look(&mut self, view: &View) -> Result<(ProgressEntry, Duration), ApiError> {
         let silence = self.api.backend.consensus().leader_silent;
         // Silence alone does not prove that the quorum is lost: a leader that is the only voter hears from no
-        // other node. The read barrier decides.
+        // other node. The quorum counts as lost only if a linearizable read fails too.
         let is_silent = silence.is_some_and(|silence| silence > ELECTING);
         if is_silent && self.api.barrier().await.is_err() {
             return Ok((self.without_quorum(), LOOK_PAUSE_MAX));

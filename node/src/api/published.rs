@@ -57,8 +57,9 @@ pub(super) fn conflicts(
     taken.iter().flat_map(on_node).collect()
 }
 
-/// Warnings about published ports that are not translated. For such a port, the program itself has to listen on
-/// the published port. `obstacle` is the reason why this node cannot translate ports.
+/// Warnings about published ports that the node does not translate to their target ports. For such a port, the
+/// program itself has to listen on the published port. `obstacle` is the reason why this node cannot translate
+/// ports.
 fn untranslated(ports: &[Port], obstacle: Option<String>) -> Vec<String> {
     let translated = port::translated(ports);
     let mut warnings = Vec::new();

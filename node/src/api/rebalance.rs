@@ -43,7 +43,7 @@ pub(super) async fn rebalance(
     }
     let relocation = |it: &Move| Relocation { task: it.task, version: it.version, to: it.to.id };
     let op = Op::Evict { moves: moves.iter().map(relocation).collect() };
-    // The time in the queue does not count towards the change's deadline.
+    // Reset the deadline, so that the time spent on planning the moves, and on waiting to plan, does not count.
     let write = Write { deadline: write_deadline(), ..write };
     let Applied { done, .. } = api.propose(&write, op).await?;
     let (applied, refused) = match done {

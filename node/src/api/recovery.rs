@@ -27,7 +27,8 @@ pub(super) async fn report(State(api): State<Api>, params: Params) -> Result<Res
 }
 
 /// Makes this node the only voter, without the lost members. The response is sent when the decision is stored. The
-/// node then restarts; `/v1/info` shows when the node has become the leader of the next epoch.
+/// node then restarts; `/v1/info` shows when the node has become the leader. Each recovery increases the cluster's
+/// epoch, which `/v1/info` shows too.
 #[utoipa::path(post, path = "/v1/recovery", tag = "cluster", request_body = RecoverRequest,
     responses((status = 202, description = "the decision is stored"),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -45,8 +46,8 @@ pub(super) async fn recover(
     Ok(answer::json(StatusCode::ACCEPTED, &serde_json::json!({})))
 }
 
-/// Returns everything that is needed to recreate the cluster, including its secret keys. With `?stale=true`, only
-/// the local replica is used.
+/// Returns everything that is needed to recreate the cluster, including its secret keys. With `?stale=true`, the
+/// request also works without a quorum. The backup may then lack the latest changes.
 #[utoipa::path(post, path = "/v1/backup", tag = "cluster",
     params(("stale" = Option<bool>, Query)),
     responses((status = 200, description = "the archive", body = BackupAnswer),
@@ -79,7 +80,8 @@ async fn no_quorum(api: &Api) -> Result<(), ApiError> {
     Err(ApiError::conflict(message))
 }
 
-/// Only root and the user of the daemon may access keys, membership and programs.
+/// Only root and the user of the daemon may access keys, change the membership, or replace the programs of nodes.
+/// `what` names the action in the error message.
 ///
 /// # Errors
 /// When the caller is another user.

@@ -1,7 +1,8 @@
 //! Decides which registry logins a user's requests may use.
 //!
-//! The logins of the cluster and of this machine are available only to users who may change services. Those users
-//! gain nothing new, because they could already read any image of a registry by running it as a service.
+//! The logins of the cluster and of this machine are available only to users who may change services. The logins
+//! give those users no additional access, because they could already read any image of a registry by running it as
+//! a service.
 
 use swarm_images::{Error, Login, Pull, Reference};
 use swarm_model::actor::Actor;

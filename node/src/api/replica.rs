@@ -1,5 +1,6 @@
-//! Read access to this node's replica for translators. A translator gets the entries of the native API without a
-//! round trip through JSON, and all entries come from the same revision. Changes still go through the native API.
+//! Read access to this node's replica for translators, which serve the APIs of Docker and Kubernetes. A translator
+//! gets the entries of the native API without a round trip through JSON, and all entries come from the same
+//! revision. Changes still go through the native API.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -86,7 +87,7 @@ impl Reading {
         &self.read.view
     }
 
-    /// The services by name, without those that are being removed.
+    /// The services, sorted by name, without those that are being removed.
     pub fn services(&self) -> Vec<ServiceEntry> {
         let view = self.view();
         let all = view.service_names.values().filter_map(|id| view.services.get(id));

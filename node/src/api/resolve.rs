@@ -1,6 +1,6 @@
 //! Resolves a reference to an object: by complete id, then by exact name, then by a unique prefix of the id.
 //!
-//! Pure: uses one view.
+//! The functions do no I/O: each reads only the view that it is given.
 
 use std::sync::Arc;
 
@@ -22,8 +22,9 @@ const CANDIDATES_MAX: usize = 8;
 /// the object first.
 const PREFIX_MIN: usize = 3;
 
-/// Refuses a `reference` that matches the object `name` only by the first one or two characters of the object's
-/// id. Without this check, `service rm e` could remove an unrelated service whose id happens to begin with `e`.
+/// Refuses a `reference` that is only the first one or two characters of an id. `name` is the name of the object
+/// that the reference has matched. Without this check, `service rm e` could remove an unrelated service whose id
+/// happens to begin with `e`.
 pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), ApiError> {
     if reference.len() >= PREFIX_MIN || reference == name {
         return Ok(());
@@ -52,7 +53,8 @@ pub(super) fn node<'a>(
     pick(Kind::Node, reference, [named.collect(), prefixed.collect()], describe)
 }
 
-/// All nodes that match `reference`, for filters: by name or by prefix.
+/// All nodes that match `reference` by host name or by id prefix. Filters use this function, because several
+/// matches are not an error for them.
 pub(super) fn nodes(view: &View, reference: &str, this: NodeId) -> Result<Vec<NodeId>, ApiError> {
     match node(view, reference, this) {
         Ok(node) => return Ok(vec![node.id]),
@@ -128,7 +130,8 @@ fn in_slot<'a>(view: &'a View, reference: &str) -> Option<&'a Arc<Task>> {
     let (name, slot) = reference.rsplit_once('.')?;
     let called = |name: &str| view.service_named(&name.parse().ok()?);
     let in_run = name.rsplit_once(".run").and_then(|(name, run)| Some((name, run.parse().ok()?)));
-    // A service's name may look like a run of a job. In that case the service takes precedence.
+    // The name of a service may look like the name of a job's run, such as `batch.run3`. In that case the service
+    // takes precedence.
     let in_run = in_run.filter(|(job, _)| {
         called(name).is_none() && called(job).is_some_and(|job| job.spec.mode.is_job())
     });

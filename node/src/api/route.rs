@@ -7,7 +7,10 @@ use super::state::Api;
 /// One route.
 pub(super) struct Route {
     /// `get`, `post` or `delete`.
-    #[cfg_attr(not(test), expect(dead_code, reason = "compared with the document by a test"))]
+    #[cfg_attr(
+        not(test),
+        expect(dead_code, reason = "a test compares it with the OpenAPI document")
+    )]
     pub(super) method: &'static str,
     pub(super) path: String,
     pub(super) handler: MethodRouter<Api>,

@@ -105,8 +105,8 @@ pub(super) async fn list(
     Ok(read.answer(&runs.map(|run| tally.entry(run)).collect::<Vec<_>>()))
 }
 
-/// Starts a run of a job. The response is sent when the run is committed, before its tasks start. The `Began` of
-/// the new run is the response's `Revision`.
+/// Starts a run of a job. The response is sent when the run is committed, before its tasks start. In the list of
+/// runs, the new run is the one whose field `Began` equals the `Revision` in this response.
 #[utoipa::path(post, path = "/v1/services/{ref}/run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),

@@ -1,7 +1,7 @@
-//! Serves the API on its Unix socket: connections, limits, and the credentials of clients.
+//! Serves the node's APIs on Unix sockets: connections, limits, and the credentials of clients.
 //!
-//! Each connection has its own task. The routes handle requests to the native API, and translators handle requests
-//! on the other sockets.
+//! Each connection has its own task. Requests to the native API go to `routes`. Each other API, such as Docker's,
+//! has its own socket and a `Translator`, which translates its requests into native ones.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

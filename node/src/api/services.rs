@@ -1,4 +1,4 @@
-//! `/v1/services`: services, their state, and why tasks are missing.
+//! `/v1/services`: lists, shows, creates, updates and removes services, and warns about their known problems.
 
 use std::sync::Arc;
 
@@ -147,7 +147,7 @@ pub(super) fn declared(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     Ok(spec)
 }
 
-/// Refuses the names of capabilities and kernel parameters that no node accepts. A typo is then reported
+/// Refuses a capability or kernel parameter if no node would accept its name. A typo is then reported
 /// immediately, instead of later by every node.
 fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
     let Some(spec) = spec.task_template.runtime.container() else { return Ok(()) };

@@ -1,7 +1,8 @@
 //! A session with a task over an upgraded connection: forwards chunks between the client and the task's node until
 //! either side disconnects.
 //!
-//! The chunks are not examined here. After the 101 response, the connection no longer carries HTTP.
+//! A chunk is one message of the session, such as input or output of a program. This module only acts on the chunk
+//! that ends the session. After the 101 response, the connection no longer carries HTTP.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -146,7 +147,8 @@ pub(super) async fn to_node(
     })
 }
 
-/// Sends a request to a node and waits for the result. The request transfers no further data.
+/// Sends a request to a node and waits for the result. This is only for requests that have no input or output to
+/// forward.
 ///
 /// # Errors
 /// When the request does not reach the node, or the node is lost before it responds.
@@ -269,7 +271,8 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
 async fn given_up(backend: &dyn Backend, node: NodeId) {
     let me = backend.node_id();
     let mut views = backend.views();
-    // Gossip may change its opinion of the node even if the view stays the same.
+    // While the view lists the node as down, poll gossip, because gossip may lose the node without any change of
+    // the view.
     while views.wait_for(|view| is_lost(view, &BTreeSet::new(), me, node)).await.is_ok() {
         if is_lost(&backend.view(), &backend.heard(), me, node) {
             return;
@@ -318,7 +321,7 @@ async fn answer(
         };
         let sent = to.send(&chunk).await;
         if sent.is_err() || matches!(chunk, Chunk::Ended(_)) {
-            // The client may be gone.
+            // Ignore errors, because the client may have disconnected.
             to.finish().await.ok();
             return;
         }

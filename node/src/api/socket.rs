@@ -15,7 +15,7 @@ use crate::disk::memory_dir;
 pub const SOCKET_NAME: &str = "swarm.sock";
 /// Owner and group have access.
 const MODE: u32 = 0o660;
-/// The number of connections that may wait; the default of Linux.
+/// The number of connections that may wait to be accepted. This is Linux's default.
 const BACKLOG: u32 = 4096;
 /// The longest path of a socket. `sun_path` holds 107 bytes, and the socket is first bound with the suffix `.new`.
 const PATH_MAX: usize = 103;

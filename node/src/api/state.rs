@@ -31,16 +31,17 @@ const LOST_AFTER: Duration = Duration::from_secs(5);
 /// If the leader has been silent for this long, an election may be in progress. An election takes up to a second
 /// on an idle machine, and longer on a busy one.
 pub(super) const ELECTING: Duration = Duration::from_secs(3);
-/// How long a user waits for a change if there is no quorum. This includes the read before the change.
+/// How long a user waits until a change fails because there is no quorum. This includes the read before the
+/// change.
 const WRITE_BUDGET: Duration = Duration::from_secs(9);
 /// Minimum time for trying a change, no matter how long the leader has been silent.
 const WRITE_LEAST: Duration = Duration::from_secs(2);
-/// Pause before a failed read barrier is repeated.
+/// Pause before a failed read barrier is repeated: see [`Api::barrier`].
 const BARRIER_PAUSE: Duration = Duration::from_millis(25);
 /// Maximum time that a response waits for the local replica to contain the change.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
-/// Maximum number of concurrent sessions with tasks through one node's API.
+/// Maximum number of concurrent sessions with tasks, such as `exec`, through one node's API.
 const SESSIONS_MAX: usize = 512;
 
 /// The state that all handlers share. Cheap to clone.
@@ -58,7 +59,7 @@ pub(super) struct Api {
     pub(super) sessions: Arc<Semaphore>,
     /// Allows only one container at a time to be paused for a commit to an image.
     pub(super) commits: Arc<Semaphore>,
-    /// Limits plans to one at a time.
+    /// Lets the API compute only one forecast or rebalance at a time.
     pub(super) planning: Planning,
     /// A counter for selecting the tasks of a service round-robin.
     pub(super) turn: Arc<AtomicUsize>,
@@ -76,7 +77,7 @@ impl Api {
         Self { backend, ending, disk_writes, tasks, sessions, commits, planning, turn }
     }
 
-    /// Proposes a change for `write`.
+    /// Proposes `op` on behalf of the API request `write`.
     pub(super) async fn propose(&self, write: &Write, op: Op) -> Result<Applied, ApiError> {
         self.try_propose(write, write.request, op).await.map_err(|error| self.refused(error))
     }
@@ -159,7 +160,8 @@ impl Api {
         {
             return Ok(found);
         }
-        // If there is no majority, proposing the change will report that.
+        // A failed barrier matters only if the object is not found. Otherwise the proposal that follows reports
+        // the missing majority.
         let fresh = self.barrier().await;
         find(&self.backend.view()).map_err(|error| match fresh {
             Ok(_revision) => error,
@@ -208,7 +210,8 @@ pub(super) fn write_deadline() -> Instant {
 mod tests {
     use super::*;
 
-    /// A read that finds no quorum waits for a quorum. The read waits longer while an election may be in progress.
+    /// The loop adds up the waits of `Api::barrier` without a quorum, including its second wait while an election
+    /// may be in progress, and the wait of the change that follows.
     #[test]
     fn a_read_and_the_change_after_it_take_less_than_ten_seconds_together() {
         for millis in (0..20_000).step_by(100) {

@@ -53,7 +53,7 @@ pub(super) async fn remove(
         }
         let changes = vec![Change::SetDesired { task: id, version: task.meta.version, desired }];
         let op = Op::ApplyPlan { term: api.backend.consensus().term, base: view.revision, changes };
-        // The cluster remembers the result of a request id, so each attempt has its own id.
+        // The cluster remembers the result of a request id, so each attempt needs its own id.
         let request = RequestId::from_raw(write.request.raw().wrapping_add(attempt));
         match api.try_propose(&write, request, op).await {
             Ok(Applied { done: Done::Plan { applied: 1.., .. }, .. }) => return changed(true),

@@ -1,4 +1,4 @@
-//! `/v1/tasks`: the tasks of services, including earlier ones.
+//! `/v1/tasks`: the tasks of services, including tasks that have ended.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use super::resolve;
 use super::state::Api;
 use super::types::{ErrorBody, Outlook, TaskEntry};
 
-/// Filters of the list; `name` and `id` match prefixes, `service` and `node` are references. If `node` matches
-/// several nodes, all of them are selected.
+/// Filters of the list; `name` and `id` match prefixes. `service` and `node` take a name, an id, or a prefix of an
+/// id. If `node` matches several nodes, all of them are selected.
 const FILTERS: &[&str] = &["desired-state", "id", "label", "name", "node", "service"];
 
 /// The result of a task as text; empty if the task has not ended, or if its result is unknown.
@@ -77,7 +77,7 @@ fn desired(word: &str) -> Result<DesiredState, ApiError> {
     }
 }
 
-/// The services that the filters refer to. A complete id may also belong to a service that is being removed.
+/// The services that the filters refer to. A service that is being removed is found only by its complete id.
 pub(super) fn services(view: &View, filters: &Filters) -> Result<BTreeSet<ServiceId>, ApiError> {
     let find = |reference: &String| {
         let known = reference.parse().ok().filter(|id| view.services.contains_key(id));

@@ -88,7 +88,7 @@ async fn replace(
     Ok((view, token))
 }
 
-/// Creates a limited token.
+/// Creates a token with a limited lifetime or number of uses.
 #[utoipa::path(post, path = "/v1/tokens", tag = "tokens", request_body = TokenRequest,
     responses((status = 201, description = "the token", body = TokenAnswer),
         (status = "default", description = "failed", body = ErrorBody)))]

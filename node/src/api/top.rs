@@ -34,7 +34,7 @@ pub struct TopEntry {
     #[serde(rename = "ID")]
     #[schema(value_type = String)]
     pub task: TaskId,
-    /// Its name, `web.1`.
+    /// The task's name, like `web.1`.
     pub name: String,
     /// Its node's name.
     pub node: String,

@@ -40,14 +40,15 @@ pub trait Translator: Debug + Send + Sync + 'static {
     /// and has the same access rights.
     fn socket_name(&self) -> &'static str;
 
-    /// Answers a request. `native` has the rights of the client.
+    /// Answers a request. Calls through `native` are made with the rights of the client.
     fn answer(
         &self,
         native: Native,
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>>;
 
-    /// The translator's background work while the node runs. `native` has the rights of the daemon's user.
+    /// The translator's background work while the node runs. Calls through `native` are made with the rights of
+    /// the daemon's user.
     fn run(&self, _native: Native, _facts: Facts) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }
@@ -97,7 +98,7 @@ impl Native {
     ///
     /// # Errors
     /// [`ProposeError::Forbidden`] on a worker, and for a client that is not privileged. Another error if no
-    /// reachable manager has the key.
+    /// reachable manager has the key that decrypts the secret.
     pub async fn kube_secret(
         &self,
         name: &Name,

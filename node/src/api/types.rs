@@ -292,8 +292,8 @@ pub struct NodeUpdate {
     pub labels_add: BTreeMap<String, String>,
     /// Labels to remove.
     pub labels_remove: Vec<String>,
-    /// For a drain: the time after which tasks are stopped even without a replacement. `MinAvailable` still
-    /// applies.
+    /// For a drain: the time after which tasks are stopped even without a replacement. Each service still keeps
+    /// its minimum number of running tasks (`MinAvailable`).
     pub drain_deadline_ms: Option<u64>,
 }
 
@@ -349,7 +349,7 @@ pub struct ServiceCounts {
     pub desired_tasks: u32,
     /// Running tasks with the current template.
     pub updated_tasks: u32,
-    /// For a job: slots of its newest run that succeeded.
+    /// For a job: the number of successful slots in its newest run.
     #[serde(default)]
     pub completed_tasks: u32,
 }
@@ -357,7 +357,7 @@ pub struct ServiceCounts {
 /// What will happen to a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub enum Outlook {
-    /// There is nothing to explain.
+    /// No other case applies. For example, the task is running, or is about to be replaced.
     #[default]
     Open,
     /// The task replaces a task that ended, and starts after a delay.

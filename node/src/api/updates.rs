@@ -40,7 +40,8 @@ pub(super) fn status(update: &UpdateState) -> UpdateStatus {
 /// replaced according to `RollbackConfig`.
 #[utoipa::path(post, path = "/v1/services/{ref}/rollback", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
-        ("to" = Option<u64>, Query, description = "a version of its history; default: the last one that ran"),
+        ("to" = Option<u64>, Query, description =
+            "a version of its history; default: the last one that ran"),
         IfVersion, IfRevision),
     responses((status = 200, description = "the rollback has started", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -161,7 +162,8 @@ fn entry(record: &SpecRecord) -> HistoryEntry {
     }
 }
 
-/// The fields that differ, by their paths in JSON; a list counts as one value.
+/// The fields that differ between two specs. Each field is named by its path in the JSON form. A list is compared
+/// as one value.
 ///
 /// # Errors
 /// None in practice, because every spec has a JSON form.

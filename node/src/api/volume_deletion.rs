@@ -29,8 +29,8 @@ use crate::{volume_users, volumes};
 /// How many times a removal is evaluated again if other users change the cluster at the same time. The limit is
 /// high because Compose removes all volumes and networks of a project at once.
 const TRIES: usize = 64;
-/// The name of the action, for the permission check. On a worker that may not change services, only root may
-/// delete a volume's data.
+/// The name of the action, for the permission check. If the cluster forbids changing services from workers, only
+/// root and the daemon's own user may delete a volume's data through a worker.
 const DELETE: &str = "delete the data of a volume";
 
 /// Deletes the data of a volume on one node. The volume stays, and a later task gets an empty directory.
@@ -86,7 +86,7 @@ pub(super) async fn remove_local(
             };
         }
         // Data can appear on another node only if a service is created or changed. If that happens after the check
-        // above, the revision guard refuses the removal.
+        // above, the revision no longer equals `if_revision`, and the removal is refused.
         let write =
             Write { if_revision: Some(view.revision), caller: write.caller.clone(), ..write };
         let request = RequestId::from_raw(api.backend.draw_id());
@@ -99,7 +99,8 @@ pub(super) async fn remove_local(
     Err(ApiError::conflict("other users keep changing the cluster; nothing was removed: try again"))
 }
 
-/// The state with all committed changes. An older state may not show that another node has data of the volume.
+/// The state with all committed changes. An older state is not enough, because it might not show that another node
+/// has data of the volume.
 async fn current(api: &Api) -> Result<Arc<View>, ApiError> {
     let lost =
         |_stale| ApiError::no_quorum(format!("no quorum: {}; nothing was deleted", api.standing()));
@@ -124,8 +125,8 @@ fn is_needed_elsewhere(view: &View, volume: &Object, here: NodeId) -> bool {
         || view.tasks.values().any(|task| task.node != Some(here) && volumes::uses(task, volume.id))
 }
 
-/// Refuses to remove a volume from the node `here` if a claim, a container or a service needs the volume's data on
-/// that node.
+/// Refuses to remove a volume from the node `here` if a Kubernetes claim, a container or a service needs the
+/// volume's data on that node.
 fn check_unused(
     view: &View,
     volume: &Object,

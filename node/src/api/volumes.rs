@@ -1,5 +1,5 @@
-//! `/v1/volumes/{ref}/data`: the files of a volume as a tar archive. Also finds the nodes with the data of a
-//! volume.
+//! `/v1/volumes/{ref}/data`: the files of a volume as a tar archive. This module also finds the nodes that store a
+//! volume's data.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use super::types::Written;
 use crate::api::backend::Applied;
 
 /// The response for `applied`. For a retried request, the response names the object from the first execution.
-/// `asked` is used as the id if the outcome has no object.
+/// `asked` is the name or id in the request. It is used as the id if the outcome has no object.
 pub(super) fn of(applied: &Applied, asked: impl Display) -> Written {
     let (id, version) = match &applied.done {
         Done::Service(id, version) => (id.to_string(), *version),

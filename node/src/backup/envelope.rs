@@ -2,9 +2,9 @@
 //!
 //! The head is `magic 8, format u8, protection u8, [salt 16, memory KiB u32, passes u32, lanes u32, check 16,
 //! nonce 12], length of the body u64, SHA-256 of these fields`. The fields in brackets only exist if the file is
-//! encrypted. The body comes next. A plain body has a SHA-256, and an encrypted body (ChaCha20-Poly1305) has an
-//! authentication tag. Argon2id derives the key and the `check` field from the passphrase. This module treats the
-//! body as opaque bytes.
+//! encrypted. The body comes next. A plain body is followed by its SHA-256, and an encrypted body
+//! (ChaCha20-Poly1305) ends with an authentication tag. Argon2id derives the key and the `check` field from the
+//! passphrase. This module treats the body as opaque bytes.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};

@@ -1,8 +1,9 @@
-//! Backups: everything that is needed to found a cluster again, in one archive.
+//! Backups: everything that is needed to restore a cluster, in one archive.
 //!
 //! The archive begins with a manifest, which has the hash of each part. The parts follow: the replicated state and
-//! the managers' keys. [`envelope`] wraps the archive in a file, optionally encrypted. Reading verifies everything
-//! and changes nothing; [`crate::backup::restore`] uses the result. docs/design/recovery.md has the format.
+//! the managers' keys. [`envelope`] wraps the archive in a file, optionally encrypted. This module also reads and
+//! verifies archives, without changing the node. [`crate::backup::restore`] restores the cluster from a verified
+//! archive. docs/design/recovery.md has the format.
 
 pub mod envelope;
 pub mod restore;
@@ -41,7 +42,7 @@ pub struct Manifest {
     /// The node that made the backup.
     #[serde(rename = "NodeID")]
     pub node_id: NodeId,
-    /// The epoch of the cluster.
+    /// The epoch of the cluster: a number that changes with each recovery.
     pub epoch: u64,
     /// The revision of the state in the backup.
     pub revision: Revision,

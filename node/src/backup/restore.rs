@@ -1,4 +1,5 @@
-//! Restores a backup: founds the next epoch of the cluster in an empty data directory.
+//! Restores a backup into an empty data directory. This starts a new epoch of the cluster. An epoch is the period
+//! between two recoveries.
 //!
 //! The first node of the epoch is a new node. A backup contains no node keys, so a restore cannot create a
 //! duplicate of an existing node. If the restore fails, the directory is unchanged. No daemon is started.
@@ -90,7 +91,7 @@ pub enum RestoreError {
     },
 }
 
-/// Restores `backup`, which was completely read and verified before. Blocks on the disk.
+/// Restores `backup`, which the caller has already read completely and verified. Blocks on the disk.
 ///
 /// # Errors
 /// See [`RestoreError`].
@@ -277,7 +278,7 @@ mod tests {
         assert!(none(NodeConfig::load(&dir).map(drop)));
         let again = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("not empty");
         assert!(matches!(again, RestoreError::Setup(SetupError::NotEmpty { .. })), "{again}");
-        assert!(dir.join("epoch.json").exists(), "a refused restore deleted files");
+        assert!(dir.join("epoch.json").exists(), "a refused restore must not delete files");
 
         std::fs::remove_dir_all(&dir).expect("removed");
         let restored = restore(&options, &backup, &SystemClock, &mut || 7 << 64).expect("restored");

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 pub(crate) mod pressure;
 pub(crate) mod reserve;
 
-/// Below this much free space, clients' writes are refused. The log allocates space in steps of 4 MiB, and a
-/// snapshot needs as much space as the state.
+/// Below this much free space, clients' writes are refused. The reserve is this large because the log allocates
+/// space in steps of 4 MiB, and a snapshot needs as much space as the state.
 pub(crate) const RESERVE_BYTES: u64 = 24 << 20;
 /// Approximate amount of data that a node writes when it starts.
 const START_BYTES: u64 = 2 << 20;
@@ -98,7 +98,7 @@ fn is_refusal(kind: io::ErrorKind) -> bool {
 }
 
 /// The path of an in-memory directory for the node in `data_dir`. It holds the files that the node's disk cannot
-/// store. The directory's name need not be secret.
+/// store. The directory's name need not be secret, because other users cannot write to its parent.
 pub fn memory_dir(data_dir: &Path) -> PathBuf {
     let user = rustix::process::geteuid();
     let run = match user.is_root() {
@@ -111,8 +111,8 @@ pub fn memory_dir(data_dir: &Path) -> PathBuf {
     run.join(name.collect::<String>())
 }
 
-/// Whether the disk of `dir` has space for the data that a starting node writes. The test writes one block. Blocks
-/// on the disk.
+/// Whether the disk of `dir` has space for the data that a starting node writes. The check also writes 4 KiB to
+/// the disk, so it blocks the calling thread.
 pub(crate) fn takes_writes(dir: &Path) -> bool {
     if free_bytes(dir) < START_BYTES {
         return false;

@@ -1,7 +1,8 @@
 //! Disk pressure: a node with a full disk informs the other nodes, and hands over the leadership to a node with
 //! free space.
 //!
-//! [`crate::disk`] refuses clients' writes. This module notices when a user has freed space.
+//! While the disk is full, [`crate::disk`] refuses clients' writes. This module checks the disk periodically, so
+//! it also notices when a user has freed space.
 
 use std::sync::Arc;
 use std::time::Duration;

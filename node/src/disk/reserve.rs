@@ -1,9 +1,9 @@
 //! A file that reserves disk space, so that the node can start on a full disk. The file is allocated while there
 //! is still enough space.
 //!
-//! A starting node must write data: its start number, the next records of its journals, and the run directories of
-//! its tasks. If the machine reboots while the disk is full, the node deletes this file to make room for that
-//! data.
+//! A starting node must write data: the counter of its starts, the next records of its journals, and the run
+//! directories of its tasks. If the machine reboots while the disk is full, the node deletes this file to make
+//! room for that data.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -78,9 +78,6 @@ mod tests {
             assert_eq!(kept.len(), BYTES);
         }
         release(dir.path());
-        assert!(
-            dir.path().join(FILE).exists(),
-            "the reserve was released although the disk is not full"
-        );
+        assert!(dir.path().join(FILE).exists(), "the reserve is kept while the disk is not full");
     }
 }

@@ -41,8 +41,8 @@ impl AssignmentSet {
         AssignmentMessage::Full { generation: self.next_generation(), tasks }
     }
 
-    /// The messages that send the secrets `contents` to the node, and tell it to drop `forgotten`. Send them
-    /// before the assignments that need the secrets.
+    /// The messages that send the secrets in `contents` to the node, and tell the node to drop the secrets in
+    /// `forgotten`. Send these messages before the assignments that need the secrets.
     pub fn secrets(
         &mut self,
         contents: Vec<SecretContent>,

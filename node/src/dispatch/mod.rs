@@ -1,7 +1,8 @@
 //! Sends assignments from the leader to the agents. Each node gets its own part of the view, in incremental
 //! updates.
 //!
-//! `session` is the leader's end of a session; the agent's end is in `agent`.
+//! A *session* is the connection between the leader and one agent. The module `session` has the leader's end, and
+//! the module `agent` has the agent's end.
 
 pub mod assignments;
 mod rate_limit;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// The fixed cost of a message. Each report in the message adds a cost of 1.
+/// The fixed cost of a message, in the units of `RATE` and `BURST`. Each report in the message adds a cost of 1.
 const MESSAGE: u32 = 20;
 /// The sustained cost per second that one agent may incur. This allows about 95 reports per second if each is sent
 /// alone, or 1,900 if the messages are full.

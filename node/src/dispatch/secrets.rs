@@ -1,4 +1,4 @@
-//! Which secrets a node needs, and which of them it has received. Pure.
+//! Which secrets a node needs, and which of them it has received. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 

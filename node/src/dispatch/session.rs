@@ -135,7 +135,8 @@ fn is_superseded(hello: &Hello, known: &Node) -> bool {
     is_earlier(hello.incarnation, known.status.incarnation)
 }
 
-/// Whether both incarnations have start numbers, and `one` has a lower number than `other`.
+/// Whether `one` has a lower start number than `other`. A start number counts the starts of a node's daemon.
+/// Incarnations of old versions have no such number, and the result is then false.
 fn is_earlier(one: Incarnation, other: Incarnation) -> bool {
     let count = |incarnation: Incarnation| start_count::counted(incarnation.boot());
     count(one).zip(count(other)).is_some_and(|(one, other)| one < other)
@@ -227,7 +228,7 @@ fn concerns(new: &View, old: &View) -> bool {
         || !new.objects.ptr_eq(&old.objects)
 }
 
-/// Passes the agent's reports to the recorder.
+/// Passes the agent's reports to the part of the leader that records them in the replicated state.
 async fn collect(node: NodeId, leadership: &Leadership, mut up: MessageReceiver) {
     let mut limiter = RateLimiter::new();
     while let Ok(Some(bytes)) = up.recv().await {
@@ -369,7 +370,7 @@ mod tests {
         collect(NODE, &leadership, up).await;
         assert_eq!(reported.recv().await, Some((NODE, reports)));
         drop(leadership);
-        assert_eq!(reported.recv().await, None, "an invalid report was passed on");
+        assert_eq!(reported.recv().await, None, "the invalid report is not passed on");
     }
 
     /// Sends full batches until `until`; returns how many were accepted.
@@ -384,8 +385,8 @@ mod tests {
         sent
     }
 
-    /// Scenario 62 of the catalogue: if one agent sends reports too fast, the reports wait in that agent's stream.
-    /// The reports of other agents are still recorded at once.
+    /// Scenario 62 of the fault catalogue in `chaos-tests`: if one agent sends reports too fast, the reports wait
+    /// in that agent's stream. The reports of other agents are still recorded at once.
     #[tokio::test(start_paused = true)]
     async fn a_flood_of_reports_waits_in_its_stream_and_does_not_delay_other_agents() {
         const OTHER: NodeId = NodeId::from_raw(2);

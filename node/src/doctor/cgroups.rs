@@ -1,5 +1,6 @@
-//! Checks whether tasks get cgroups. Without cgroups, limits are refused, published ports are not translated, and
-//! the remaining processes of a task can only be found by their session id.
+//! Checks whether tasks get cgroups. Without cgroups, tasks with resource limits are refused, and the processes
+//! that a task leaves behind can only be found by their session id. Programs must then also listen directly on
+//! their published ports, because the translation to other ports needs cgroups.
 
 use super::Finding;
 use swarm_runtime::cgroup::{Cgroups, Limitable};

@@ -27,7 +27,8 @@ pub(super) fn check(
     [Some(set(now, issued_at)), apart(peers)].into_iter().flatten().collect()
 }
 
-/// Whether the clock was set and is not behind: the current time cannot be earlier than a known past event.
+/// Checks that the clock was set, and that it is not behind. The clock counts as behind if `now` is earlier than
+/// `issued_at` by more than [`CLOCK_TOLERANCE`].
 fn set(now: Timestamp, issued_at: Option<Timestamp>) -> Finding {
     const CHECK: &str = "clock";
     let behind = issued_at.filter(|issued_at| issued_at.since(now) > CLOCK_TOLERANCE);

@@ -1,4 +1,4 @@
-//! The inputs of the checks, and their results.
+//! The inputs and the results of the checks of `swarm doctor`.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -19,7 +19,8 @@ pub struct Inputs {
     pub listen: SocketAddr,
     /// Whether the node's daemon is running, and therefore uses the port.
     pub is_running: bool,
-    /// Whether the daemon reports that it reaches no leader with a majority of the voters.
+    /// Whether the daemon reports that it has no quorum: it reaches no leader that is backed by a majority of the
+    /// voters.
     pub lacks_quorum: bool,
     /// The wall clock.
     pub now: Timestamp,
@@ -28,7 +29,8 @@ pub struct Inputs {
     /// Members whose certificate the daemon recently refused, because the certificate's key differed from the
     /// member's recorded key.
     pub impersonated: Vec<NodeId>,
-    /// The daemon's message about a rival cluster, if the daemon has had contact with such a cluster.
+    /// The daemon's message about a rival cluster, if the daemon has had contact with such a cluster. A rival
+    /// cluster was split off from this cluster by a second recovery.
     pub rival: Option<String>,
 }
 

@@ -44,7 +44,7 @@ pub(super) fn check() -> Finding {
     judge(&release, pidfd.map_err(|errno| (errno == Errno::NOSYS, io::Error::from(errno))))
 }
 
-/// Judges the kernel by its release and the result of `pidfd_open`. The `bool` in an error means that the kernel
+/// Judges the kernel by its release and the result of `pidfd_open`. The `bool` in an error is true if the kernel
 /// does not know the system call.
 fn judge(release: &str, pidfd: Result<(), (bool, io::Error)>) -> Finding {
     const CHECK: &str = "kernel";

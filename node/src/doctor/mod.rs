@@ -1,7 +1,7 @@
 //! `swarm doctor`: checks whether this machine meets the requirements of a node, and explains how to fix problems.
 //!
-//! The command checks only this machine, with or without a daemon. The clocks of other members are passed in. One
-//! check writes a small temporary file next to the node's data.
+//! The command checks only this machine, with or without a daemon. It does not contact other members: the caller
+//! supplies their clock readings. One check writes a small temporary file next to the node's data.
 
 mod certificate;
 mod cgroups;

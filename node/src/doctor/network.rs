@@ -54,7 +54,7 @@ fn interfaces() -> Vec<(String, u32)> {
     };
     let entries = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    // Tunnels always have the state `unknown`, so their flags decide.
+    // Tunnels always have the state `unknown`, so only their flags show whether they are up.
     let may_carry = |name: &str| match read(name, "operstate").trim() {
         "up" => true,
         "unknown" => is_switched_on(read(name, "flags").trim()),

@@ -48,7 +48,7 @@ fn status(data_dir: &Path) -> Option<Status> {
     }
 }
 
-/// Lists the network features that the proxy cannot provide on a node without root.
+/// Warns about the limits of a node without root, where tasks join networks through a proxy.
 fn without_root() -> Finding {
     let found = "without root, host programs join networks through a proxy: every user of this machine \
                  can reach its networks, and there is no UDP, no DNS and usually no port below 1024";
@@ -113,8 +113,9 @@ fn problems(status: &Status) -> Option<Finding> {
     (!status.problems.is_empty()).then(|| Finding::warn("data plane", found, fix))
 }
 
-/// Checks that peers answer on the data plane's UDP port. Each peer has already exchanged keys over the mesh. If a
-/// peer is silent, the usual cause is a firewall that allows only the mesh port.
+/// Checks that peers answer on the data plane's UDP port. The mesh port is known to work, because each peer has
+/// already exchanged keys over it. If a peer is silent, the usual cause is therefore a firewall that allows only
+/// the mesh port.
 fn frames(status: &Status) -> Finding {
     const CHECK: &str = "frames";
     let silent = status.peers.values().filter(|peer| peer.is_silent);

@@ -40,9 +40,10 @@ pub(crate) fn serve(core: &Core) -> Bytes {
     frame::encode(&core.clock.now())
 }
 
-/// Asks all members concurrently. A member that does not respond is left out, unless its certificate has expired
-/// according to the local clock. In that case, the expiry is used as the member's time: either the member has been
-/// off for a long time, or its clock has not reached the expiry yet.
+/// Asks all members concurrently. A member that does not respond is left out, unless this node recently refused it
+/// because its certificate has expired by the local clock. In that case, the expiry time stands in for the
+/// member's time. The reason is that a member with an expired certificate either has been off for a long time, or
+/// has a clock that has not reached the expiry yet.
 pub(crate) async fn ask(core: &Core) -> Vec<PeerClock> {
     let view = core.consensus.view();
     let others = view.nodes.values().filter(|node| node.id != core.id);

@@ -18,7 +18,8 @@ impl NodeImages {
         (!(is_fresh && is_pulled) && self.here().has_base(digest, platform)).then_some(digest)
     }
 
-    /// Pulls the image `name` for `platform`. Names are resolved as for services.
+    /// Pulls the image `name` for `platform`. The name is resolved to a digest in the same way as the image name
+    /// of a service.
     pub(crate) async fn base(
         &self,
         name: &Reference,

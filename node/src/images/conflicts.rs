@@ -29,8 +29,8 @@ impl NodeImages {
     }
 }
 
-/// Builds the warning. `loaded` has the host name of each node, with the digest of the image that is loaded on
-/// that node.
+/// Builds the warning, unless all images in `loaded` are the same. `loaded` has the host name of each node, with
+/// the digest of the image that is loaded on that node. `used` is the digest that the service uses.
 fn warning(name: &Reference, used: Digest, mut loaded: Vec<(String, Digest)>) -> Option<String> {
     let first = loaded.first()?.1;
     if loaded.iter().all(|(_, digest)| *digest == first) {

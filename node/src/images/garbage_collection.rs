@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::NodeImages;
 use crate::core::Core;
 
-/// Interval at which new layers are made durable.
+/// Pause between two rounds. Each round makes new layers durable.
 const PAUSE: Duration = Duration::from_secs(30);
 /// Number of rounds between two removals of unused images.
 const ROUNDS: u32 = 10;

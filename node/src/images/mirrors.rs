@@ -19,7 +19,7 @@ pub(super) fn of(cluster: Connection) -> Mirrors {
     })
 }
 
-/// The mirrors of a registry. Its config lists one mirror per line.
+/// The mirrors of a registry. The config that is labelled with the registry lists one mirror per line.
 fn declared(view: &View, registry: &str) -> Vec<String> {
     let configs = view.objects.values().filter_map(|object| ConfigSpec::of(&object.spec));
     let mut its = configs

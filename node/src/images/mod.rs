@@ -3,6 +3,8 @@
 //!
 //! `swarm-images` has the store, the registries and all checks; this module makes other nodes available as
 //! sources.
+//!
+//! A *loaded* image did not come from a registry. For example, a user has loaded it from a file.
 
 mod build;
 pub(crate) mod cluster;

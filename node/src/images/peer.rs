@@ -48,7 +48,7 @@ async fn ask(transport: &Arc<dyn Transport>, node: NodeId, ask: Ask) -> Option<H
     }
 }
 
-/// The image `name` on another node.
+/// Asks `node` for the image `name`. `None` if the node does not have the image or does not answer.
 pub(super) async fn find(
     transport: &Arc<dyn Transport>,
     node: NodeId,

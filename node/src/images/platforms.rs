@@ -1,4 +1,5 @@
-//! Finds out which machines cannot run an image, so that tasks with that image are not placed on those machines.
+//! Finds out which CPU architectures cannot run an image, so that tasks with that image are not placed on nodes
+//! with those architectures.
 
 use std::time::Duration;
 
@@ -23,8 +24,8 @@ pub(crate) fn is_mixed(view: &View) -> bool {
 }
 
 impl NodeImages {
-    /// The machines that cannot run `image`, which is a name with a digest; `None` if the lookup failed or timed
-    /// out.
+    /// The architectures that cannot run `image`. The image is given as a name with a digest. Returns `None` if
+    /// the lookup failed or timed out.
     pub(crate) async fn lacks(&self, image: &str) -> Option<Lacks<String>> {
         let name: Reference = image.parse().ok()?;
         let ask = async {
@@ -40,7 +41,7 @@ impl NodeImages {
         None
     }
 
-    /// The machines that cannot run the images of `service`.
+    /// The architectures that cannot run the images of `service`.
     pub(crate) async fn platforms_of(&self, view: &View, service: &Service) -> Platforms {
         let mut platforms = Platforms::default();
         if is_mixed(view) {

@@ -1,4 +1,5 @@
-//! Decides which layers of images are verified, and when. Pure.
+//! Decides which layers of images are verified, and when. One verification of a set of layers is called a scrub.
+//! This module uses no I/O and reads no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -11,8 +12,8 @@ use tokio::time::Instant;
 const FIRST: Duration = Duration::from_secs(120);
 /// Time between two scrubs of all layers.
 const EVERY: Duration = Duration::from_secs(24 * 3600);
-/// After a layer has been verified, container starts and failures do not trigger another verification for this
-/// long.
+/// A layer is verified when a container that uses it starts or fails. For this long afterwards, further starts and
+/// failures do not trigger another verification.
 const TRUST: Duration = Duration::from_secs(3600);
 
 /// The layers of a scrub.
@@ -60,7 +61,7 @@ impl Schedule {
         layers
     }
 
-    /// When the next scrub begins, if none is running.
+    /// When the next scrub is due, if one is scheduled.
     pub(super) fn due(&self) -> Option<Instant> {
         self.all.into_iter().chain(self.used.as_ref().map(|(at, _layers)| *at)).min()
     }
@@ -98,7 +99,7 @@ mod tests {
         assert_eq!((schedule.due(), schedule.next(began)), (Some(began + FIRST), None));
         let first = began + FIRST;
         assert_eq!(schedule.next(first), Some(Reach::All));
-        assert_eq!(schedule.due(), None, "only one scrub runs at a time");
+        assert_eq!(schedule.due(), None, "only one scrub of all layers runs at a time");
         // A container starts during the scrub of all layers, and a second container starts soon afterwards.
         schedule.start(layers(&["a", "b"]), first);
         schedule.start(layers(&["b", "c"]), first + FIRST / 2);

@@ -1,8 +1,9 @@
 //! Verifies the files of unpacked layers while the node runs, and replaces damaged layers.
 //!
-//! Layers are read at a throttled rate. All layers are read once a day, and a container's layers are also read
-//! soon after the container starts. The layers of a failed container are read at once, because a damaged file may
-//! have caused the failure. If a layer is replaced, the container uses the new layer from its next start.
+//! One pass over a set of layers is called a scrub. Layers are read at a throttled rate. All layers are read once
+//! a day, and a container's layers are also read soon after the container starts. The layers of a failed container
+//! are read immediately and without throttling, because a damaged file may have caused the failure. If a layer is
+//! replaced, the container uses the new layer from its next start.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use swarm_net::transport::MessageStream;
 use super::messages::{Ask, Has, Named};
 use crate::core::Core;
 
-/// Answers a request.
+/// Answers whether this node has an image or a blob.
 pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |error| Refusal::new(RefusalCode::Malformed, format!("{error}"));
     let ask: Ask = frame::decode(&body).map_err(malformed)?;

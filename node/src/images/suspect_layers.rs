@@ -1,4 +1,4 @@
-//! Layers whose files may be damaged.
+//! Collects the image layers that the node should check for damaged files.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

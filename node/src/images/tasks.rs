@@ -1,4 +1,5 @@
-//! The images of this node's tasks, read from their run directories on the disk and in memory.
+//! Finds the images that this node's tasks use. Each task has a run directory, on the disk or in memory, that
+//! records the task's containers and their images.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Autoscaling: asks nodes for the CPU use of scaled services, and proposes the resulting steps.
+//! Autoscaling: asks nodes for the CPU use of autoscaled services, and proposes the resulting steps. A step
+//! changes the number of tasks, or records whether the load is low.
 //!
 //! swarm-control makes the decisions. This module does nothing if no service uses autoscaling.
 
@@ -31,7 +32,7 @@ const NODES_AT_ONCE: usize = 16;
 
 type Meters = BTreeMap<ServiceId, Meter>;
 
-/// Scales services until the term ends.
+/// Scales services until this leader's term ends.
 pub(super) async fn run(core: &Core, term: Term) {
     let mut news = core.consensus.news();
     let mut meters = Meters::new();

@@ -1,7 +1,8 @@
-//! Debounces the health of tasks, so that a flapping task does not fill the log. A change that affects only health
-//! is recorded at most once per second. Pure.
+//! Debounces the health of tasks, so that a flapping task does not fill the Raft log. A change that affects only
+//! health is recorded at most once per second. Pure.
 //!
-//! A new state of a task is never delayed. When a term ends, agents report the delayed changes to the next leader.
+//! A new state of a task is never delayed. Delayed changes survive a change of leader, because the agents report
+//! them again to the next leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,9 +40,9 @@ impl Debounce {
         for (node, reports) in reports {
             for report in reports {
                 let StatusReport { task, status } = &report;
-                // A node may report on a task that runs on another node. The recorder drops such false reports,
-                // but only after this step. Here they must not replace a delayed report from the node that really
-                // runs the task.
+                // A node may report on a task that runs on another node. Such false reports are dropped later,
+                // when the reports are recorded. Until then, they must not replace a delayed report from the node
+                // that really runs the task.
                 let known = view.tasks.get(task).filter(|known| known.node == Some(node));
                 let Some(known) = known else {
                     admitted.entry(node).or_default().push(report);
@@ -103,7 +104,8 @@ mod tests {
             &self.view.tasks[&TaskId::from_raw(1)].status
         }
 
-        /// Handles `status`, or only the delayed reports. Returns the number of reports to record.
+        /// Handles a report of `status`. If `status` is `None`, handles only the delayed reports. Returns the
+        /// number of reports to record.
         fn hears(&mut self, at: Instant, status: Option<TaskStatus>) -> usize {
             let report = status.map(|status| StatusReport { task: TaskId::from_raw(1), status });
             let reports = report.map(|report| (NODE, vec![report])).into_iter().collect();

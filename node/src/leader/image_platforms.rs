@@ -19,7 +19,7 @@ use crate::images::platforms::is_mixed;
 /// Maximum number of images whose platforms are requested at the same time. Tasks that use any further image are
 /// placed without waiting for its platforms.
 const ASKED_MAX: usize = 16;
-/// Delay before an unanswered request for an image's platforms is repeated.
+/// Delay before a failed request for an image's platforms is repeated.
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// An image and the platforms that it does not support; `None` if those platforms are unknown.
@@ -31,7 +31,7 @@ pub(super) struct ImagePlatforms {
     known: Arc<Platforms>,
     /// The images whose platforms were requested, with the services that wait for the answer.
     asked: BTreeMap<String, BTreeSet<ServiceId>>,
-    /// The images without an answer, and the time of the last request.
+    /// The images whose platforms could not be determined, with the time at which the last request failed.
     unknown: BTreeMap<String, Instant>,
     answers: (mpsc::Sender<Answer>, mpsc::Receiver<Answer>),
 }
@@ -59,14 +59,14 @@ impl ImagePlatforms {
             let (images, answer) = (images.clone(), self.answers.0.clone());
             core.tasks.spawn("image platforms", async move {
                 let lacks = images.lacks(&image).await;
-                // The term may have ended.
+                // Sending fails if the leader's term has ended, and the answer is then no longer needed.
                 let _unheard = answer.send((image, lacks)).await;
             });
         }
     }
 
-    /// The images whose platforms have to be requested now. Records these images as requested, and removes the
-    /// services that must wait for an answer from `scope`.
+    /// The images whose platforms have to be requested now. Records these images as requested, and removes from
+    /// `scope` the services that must wait for an answer.
     fn questions(&mut self, view: &View, scope: &mut Scope) -> Vec<String> {
         let mut asks = Vec::new();
         if scope.services.is_empty() || !is_mixed(view) {
@@ -108,7 +108,7 @@ impl ImagePlatforms {
         }
     }
 
-    /// The services whose answers have arrived.
+    /// Takes the answers that have already arrived, without waiting. Returns the services that waited for them.
     pub(super) fn arrived(&mut self, view: &View) -> BTreeSet<ServiceId> {
         let mut services = BTreeSet::new();
         while let Ok(answer) = self.answers.1.try_recv() {

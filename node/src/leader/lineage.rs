@@ -1,4 +1,5 @@
-//! Adds a mark of this leader to the cluster's history, once in each term ([`swarm_model::lineage`]).
+//! Adds a random mark to the replicated state, once in each term of this leader. The marks tell copies of a
+//! cluster apart if the copies have run separately ([`swarm_model::lineage`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +25,11 @@ pub(super) async fn run(core: &Core) {
     std::future::pending().await
 }
 
-/// Waits until all members can read a mark. Returns whether this leader has to add a mark. The founder of a
-/// cluster adds the first mark itself.
+/// Waits until all members can read a mark. Returns whether this leader has to add a mark.
+///
+/// If the state has no mark yet, also waits until all members have been able to read marks for [`SETTLED`]. If a
+/// mark appears meanwhile, the result is false. This happens in a new cluster, where the code that creates the
+/// cluster adds the first mark.
 async fn is_due(core: &Core) -> bool {
     let mut views = core.consensus.views();
     let readable = |view: &Arc<View>| all_read(view, core.id, &Op::MarkLineage { mark: 1 });

@@ -272,7 +272,8 @@ mod tests {
         check(Some((Gone, LIFE)), Down, 9, "same");
         check(Some((Alive, LIFE)), Down, 0, "ready");
         check(Some((Alive, LIFE)), Unknown, 0, "ready");
-        // The node has a new incarnation, and its session will report the description.
+        // Gossip reports a new incarnation. The record stays as it is until that incarnation reports in through
+        // its session.
         check(Some((Alive, 8)), Down, 9, "same");
         // The node has just come back, and gossip still refers to its previous incarnation.
         check(Some((Gone, 8)), Ready, 0, "wait");

@@ -1,7 +1,7 @@
 //! The leader's work besides consensus: reconciling, recording statuses, monitoring nodes, choosing voters,
 //! autoscaling.
 //!
-//! This module keeps no decisions: a new leader finds everything in the view.
+//! This module stores no decisions, so a new leader finds everything that it needs in the view.
 
 mod autoscaler;
 mod cpu_meter;
@@ -29,7 +29,7 @@ pub(crate) use voters::hand_over;
 
 /// Maximum number of report batches that wait to be recorded.
 const REPORTS_WAITING: usize = 256;
-/// Maximum number of waiting readmission requests.
+/// Maximum number of waiting requests from nodes that have lost their replica and ask to start again as learners.
 const READMISSIONS_WAITING: usize = 16;
 /// Pause before the leader's work is resumed after it has ended.
 const PAUSE: Duration = Duration::from_millis(20);

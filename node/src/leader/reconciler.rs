@@ -1,4 +1,7 @@
 //! Turns changes into plans, and proposes the plans.
+//!
+//! A *round* makes one plan and proposes it. The round's *scope* is the part of the view that it reconciles. A
+//! *full* round reconciles the whole view.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
@@ -35,7 +38,7 @@ struct Agenda {
     later: BTreeSet<(Timestamp, ServiceId)>,
     /// The time of the last round.
     looked: Timestamp,
-    /// The number of plans in a row of which nothing was applied.
+    /// The number of consecutive plans that were refused completely.
     refusals: u32,
 }
 
@@ -79,7 +82,7 @@ impl Agenda {
     /// Puts `scope` back on the agenda if its round has to be repeated.
     fn follow_up(&mut self, result: &Round, scope: Scope) {
         match result {
-            // Once the limit is reached, only a full round proves that the refusals have ended.
+            // Once `REFUSALS_MAX` is reached, only a full round proves that the refusals have ended.
             Round::Done if scope.all || self.refusals < REFUSALS_MAX => self.refusals = 0,
             Round::Done => {}
             Round::Again => self.now.merge(scope),
@@ -150,7 +153,7 @@ pub(super) async fn run(core: &Core, term: Term) {
                     tracing::warn!(%error, "a plan was not committed, trying again");
                     agenda.now.merge(scope);
                     tokio::time::sleep(RETRY).await;
-                    // The plan may be committed despite the error, so wait until the log has settled before
+                    // The plan may be committed despite the error, so wait until the whole log is applied before
                     // planning again.
                     if core.consensus.settled().await.is_err() {
                         return;
@@ -171,7 +174,7 @@ pub(super) async fn run(core: &Core, term: Term) {
             Ok(Ok(item)) => agenda.hear(&item),
             Ok(Err(RecvError::Lagged(_))) => agenda.now = Scope::everything(),
             Ok(Err(RecvError::Closed)) => return,
-            // An entry or the full reconciliation is due.
+            // An entry of the agenda is due, or the full reconciliation is due.
             Err(_woken) => {}
         }
     }
@@ -207,7 +210,8 @@ async fn round(
 fn judge(outcome: &Outcome) -> Round {
     match outcome {
         Ok(Done::Plan { refused: 0, .. }) => Round::Done,
-        // Without a pause, a change that is refused every time would fill the log.
+        // `Stuck` causes a pause before the next round. Without the pause, a change that is refused every time
+        // would fill the log.
         Ok(Done::Plan { applied: 0, .. }) => Round::Stuck,
         Ok(_) => Round::Again,
         Err(rejection) => {

@@ -1,5 +1,5 @@
-//! Records agents' reports. All reports that arrive during one proposal go into the next proposal, and frequent
-//! changes of health are debounced.
+//! Records the task statuses that agents report, by proposing them to Raft. All reports that arrive during one
+//! proposal go into the next proposal, and frequent changes of health are debounced.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use super::debounce::Debounce;
 use crate::core::Core;
 use crate::dispatch::wire::REPORTS_PER_MESSAGE;
 
-/// Maximum number of batches that are combined.
+/// Maximum number of batches that are combined at a time. A batch is a list of reports from one node.
 const BATCHES: usize = 64;
 /// Pause after a batch that could not be committed.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Records reports until the term ends.
+/// Records reports until this leader's term ends.
 pub(super) async fn run(core: &Core, mut waiting: mpsc::Receiver<(NodeId, Vec<StatusReport>)>) {
     let mut debounce = Debounce::default();
     loop {
@@ -95,8 +95,8 @@ async fn record(core: &Core, node: NodeId, reports: Vec<StatusReport>) -> bool {
     true
 }
 
-/// Whether recording the report would change the state. Reports about other nodes' tasks and invalid reports are
-/// dropped.
+/// Whether recording the report would change the state. The result is false for an invalid report, and for a
+/// report about another node's task.
 fn is_news(view: &View, node: NodeId, report: &StatusReport) -> bool {
     let Some(task) = view.tasks.get(&report.task) else { return false };
     let mut own = task.node == Some(node);

@@ -1,4 +1,5 @@
-//! Removes the volumes of deleted claims as soon as no service or task uses them.
+//! Removes released volumes as soon as no service or task uses them. A volume is released when a user deletes its
+//! Kubernetes claim (`PersistentVolumeClaim`).
 
 use std::time::Duration;
 
@@ -35,8 +36,9 @@ pub(super) async fn run(core: &Core) {
     }
 }
 
-/// The command that removes one released and unused volume together with its claim, if there is such a volume. The
-/// command carries the objects' versions, so it fails if the claim is applied again in the meantime.
+/// The command that removes one released and unused volume together with the stored copy of its claim; `None` if
+/// there is no such volume. The command carries the objects' versions, so it fails if the claim is applied again
+/// in the meantime.
 fn next_removal(view: &View) -> Option<Op> {
     let is_claim = |owner: &String| {
         owner.starts_with("PersistentVolumeClaim/") || owner.starts_with("StatefulSet/")

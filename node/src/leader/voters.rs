@@ -24,7 +24,7 @@ const FOLLOW_AGAIN: Duration = Duration::from_secs(5);
 const CAUGHT_UP: u64 = 4096;
 /// Interval for checking whether a learner has caught up.
 const LOOK: Duration = Duration::from_millis(50);
-/// The label with a node's failure domain.
+/// The node label that names a node's failure domain.
 const ZONE: &str = "zone";
 
 /// One step towards the desired group.
@@ -117,7 +117,8 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
     }
 }
 
-/// Answers a readmission request. If the requesting node has given up in the meantime, it will ask again.
+/// Removes a node that has lost its replica from the group, so that the node can be readmitted as a learner. The
+/// answer is dropped if the node no longer waits for it, because the node will then ask again.
 async fn expel(core: &Core, request: ReadmissionRequest) {
     let expelled = core.consensus.expel(request.node).await;
     if let Err(error) = &expelled {
@@ -148,8 +149,8 @@ fn someone_is_gone(view: &View) -> bool {
     view.nodes.values().any(|node| node.status.reachability == Reachability::Down)
 }
 
-/// Whether any learner is a manager. Such a manager may become a voter for its zone after being reachable for long
-/// enough.
+/// Whether any learner is a manager. Once such a manager has been reachable for long enough, it may become a
+/// voter, so that the voters are spread more evenly over the zones.
 fn someone_stands_by(view: &View, group: &Status) -> bool {
     let mut managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     managers.any(|node| group.learners.contains(&node.id))
@@ -282,7 +283,7 @@ async fn take(core: &Core, view: &View, step: &Step) -> Result<(), swarm_raft::E
     }
 }
 
-/// Hands over the leadership to a reachable manager that satisfies `fit`.
+/// Hands over the leadership to a reachable manager for which `fit` returns true.
 pub(crate) async fn hand_over(
     core: &Core,
     fit: impl Fn(NodeId) -> bool,

@@ -1,4 +1,5 @@
-//! Tests of the steps towards the desired group.
+//! Tests of the steps by which the leader adjusts the voters and learners of the Raft group to the cluster's
+//! members.
 
 use super::*;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ fn leader() -> Leader {
     Leader { id: NodeId::from_raw(1), places: 32, answering, left_alone: ids(&[]), now: NOW }
 }
 
-/// Nodes in short form: `1m` is a manager, `2w` a worker, `3m-40` a manager that has been down for 40 s.
+/// A view with the given nodes, which are written in short form: `1m` is a manager, `2w` a worker, `3m-40` a
+/// manager that has been down for 40 s.
 fn view(nodes: &str, removed: &[u128]) -> View {
     let mut view = View::default();
     for word in nodes.split_whitespace() {
@@ -148,7 +150,7 @@ fn no_voter_loses_its_vote_while_a_manager_comes_back() {
     check("1m 2m 3m", &[1, 2], false, None);
     check("1m 2m 3m-40", &[1, 2], true, None);
     check("1m 2m 3m", &[1, 2], true, Some(Step::Vote(ids(&[1, 2, 3]))));
-    // There is no need to wait for a worker.
+    // Node 3 is a worker and can never vote, so the leader does not wait for it.
     check("1m 2m 3w", &[1, 2], true, Some(Step::Vote(ids(&[1]))));
 }
 
@@ -172,7 +174,7 @@ fn a_returning_manager_becomes_a_learner_before_workers_and_replaces_one() {
     assert_eq!(step(&full[1..]), Some(Step::Follow(manager)));
     let more: Vec<u128> = (2..=34).collect();
     assert_eq!(step(&more), Some(Step::Drop(NodeId::from_raw(2))), "there are too many learners");
-    // Workers do not make room for workers.
+    // No worker is dropped as a learner to make room for another worker.
     assert_eq!(step(&[&full[1..], &[40]].concat()), None);
 }
 

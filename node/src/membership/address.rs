@@ -17,9 +17,10 @@ use crate::config::{self, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
 use crate::membership::interfaces::{self, InterfaceAddress};
 
-/// Number of checks between two beacons while a node has no contact with its peers.
+/// Maximum number of address checks between two beacons. A beacon is a broadcast by which a node searches for its
+/// peers when it has no contact with them.
 const BEACONS: u32 = 12;
-/// The file with the interface's name.
+/// The file that records which network interface last had the node's address.
 const ADDRESS_FILE: &str = "address.json";
 /// Interval for checking the machine's addresses.
 const LOOK: Duration = Duration::from_secs(5);
@@ -87,8 +88,9 @@ impl Addresses {
         NodeConfig { listen: self.now.listen, advertise: self.now.advertise, ..config }
     }
 
-    /// The node's current addresses on this machine. If the interface is gone, the source address of the route to
-    /// `peers` is used. `None` if the machine has no replacement for a lost address. Blocks.
+    /// The node's current addresses on this machine. If the interface that had a lost address is gone too, the
+    /// source address of the route to `peers` is used. `None` if the machine has no replacement for a lost
+    /// address. Blocks.
     fn look(&mut self, peers: &Peers) -> Option<Place> {
         let machine = match interfaces::list() {
             Ok(machine) => machine,
@@ -118,8 +120,9 @@ fn owner(ip: IpAddr, machine: &[InterfaceAddress]) -> Option<Noted> {
     Some(Noted { interface: of.interface.clone() })
 }
 
-/// Returns `chosen` with its configured addresses replaced by the machine's current addresses. `interface` is the
-/// interface that had the advertised address, if known. Pure.
+/// Returns the configured addresses `chosen`, with the advertised IP address replaced if the machine has lost it.
+/// The replacement is the current address of `interface`, which had the lost address, or else the address that
+/// `route` returns. Without an `interface`, nothing is replaced. `None` if there is no replacement. Pure.
 fn place(
     chosen: Place,
     interface: Option<&str>,
@@ -146,7 +149,8 @@ fn place(
     Some(Place { listen: moved(chosen.listen), advertise: moved(chosen.advertise) })
 }
 
-/// The broadcast addresses of this machine's networks, with the ports of the node and its peers.
+/// The targets for beacons: the broadcast address of each network of this machine, combined with each port that
+/// this node or a peer uses.
 fn segments(own: SocketAddr, peers: &Peers) -> Vec<SocketAddr> {
     let machine = interfaces::list().unwrap_or_default();
     let ports: BTreeSet<u16> = peers.values().chain([&own]).map(SocketAddr::port).collect();

@@ -77,7 +77,8 @@ pub(crate) async fn replace(
         former: cluster.ca_certificate.clone(),
         certificate: next.cert_der().to_vec(),
         bridge: signer.vouch(&next).map_err(unavailable)?,
-        // List all managers as holders, because even a manager that does not respond may have received the key.
+        // List all managers as possible holders of the new key, because even a manager that does not respond may
+        // have received the key.
         holders: others.iter().copied().chain([core.id]).collect(),
         tokens: [Role::Worker, Role::Manager].map(token).to_vec(),
     }));
@@ -123,9 +124,9 @@ pub(crate) fn was_replaced(view: &View, identity: &Identity) -> bool {
     cluster.is_some_and(|cluster| is_older(identity.ca_der(), &cluster.ca_certificate))
 }
 
-/// Whether the replicated state knows the CA of `renewed`, a certificate that the leader signed for this node.
-/// Without this check, a single node that falsely claims to lead could introduce a CA of its own. An empty replica
-/// accepts any CA.
+/// `renewed` is a certificate that the leader signed for this node. Returns whether its CA is known: it must be
+/// the CA of this node's `identity`, or the current CA in the replicated state. Without this check, a single node
+/// that falsely claims to lead could introduce a CA of its own. An empty replica accepts any CA.
 pub(crate) fn is_known(view: &View, identity: &Identity, renewed: &Identity) -> bool {
     let is_present = |cluster: &Arc<Cluster>| cluster.ca_certificate == renewed.ca_der();
     renewed.ca_der() == identity.ca_der() || view.cluster.as_ref().is_none_or(is_present)
@@ -218,8 +219,8 @@ pub(crate) async fn follow(core: &Core) {
     }
 }
 
-/// The number of the new CA, if every reachable node has a certificate from that CA and the earlier CAs are still
-/// valid.
+/// The number of the new CA, if a replacement can be finished: the earlier CAs are still valid, but every
+/// reachable node already has a certificate from the new CA.
 fn complete(view: &View) -> Option<u64> {
     let authority = &view.cluster.as_ref()?.authority;
     let needs_former = |node: &Arc<Node>| {

@@ -1,7 +1,7 @@
 //! Decides which new certificate authority (CA) a node accepts after it was offline during a CA replacement.
 //!
-//! A manager that the node's replica still lists may have been removed in the meantime. Such a manager has the key
-//! of the former CA, so it can offer a CA of its own. Therefore several managers have to confirm a new CA.
+//! The node's replica is outdated, so it may list a manager that has since been removed. Such a manager has the
+//! key of the former CA, so it can offer a CA of its own. Therefore several managers have to confirm a new CA.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,8 @@ pub(crate) struct Accepted {
 }
 
 impl CaOffers {
-    /// Starts without offers. `identity` is the node's identity, and `view` has the managers that the node lists.
+    /// Starts without offers. `identity` is the node's identity, and `view` is the state of its replica, which
+    /// lists the managers.
     pub(crate) fn new(view: &View, identity: &Identity) -> Self {
         let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
         let managers: Vec<_> = managers.map(|node| node.id).collect();
@@ -118,10 +119,14 @@ mod tests {
         let first = Root::create(ClusterId::from_raw(5), now).expect("a CA");
         let [one, two] = [(), ()].map(|()| first.successor(now).expect("a CA"));
         let (cas, key) = ([first, one, two], NodeKey::generate().expect("randomness"));
-        let (request, id) = (key.request().expect("signed"), NodeId::from_raw(id));
+        let (request, id) = (key.request().expect("the request is signed"), NodeId::from_raw(id));
         let of = |ca: &Root| {
             let issued = ca.issue(&request, id, Role::Worker, now, Duration::from_secs(60));
-            Identity::new(key.clone(), issued.expect("issued"), ca.cert_der().to_vec())
+            Identity::new(
+                key.clone(),
+                issued.expect("the CA issues a certificate"),
+                ca.cert_der().to_vec(),
+            )
         };
         let number = |taken: Accepted| {
             let found = cas.iter().position(|ca| ca.cert_der() == taken.identity.ca_der());

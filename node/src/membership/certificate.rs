@@ -1,6 +1,6 @@
 //! This node's certificate: when it is renewed, and who signs it. A manager signs its own certificate at startup
-//! if necessary. A node with an expired certificate presents that certificate to a manager, proves that it holds
-//! the matching key, and gets a new certificate.
+//! if necessary. Any other node with an expired certificate presents that certificate to a manager, proves that it
+//! holds the matching key, and gets a new certificate.
 //!
 //! `swarm_net` decides which certificates the mesh accepts. See docs/design/net.md, *Certificates*.
 
@@ -68,23 +68,25 @@ fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
     }
 }
 
-/// Whether the certificate starts in the future, although the clock was set. A clock that shows a time before the
-/// creation of the CA was never set, and a signer does not use it: see [`issue_time`]. Pure.
+/// Whether the certificate's validity starts more than `CLOCK_TOLERANCE` after `now`. Always false if `now` is
+/// before the creation of the CA, because the local clock was then never set. Signers do not trust such a clock
+/// either: see [`issue_time`]. Pure.
 fn is_postdated(identity: &Identity, now: Timestamp) -> bool {
     identity.issued_at().since(now) > CLOCK_TOLERANCE && now >= identity.ca_created_at()
 }
 
-/// Whether the other clocks confirm the local one. `others` has `None` for each node that did not answer. The
-/// limit is half of the limit in [`is_postdated`], so a certificate from these nodes is not postdated. Pure.
+/// Whether the other clocks confirm the local one. `others` has `None` for each node that did not answer. Each
+/// clock may differ from `now` by half of the tolerance of [`is_postdated`], so that a certificate signed by one
+/// of these nodes never counts as postdated. Pure.
 fn clocks_agree(now: Timestamp, others: &[Option<Timestamp>]) -> bool {
     let agrees = |other: Timestamp| other.since(now).max(now.since(other)) <= CLOCK_TOLERANCE / 2;
     !others.is_empty() && others.iter().all(|other| other.is_some_and(agrees))
 }
 
-/// Whether the certificate was signed by a clock that was ahead. The local clock may be behind instead, and so may
-/// the leader's. A renewal would then produce a certificate that nodes with correct clocks refuse as expired.
-/// Therefore all other managers have to confirm the local clock. If the leader is the only other manager, or there
-/// is none, the workers are asked too.
+/// Whether the certificate was signed by a clock that was ahead. A certificate also looks postdated if the local
+/// clock is behind. If the leader's clock is behind too, a renewal would produce a certificate that nodes with
+/// correct clocks refuse as expired. Therefore all other managers have to confirm the local clock. If the leader
+/// is the only other manager, or there is none, the workers are asked too.
 async fn was_signed_ahead(core: &Core, identity: &Identity) -> bool {
     if !is_postdated(identity, core.clock.now()) || core.leader().is_none() {
         return false;
@@ -152,7 +154,7 @@ fn sign_own(
     identity.renewed(with_ca).map_err(|error| error.to_string())
 }
 
-/// Renews the certificate if its age, its start date or the node's `role` requires a renewal.
+/// Renews the certificate if it is old, is postdated, comes from a former CA, or names a role other than `role`.
 ///
 /// # Errors
 /// The reason why the certificate could not be renewed yet.
@@ -177,7 +179,8 @@ pub(crate) async fn keep(core: &Core, role: Role) -> Result<(), String> {
                 }
             };
             let renewed = identity.renewed(certificate).map_err(|error| error.to_string())?;
-            // The replica of a node that was offline can briefly lag behind the leader's replica.
+            // The new certificate may come from a CA that this node's replica does not contain yet, for example if
+            // the node was offline. Wait for the replica to catch up.
             let mut views = core.consensus.views();
             let known = views.wait_for(|view| authority::is_known(view, &identity, &renewed));
             let known = tokio::time::timeout(DEADLINE, known).await;
@@ -206,7 +209,7 @@ pub(crate) async fn keep(core: &Core, role: Role) -> Result<(), String> {
     }
 }
 
-/// The reaction to a refusal of the certificate.
+/// How this node reacts when another node refuses its certificate as expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reaction {
     /// The refusal is not believed.
@@ -219,8 +222,8 @@ pub(crate) enum Reaction {
     },
 }
 
-/// Requests a new certificate, because `by` has refused the current certificate as expired. This node may not have
-/// noticed the expiry, because its clock may be behind.
+/// Requests a new certificate, because the node `by` has refused the current certificate as expired. This node may
+/// not have noticed the expiry, because its clock may be behind.
 ///
 /// # Errors
 /// The reason why there is no new certificate.
@@ -235,13 +238,14 @@ pub(crate) async fn heed(core: &Core, by: NodeId) -> Result<Reaction, String> {
 
 /// Whether to believe a report that the certificate has expired. A single member whose clock is ahead must not
 /// make all other members renew again and again. Therefore only the leader is believed. While there is no leader,
-/// any member is believed. Pure.
+/// or the leader has been `silent` for `LEADERLESS`, any member is believed. Pure.
 fn is_believed(by: NodeId, leader: Option<NodeId>, silent: Option<Duration>) -> bool {
     leader.is_none_or(|leader| leader == by) || silent.is_none_or(|silent| silent >= LEADERLESS)
 }
 
-/// Installs a new certificate, unless it has the same role and CA and needs renewal as urgently as the current
-/// certificate. A signer with a wrong clock can issue such a useless certificate.
+/// Installs a new certificate, unless it is useless. A certificate is useless if it has the same role and CA as
+/// the current one, and needs renewal at least as urgently. A signer with a wrong clock can issue such a
+/// certificate.
 async fn install(
     core: &Core,
     identity: &Identity,
@@ -309,7 +313,7 @@ async fn ask_managers(
     offers.decide()
 }
 
-/// The other managers. While the replica is empty, the roles are unknown, so all nodes are returned.
+/// The other managers. While the replica is empty, the roles are unknown, so all other nodes are returned.
 fn managers(core: &Core) -> Vec<NodeId> {
     let view = core.consensus.view();
     let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
@@ -384,7 +388,8 @@ pub(crate) fn serve_expired(core: &Core, body: &[u8]) -> Result<Bytes, Refusal> 
     })?;
     let (node, key) = holder(&ask.certificate, &ask.request)
         .map_err(|error| refuse(RefusalCode::Invalid, error.to_string()))?;
-    // A removed node may have a certificate from a former CA. Such a node learns of its removal from this refusal.
+    // A removed node may have a certificate from a former CA. Removal is checked before the CA's signature, so
+    // that such a node still learns of its removal.
     if core.members.membership(node) == Membership::Removed {
         let why = format!("node {node} was removed from the cluster");
         return Err(Refusal::removed(why, core.members.epoch()));
@@ -460,7 +465,7 @@ mod tests {
         assert_eq!(
             kept.expires_at(),
             identity.expires_at(),
-            "no manager has signed a new certificate"
+            "a node without the CA's key keeps its expired certificate"
         );
         let secret = ClusterSecret::generate().expect("randomness");
         keys::save(
@@ -470,7 +475,11 @@ mod tests {
         .expect("written");
         let ring = KeyRing::open(dir.path()).expect("readable");
         let early = at_start(dir.path(), identity.clone(), &ring, NOW.after(DAY * 80));
-        assert_eq!(early.expires_at(), identity.expires_at(), "not expired: left to the leader");
+        assert_eq!(
+            early.expires_at(),
+            identity.expires_at(),
+            "a valid certificate is not renewed at startup"
+        );
         let renewed = at_start(dir.path(), identity, &ring, later);
         assert_eq!(renewed.expires_at(), later.after(LIFE));
         let loaded = Identity::load(dir.path()).expect("stored");

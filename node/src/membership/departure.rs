@@ -127,7 +127,8 @@ async fn depart(
     let actor = Actor { node, ..request.actor.clone() };
     let Err(failed) = part(core, node, &actor, request).await else { return Ok(()) };
     tracing::warn!(node_id = %node, reason = %failed, "a node could not leave");
-    // Proposals begin to fail slightly before the end of the term is reported.
+    // Check the error as well as `leadership.ended`, because proposals begin to fail slightly before the end of
+    // the leadership is reported.
     let Some(refusal) = failed.refusal() else { return Err(not_leader()) };
     if leadership.ended.is_cancelled() || spec_of(core, node).is_none() {
         return Err(not_leader());
@@ -170,7 +171,7 @@ fn is_last_manager(core: &Core, node: NodeId) -> bool {
     !view.nodes.values().any(|other| other.id != node && other.spec.role == Role::Manager)
 }
 
-/// Moves the tasks to other nodes, for a limited time.
+/// Drains `node`, and waits up to [`MOVE_TASKS`] for its tasks to move to other nodes.
 async fn drain(core: &Core, node: NodeId, actor: &Actor) -> Result<(), Failed> {
     let deadline = Some(core.clock.now().after(MOVE_TASKS / 2));
     update(core, node, actor, deadline, |spec| spec.availability = Availability::Drain).await?;
@@ -215,7 +216,8 @@ pub(crate) async fn undo(core: &Core, node: NodeId, actor: &Actor, before: &Node
     }
 }
 
-/// Changes only the role and availability of `node`. It is not an error if the node has been removed.
+/// Applies `change` to the current spec of `node`, and proposes the result. Callers change only the role and the
+/// availability. It is not an error if the node has been removed.
 async fn update(
     core: &Core,
     node: NodeId,

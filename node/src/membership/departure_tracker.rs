@@ -1,4 +1,5 @@
-//! The departures that a leader is handling in one term.
+//! The departures that a leader is handling in one term. A departure removes a node from the cluster at that
+//! node's request.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -18,7 +19,8 @@ pub(crate) struct DepartureTracker {
 }
 
 impl DepartureTracker {
-    /// Joins the departure of `node`. The first caller gets the sender and has to carry out the departure.
+    /// Joins the departure of `node`, and returns a receiver for its result. Only the first caller also gets the
+    /// sender: that caller has to carry out the departure and send the result.
     pub(super) fn enter(
         &self,
         node: NodeId,

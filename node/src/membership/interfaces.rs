@@ -1,4 +1,5 @@
-//! The IP addresses of this machine's network interfaces, read over netlink, and the source address for a peer.
+//! Reads the IP addresses of this machine's network interfaces over netlink. Also finds the source address that
+//! this machine uses to reach a peer.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};

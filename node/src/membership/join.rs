@@ -47,8 +47,8 @@ pub struct JoinRequest {
     pub description: NodeDescription,
     /// Whether the node accepts tasks.
     pub availability: Availability,
-    /// The address at which peers reach the node. If the address is unspecified, the source address of the node's
-    /// packets is used.
+    /// The address at which peers reach the node. If its IP address is unspecified (`0.0.0.0` or `::`), the source
+    /// IP address of the node's packets is used.
     pub advertise: SocketAddr,
     /// The time on the node's wall clock.
     pub now: Timestamp,
@@ -76,7 +76,7 @@ pub struct JoinGrant {
     pub peers: Peers,
     /// Log entries between snapshots.
     pub snapshot_interval: u64,
-    /// For managers: [`ManagerKeys::encode`].
+    /// The managers' keys, encoded by [`ManagerKeys::encode`]. `None` for a worker.
     pub manager_keys: Option<Bytes>,
 }
 
@@ -87,8 +87,8 @@ fn refuse(code: RefusalCode, message: impl Into<String>) -> Refusal {
 /// Answers a node that wants to join; `from` is the source address of its packets.
 ///
 /// # Errors
-/// When this node does not lead (the detail has the leader's address), or when the request is invalid. Nothing was
-/// changed in that case.
+/// When the request is invalid, or when this node is not the leader. Nothing is changed in these cases. A node
+/// that is not the leader puts the leader's address, if known, into the refusal's detail.
 pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Bytes, Refusal> {
     let request: JoinRequest =
         frame::decode(&body).map_err(|error| refuse(RefusalCode::Malformed, error.to_string()))?;
@@ -169,8 +169,8 @@ fn check_clock(ours: Timestamp, theirs: Timestamp) -> Result<(), Refusal> {
     Err(refuse(RefusalCode::Invalid, message))
 }
 
-/// Refuses a program that cannot read the cluster's state. Such a program would stop at the first command that it
-/// cannot read.
+/// Refuses a node whose `version` of swarm cannot read the cluster's state. Such a node would stop at the first
+/// command that it cannot read.
 fn check_program(version: &str) -> Result<(), Refusal> {
     if Format::of_program(version) == Format::NEWEST {
         return Ok(());
@@ -194,7 +194,8 @@ fn check_labels(role: Role, labels: &BTreeMap<String, String>) -> Result<(), Ref
     Err(refuse(RefusalCode::NotAllowed, message))
 }
 
-/// The role that a token's secret grants, and the token's id if it is a limited token.
+/// The role that a token's secret grants, and the token's id if it is a limited token. A *limited* token has an
+/// expiry time or a maximum number of uses. A *permanent* token is valid until a rotation replaces it.
 fn open_token(
     cluster: &Cluster,
     keys: &ManagerKeys,

@@ -27,8 +27,8 @@ pub(crate) fn other_managers(core: &Core) -> Vec<NodeId> {
     others
 }
 
-/// Sends a key to `others`, using the given RPC method and body. Waits until a majority of the voters has the key.
-/// The remaining managers can fetch the key later.
+/// Sends a key to the managers in `others`, by calling the RPC `method` with `body`. Waits until a majority of the
+/// voters has the key. The remaining managers can fetch the key later.
 ///
 /// # Errors
 /// When no majority has stored the key. Some managers may have the key nevertheless.

@@ -16,8 +16,8 @@ const CA_FILE: &str = "ca.pem";
 const NEXT_FILE: &str = "ca-next.pem";
 const SECRET_FILE: &str = "cluster-secret";
 const SEALING_FILE: &str = "sealing-keys";
-/// Maximum number of prepared CAs that are kept as candidates to replace the current CA. There is more than one
-/// candidate only if replacements have failed half-way.
+/// Maximum number of prepared CAs. A prepared CA is stored as a candidate to replace the current CA. There is more
+/// than one candidate only if replacements have failed half-way.
 const NEXT_MAX: usize = 4;
 /// Why a manager cannot sign certificates for the cluster.
 pub(crate) const NO_KEY: &str = "this manager does not have the key of the current CA yet: \
@@ -31,14 +31,14 @@ pub struct ManagerKeys {
     /// CAs that may replace `root`, the newest last. The replicated state decides which of them becomes the next
     /// CA.
     pub next: Vec<Root>,
-    /// Derives join tokens.
+    /// The secret from which join tokens are derived.
     pub secret: ClusterSecret,
     /// The keys that encrypt secrets: the current key, and earlier keys that are still needed to decrypt older
     /// secrets.
     pub sealing: Vec<SealKey>,
 }
 
-/// The format in which managers send the keys to each other, only over the mesh.
+/// The format in which managers send the keys to each other over the mesh. Backups use the same format.
 #[derive(Serialize, Deserialize)]
 struct Wire {
     root_pem: String,
@@ -49,7 +49,8 @@ struct Wire {
 
 impl ManagerKeys {
     /// Encodes the keys for another manager or a backup. The encoding contains only the CA that signs for
-    /// `cluster`. A prepared CA is omitted, because its key may reach only the nodes that `Op::ReplaceCa` lists.
+    /// `cluster`. A prepared CA is omitted, because only the nodes that `Op::ReplaceCa` lists are allowed to get
+    /// its key.
     pub fn encode(&self, cluster: Option<&Cluster>) -> Bytes {
         let ca = cluster.and_then(|cluster| self.valid_ca(cluster)).unwrap_or(&self.root);
         let root_pem = ca.to_pem().to_string();
@@ -186,9 +187,9 @@ impl KeyRing {
         Ok(true)
     }
 
-    /// Generates a sealing key for `managers`. Further calls return the same key until the key is in use, so that
-    /// failed attempts to distribute it do not pile up keys on the managers' disks. If a node that is no longer a
-    /// manager may have received the key, a new key is generated instead.
+    /// Generates a sealing key that is to be distributed to `managers`. Further calls return the same key until
+    /// the key is in use, so that failed attempts to distribute it do not pile up keys on the managers' disks. If
+    /// a node that is no longer a manager may have received the key, a new key is generated instead.
     ///
     /// # Errors
     /// When the system provides no randomness.
@@ -292,8 +293,8 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
     Ok(())
 }
 
-/// Rewrites the binary key files in `dir` if a bit had to be corrected, or if an older program wrote them without
-/// a checksum. Blocks on the disk.
+/// Rewrites the binary key files in `dir` if reading them had to correct a flipped bit, or if an older program
+/// wrote them without a checksum. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) {
     for name in [SECRET_FILE, SEALING_FILE] {
         if let Err(error) = swarm_file::renew_bytes(&dir.join(name)) {

@@ -1,4 +1,4 @@
-//! How a node leaves: the leader moves the node's tasks, then removes its vote, and finally its membership
+//! How a node leaves: the leader moves the node's tasks, then removes the node's vote, and finally its membership
 //! ([`departure`]).
 //!
 //! A departure continues even if the client that requested it disconnects. The departure is either completed or
@@ -48,7 +48,7 @@ pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result
         let left = tokio::select! {
             biased;
             // This node may learn of its removal from its replica or from a refusal, before the leader's response
-            // arrives. The daemon then shuts down and would never receive the response, so the dismissal itself
+            // arrives. The daemon then shuts down and would never receive the response, so learning of the removal
             // counts as success.
             () = leaving.dismissed.cancelled() => Ok(()),
             () = cancel.cancelled() => return,

@@ -17,15 +17,16 @@ use crate::membership::key_distribution::other_managers;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::{authority, known_peers, removal_notice, sealing};
 
-/// Interval for checking logs.
+/// Interval between checks for task logs that can be removed.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Interval for checking keys and certificate. The check is periodic because setting the clock may make a
 /// certificate expire at any time.
 const LOOK: Duration = Duration::from_secs(5);
 /// The initial and the maximum delay before a failed check is repeated. The delay doubles after each failure.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-/// After a peer has refused this node's certificate as expired, the other nodes get this long to accept the
-/// renewed certificate.
+/// After a peer has refused this node's certificate as expired, this node renews the certificate. It then waits
+/// this long before it reacts to further refusals, so that the other nodes have time to accept the new
+/// certificate.
 const PROBATION: Duration = Duration::from_secs(30);
 /// Time limit for one call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -33,7 +34,8 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// because the replica is behind.
 const LOOKS_BEFORE_PURGE: u32 = 3;
 
-/// Runs until cancelled. `peers` are the stored addresses, which the mesh and gossip already have.
+/// Runs until cancelled. `peers` has the addresses that are stored on disk. The mesh and gossip already know these
+/// addresses.
 pub(crate) async fn run(core: Arc<Core>, peers: Peers) {
     let cancel = core.tasks.token();
     tokio::select! {
@@ -147,7 +149,8 @@ async fn adjust(core: &Core, role: Role) -> Result<(), String> {
     // given no keys.
     let certified = certificate::keep(core, role).await;
     match (role, core.keys.keys().is_some()) {
-        // A manager needs the managers' keys to sign its own certificate when it is the leader.
+        // The keys that all managers share include the CA's key. A manager needs that key to sign its own
+        // certificate when it is the leader.
         (Role::Manager, false) => fetch_keys(core).await?,
         (Role::Worker, true) => {
             let ring = core.keys.clone();

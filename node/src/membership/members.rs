@@ -1,5 +1,6 @@
 //! The member list for the mesh, read from the newest view of the replica, and the epoch of this node.
-//! [`crate::recovery::epoch`] decides what other epochs mean.
+//! Each recovery of a cluster begins a new epoch. [`crate::recovery::epoch`] decides what happens when this node
+//! meets a node of another epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -16,7 +17,8 @@ use swarm_net::transport::{Foreign, Members, Membership};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a report of an expired certificate stays valid. Peers redial at shorter intervals than this.
+/// How long a report of an expired certificate stays valid. Peers redial at shorter intervals than this. Attempts
+/// to impersonate a member count as one series if they are less than this time apart.
 const LATELY: Duration = Duration::from_secs(60);
 /// After being offline, a node waits up to this long to be accepted by the managers that its replica lists. Once
 /// this time has passed, the node also trusts managers that its replica does not list.
@@ -49,8 +51,8 @@ pub struct ReplicaMembers {
     /// Members that another party tried to impersonate with a certificate for a different key. Each entry holds
     /// the time of the last attempt.
     impostors: Mutex<BTreeMap<NodeId, Instant>>,
-    /// For each member without a recorded key, the keys that were seen in its certificates. At most two keys are
-    /// kept per member.
+    /// For each member whose key is not recorded in the replica, the keys that were seen in its certificates. At
+    /// most two keys are kept per member.
     shown: Mutex<BTreeMap<NodeId, Vec<PublicKey>>>,
     /// When members reported that their daemons are stopping.
     stopped: Mutex<BTreeMap<NodeId, Instant>>,
@@ -242,8 +244,8 @@ mod tests {
         assert!(!members.is_only_key(node, keys[0]), "the first key may be the impostor's");
     }
 
-    /// A node that was offline: manager 1 or worker 9. Its replica lists managers 1 to 4, and has no key for
-    /// manager 4.
+    /// The member list of node `me`, which was offline. `me` is manager 1 or worker 9. Its replica lists managers
+    /// 1 to 4, and has no key for manager 4.
     fn returned(me: u128, is_being_replaced: bool) -> ReplicaMembers {
         let node = |id: u128| {
             let role = if id == 9 { Role::Worker } else { Role::Manager };

@@ -1,5 +1,5 @@
-//! The peers that this node asks for log records if the leader sends no records. All running peers are candidates,
-//! the nearest first. swarm-raft makes the requests.
+//! The peers that this node asks for Raft log records if the leader sends none. All running peers are
+//! candidates, the nearest first. The crate `swarm-raft` makes the requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use swarm_raft::Sources;
 
 use crate::config::Peers;
 
-/// The sources of log records for node `me`. `peers` are used while gossip knows no live node.
+/// The sources of log records for node `me`. While gossip knows no live node, the sources are the nodes in
+/// `peers`.
 pub(crate) fn sources(
     me: NodeId,
     gossip: Gossip,

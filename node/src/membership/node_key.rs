@@ -16,14 +16,15 @@ use crate::core::Core;
 /// Pause after a failure to record a key.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Returns `key` if all members can read a record that contains a key. `own` is the id of this node, the leader.
+/// Returns `key` if it can be recorded for the node `id`. That requires that all members run a version that can
+/// read log records with keys. `own` is the id of this node, the leader.
 pub(crate) fn readable(view: &View, own: NodeId, id: NodeId, key: PublicKey) -> Option<PublicKey> {
     all_read(view, own, &Op::PinKey { id, key }).then_some(key)
 }
 
-/// Whether the key of `node` should be recorded: the node has no recorded key yet, and all members can read a
-/// record that contains a key. Once the CA has been replaced, no more keys are recorded, because anyone who holds
-/// the former CA's key could present a false node key.
+/// Whether the key of `node` should be recorded: the node has no recorded key yet, and all members can read log
+/// records with keys. Once the CA has been replaced, no more keys are recorded, because anyone who holds the
+/// former CA's key could present a false node key.
 fn lacks_key(view: &View, own: NodeId, node: NodeId, key: PublicKey) -> bool {
     let record = view.nodes.get(&node);
     record.is_some_and(|record| record.certificate.public_key.is_none())

@@ -3,7 +3,7 @@
 //! The node's replica never receives the removal, because the other nodes stop sending records to a removed node.
 //! Usually the node finds out when the leader refuses the session of the node's agent ([`crate::session`]).
 //! However, a manager that was offline may never learn who the leader is, because the other nodes also refuse its
-//! votes. For that reason, a node without a leader asks all managers that it knows.
+//! requests for votes. For that reason, a node without a leader asks all managers that it knows.
 
 use std::time::Duration;
 
@@ -49,8 +49,8 @@ async fn ask(core: &Core, manager: NodeId) {
     }
 }
 
-/// Handles a refusal by a manager. This node stops if the refusal says that the node was removed in the node's own
-/// epoch.
+/// Handles a refusal by a manager. This node stops if the refusal says that the node was removed, and names the
+/// epoch that the node belongs to. An epoch is the period of a cluster between two recoveries.
 pub(crate) fn heed(core: &Core, by: NodeId, refusal: &Refusal) {
     if refusal.removed_in().is_some_and(|told| epoch::dismisses(core, told))
         && !core.dismissed.is_cancelled()

@@ -80,7 +80,8 @@ fn unavailable(reason: impl ToString) -> ProposeError {
 /// See [`ProposeError`]. Nothing was changed.
 pub(crate) async fn seal(core: &Core, secret: ObjectId, data: Data) -> Result<Data, ProposeError> {
     let key = Op::SetSealingKey { id: SealingKeyId::from_raw(0), holders: Vec::new() };
-    // A leader with an old program does not know the method.
+    // A leader with an old program does not know `Method::Seal`. `key` is never proposed: it only serves to check
+    // that all members run a program that supports secrets.
     if let Some(reason) = unreadable(&core.consensus.view(), core.id, Format::NEWEST, &key) {
         return Err(ProposeError::Unreadable { reason });
     }
@@ -92,7 +93,7 @@ pub(crate) async fn seal(core: &Core, secret: ObjectId, data: Data) -> Result<Da
             Some(leader) => ask(core, leader, secret, data.clone()).await,
             None => Err(ProposeError::NoQuorum { waited: began.elapsed(), may_apply: false }),
         };
-        // The leader may change at any time.
+        // These errors are retried, because a change of the leader can cause them at any time.
         let again =
             matches!(sealed, Err(ProposeError::Unavailable { .. } | ProposeError::NoQuorum { .. }));
         if !again || began.elapsed() >= PATIENCE {
@@ -176,7 +177,8 @@ fn held(core: &Core, id: SealingKeyId) -> Option<SealKey> {
     core.keys.keys()?.sealing_key(id).cloned()
 }
 
-/// Finds a key here or on another manager. A new leader may have been offline when the key was generated.
+/// Finds a key on this node or on another manager. Even the leader may lack a key, because it may have been
+/// offline when the key was generated.
 async fn find(core: &Core, id: SealingKeyId) -> Result<SealKey, String> {
     if let Some(key) = held(core, id) {
         return Ok(key);
@@ -222,7 +224,7 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
         }),
         _ => false,
     };
-    // A member with an older program cannot read the ids, and would not check them.
+    // Omit the ids if any member has an older program, because that member could neither read nor check them.
     if set(&mut op, true)
         && unreadable(&core.consensus.view(), core.id, Format::NEWEST, &op).is_some()
     {
@@ -277,7 +279,7 @@ pub(crate) async fn run(core: &Core) {
         if let Err(error) = draw(core).await {
             tracing::info!(%error, "the key for secrets is not replaced yet");
         }
-        // Another demotion may already have made the new key outdated.
+        // Pause even after a success, because another demotion may already have made the new key outdated.
         tokio::time::sleep(RETRY).await;
     }
     // The daemon is shutting down.

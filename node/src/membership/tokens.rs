@@ -1,11 +1,12 @@
-//! Permanent join tokens: the secret that admits a node with a role, and the rotation that replaces it.
+//! Permanent join tokens: each role has a token that lets nodes join with that role. A rotation replaces the
+//! token.
 //!
-//! A *drawn* token is a permanent token that was generated with a random id. It is stored as an entry among the
-//! cluster's limited tokens, but has no limits. The token's secret is derived from the entry's random id and from
-//! a secret of the managers ([`TokenSecrets`]). Every manager can therefore show the token. A manager that was
-//! removed before the rotation cannot derive the token, because that manager does not know the id. If a role has
-//! no drawn token, the role's token is derived as in version 0.1.0: from the managers' secret and the number of
-//! rotations.
+//! A *drawn* token is a permanent token that was generated with a random id. It is stored as an entry in the
+//! cluster's table of limited tokens, but has no expiry and no limit on uses. The token's secret is derived from
+//! the entry's random id and from a secret of the managers ([`TokenSecrets`]). Every manager can therefore show
+//! the token. A manager that was removed before the rotation cannot derive the token, because that manager does
+//! not know the id. If a role has no drawn token, the role's token is derived as in version 0.1.0: from the
+//! managers' secret and the number of rotations.
 
 use std::time::Duration;
 
@@ -117,7 +118,7 @@ fn unlimited(cluster: &Cluster, role: Role) -> impl Iterator<Item = (TokenId, &L
         .filter(move |(_, it)| it.role == role && it.expires_at.is_none() && it.uses_left.is_none())
 }
 
-/// The entry `id` of a drawn token for rotation number `rotation` of `role`.
+/// Draws a token of `role` for rotation number `rotation`. Returns the entry to store under `id`.
 pub(crate) fn fresh(
     secrets: &TokenSecrets,
     role: Role,
@@ -129,7 +130,7 @@ pub(crate) fn fresh(
 }
 
 /// The commands that give `role` a drawn token for rotation number `rotation`; `fresh` is the id for a new token.
-/// The entries of other rotations are marked as used up. Pure.
+/// Existing drawn tokens are marked as used up, except those of the current rotation. Pure.
 ///
 /// The token for the next rotation is always drawn anew, because a token drawn earlier may be known to a manager
 /// that has since been removed.
@@ -153,7 +154,8 @@ fn steps(
     used_up.chain(new).collect()
 }
 
-/// Draws the token of `role` for rotation number `rotation`, unless that token already exists.
+/// Draws the token of `role` for rotation number `rotation`. For the current rotation, an existing drawn token is
+/// kept instead.
 ///
 /// # Errors
 /// See [`ProposeError`].
@@ -220,7 +222,7 @@ mod tests {
         for rotation in 0..1000 {
             let tokens = TokenRotation { manager: rotation, worker: 0 };
             let guess = standing(&Cluster { tokens, ..known.clone() }, &secrets(), ROLE);
-            assert!(!guess.contains(&now[0]), "rotation {rotation} reveals the new token");
+            assert!(!guess.contains(&now[0]), "rotation {rotation} must not reveal the token");
         }
         assert!(was_replaced(&cluster, &secrets(), &before[0]));
         assert!(!was_replaced(&cluster, &secrets(), &[0; 16]));

@@ -57,8 +57,8 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         names.entry(network).or_default().extend(names_of(spec, address, tasks));
     }
     for (id, network) in &mut topology.networks {
-        // Balancers go first in the list. The name of a task's address comes from the last entry that lists the
-        // task, and that entry must be the task's own service.
+        // Balancers go first in the list. A reverse DNS lookup of a task's address uses the last entry that lists
+        // the task, and that entry must be the task's own service.
         network.services.splice(..0, names.remove(id).unwrap_or_default());
     }
 }
@@ -106,7 +106,8 @@ fn names_of(
         ports: spec.ports.iter().map(port).collect(),
     };
     if address.is_some() {
-        // The virtual address forwards only the balancer's ports, so the entry has no tasks.
+        // An entry with tasks would forward all ports of the virtual address. Only the balancer's ports may be
+        // forwarded, so this entry has no tasks, and `add` puts the ports into `Topology::forwards`.
         return vec![entry(host.to_owned(), Vec::new())];
     }
     let own = |task: &Endpoint| {

@@ -7,7 +7,8 @@ use swarm_network::topology::Closed;
 
 use super::frames_port::for_frames;
 
-/// The ports of the mesh and the ports for frames. `listen` is the listening address of this node's mesh.
+/// The blocked ports: each node's mesh port, and the port at which its data plane receives frames. `listen` is the
+/// listening address of this node's mesh.
 pub(super) fn of(view: &View, listen: SocketAddr) -> Closed {
     let both = |mesh: SocketAddr| [mesh, for_frames(mesh)];
     let addresses =

@@ -1,4 +1,4 @@
-//! The networks that have IPv6, computed from the replica. Pure.
+//! The networks that have IPv6, computed from the view. Pure.
 
 use std::collections::BTreeSet;
 

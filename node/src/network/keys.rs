@@ -1,4 +1,5 @@
-//! The keys for frames between nodes. The keys are exchanged over the mesh, so only members get them.
+//! The keys that encrypt the container traffic between nodes. The keys are exchanged over the mesh, so only
+//! members get them.
 //!
 //! Each pair of nodes agrees on its keys directly, without a leader. The keys stay valid until they are replaced,
 //! even while a daemon is down.
@@ -32,8 +33,8 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// The number of nodes that are asked at the same time.
 const CALLS: usize = 16;
 
-/// Agrees on keys with all reachable nodes, and replaces old keys. `told` changes when the data plane has received
-/// a new state.
+/// Agrees on keys with all reachable nodes, and replaces old keys. The value in `told` changes whenever this
+/// node's data plane has received a new state.
 pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     let mut members = core.gossip.members();
     let mut retry = RETRY;
@@ -62,11 +63,11 @@ pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     }
 }
 
-/// Agrees on new keys with the nodes in `heard` whose keys are missing or old. Returns the time until the next key
-/// is due for replacement; `None` if the exchange with a node failed.
+/// Agrees on new keys with each reachable node whose keys are missing or old. `heard` lists the reachable nodes.
+/// Returns the time until the next key is due for replacement; `None` if the exchange with a node failed.
 ///
 /// `agreed` lists the nodes with which this daemon has agreed on keys. Keys from an earlier daemon count as old,
-/// because the peer may have replaced them meanwhile, together with a copy of this node.
+/// because a copy of this node may have run meanwhile and agreed on other keys with the peer.
 async fn renew(
     core: &Core,
     heard: &BTreeSet<NodeId>,

@@ -72,7 +72,7 @@ pub(crate) async fn status(core: &Core) -> Option<Status> {
     }
 }
 
-/// Measures the paths to the other nodes.
+/// Has the data plane probe the network path to each other node, and returns the results.
 ///
 /// # Errors
 /// The reason, if the data plane does not answer.
@@ -102,8 +102,8 @@ fn has_networks(view: &Arc<View>) -> bool {
     view.networks().next().is_some()
 }
 
-/// Keeps a data plane running while the cluster has networks. Changes `told` each time the data plane receives a
-/// new state.
+/// Keeps a data plane running while the cluster has networks. Increments the counter in `told` each time the data
+/// plane receives a new topology.
 async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     let mut views = core.consensus.views();
     let mut members = core.gossip.members();

@@ -25,8 +25,9 @@ fn key(port: &Port) -> Key {
 /// may still answer.
 #[derive(Default)]
 struct Targets {
-    /// Whether the service declares the port number. A number that the node has chosen is not reserved: if another
-    /// program takes that port, the task gets a new port.
+    /// Whether the port is reserved, so that other programs on the node cannot take it. A port is reserved if the
+    /// service declares its number. If the node has chosen the number and another program takes the port, the task
+    /// gets a new port.
     is_reserved: bool,
     balance: Balance,
     /// The node addresses on which the port is published. An empty list means all addresses of the node.
@@ -36,7 +37,8 @@ struct Targets {
 }
 
 /// The published ports of node `own`: the ports of its own tasks, and the ingress ports, which every node
-/// publishes.
+/// publishes. `heard` has the other nodes that gossip can reach. A task on an unreachable node does not count as
+/// ready.
 pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
     let services = view.services.values().filter(|service| !service.removing);
     let declared = services.flat_map(|service| {
@@ -60,16 +62,16 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     };
     let with_ipv6 = super::ipv6::of(view).map(|ipv6| ipv6.networks).unwrap_or_default();
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
-        // Networks with IPv6 are preferred. Among the preferred networks, TCP uses the task's first network, like
-        // `{{.Task.Address}}`.
+        // TCP is forwarded to the task's address in its first network with IPv6. If no network has IPv6, the
+        // target is the address in the task's first network, which is the value of `{{.Task.Address}}`.
         let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6.contains(id));
         // UDP is forwarded to the source address of the task's default route. The task replies from that address,
         // so replies come from the same address that the request was sent to.
         let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6.contains(id), *id));
         let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
-        // If the node has chosen a port's number, the chosen port is at the same list index as the port's
-        // declaration.
+        // The task's ports are in the same order as the ports in its template. The index therefore finds the
+        // declaration of a port even if the node has chosen the port's number.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
             let (leads_there, is_ready) = match port.mode {
                 PublishMode::Host => (task.node == Some(own), true),
@@ -132,7 +134,8 @@ mod tests {
         template
     }
 
-    /// A service with one task on each of the nodes. Each task's address ends with the task's number.
+    /// Adds a service with the template `declared`, and one running task for each node and template in `tasks`.
+    /// The tasks of service 1 have the ids 11, 12 and so on. The last octet of a task's address is its id.
     fn add(
         view: &mut View,
         service: u128,

@@ -1,5 +1,5 @@
-//! Published ports that other programs on a node occupy. Gossip spreads the list, so that users see the conflicts
-//! on every node.
+//! Published ports that are occupied by other programs on a node. Gossip spreads the list, so that users see the
+//! conflicts on every node.
 
 use bytes::Bytes;
 use swarm_model::port::HostPort;

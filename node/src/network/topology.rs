@@ -1,4 +1,5 @@
-//! The state of a node's networks, computed from the replica. Pure.
+//! The state of a node's networks, computed from the node's replica of the cluster's state. The functions here are
+//! pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,13 +18,13 @@ use super::{balancers, hostname, ipv6, ports};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
-/// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach. Tasks on unreachable
-/// nodes get no connections, even if there is no leader to declare those nodes down.
+/// The networks as node `own` needs them. `heard` is the set of other nodes that gossip can reach. Tasks on
+/// unreachable nodes get no connections, even if there is no leader to declare those nodes down.
 pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
     let mut topology = Topology { ipv6: ipv6::of(view), ..Topology::default() };
     for (id, spec) in view.networks() {
         let Some(subnet) = view.subnet(id) else { continue };
-        // Containers that share this network only to publish ports are isolated from each other.
+        // Containers join the ingress network only to publish ports, so they are isolated from each other in it.
         let is_isolated = spec.name.as_str() == INGRESS;
         let services = view.services.values().filter(|_service| !is_isolated);
         let services = services.filter_map(|it| service(view, id, it, own, heard));
@@ -40,8 +41,8 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         let addresses: BTreeMap<_, _> = addresses(view, task).collect();
         match task.node {
             _ if addresses.is_empty() => {}
-            // A task on a node without root counts as local, because this node's proxy listens on the task's
-            // addresses.
+            // A task that runs without a container on a rootless node is reachable only through this node's proxy.
+            // The proxy listens on the task's addresses, so the task counts as local.
             Some(node) if node == own || is_proxied(view, task) => {
                 drop(topology.tasks.insert(task.id, local(view, task, addresses)))
             }

@@ -10,7 +10,7 @@ use swarm_net::transport::Peer;
 
 use crate::core::Core;
 
-/// The nodes whose users may request a change.
+/// Which users may request a change. A user of a node is anyone who sends the request to that node's API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Askers {
     /// Users of managers, and of workers if the cluster's settings allow it.
@@ -23,7 +23,7 @@ enum Askers {
 
 fn askers(op: &Op) -> Askers {
     match op {
-        // A user replaces or removes one task. All other plans are decisions of the leader.
+        // A user may send a plan that replaces or removes a single task. Only the leader makes other plans.
         Op::ApplyPlan { changes, .. }
             if matches!(
                 changes[..],

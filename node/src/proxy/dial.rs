@@ -1,4 +1,4 @@
-//! Forwards an accepted connection to the first task that accepts it, on any node.
+//! Forwards a client's connection to the first task that accepts it. The task may run on any node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The endpoints of a task. The task gets them in two forms: as lines of a file, and as environment variables.
-//! Pure.
+//! The endpoints of a task: the loopback addresses at which the task reaches the services in its networks. The
+//! task gets them in two forms: as lines of a file, and as environment variables. Pure.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;

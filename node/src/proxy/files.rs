@@ -18,8 +18,8 @@ pub(super) fn path(data_dir: &Path, task: TaskId) -> PathBuf {
     data_dir.join(DIR).join(task.to_string())
 }
 
-/// Writes the files that differ from `before`, and removes all files that are not in `now`. Readers see either the
-/// old or the new content. Blocking.
+/// Writes a file for each task whose endpoints in `now` differ from those in `before`. Removes every file that
+/// does not belong to a task in `now`. Readers see either the old or the new content. Blocking.
 pub(super) fn write(
     data_dir: &Path,
     before: &BTreeMap<TaskId, Endpoints>,

@@ -1,5 +1,6 @@
 //! The part of the proxy's state that the rest of the node uses: the connection limits, and the environment
-//! variables for starting tasks.
+//! variables that tasks get when they start. The variables hold the addresses of *endpoints*. An endpoint is a
+//! local address at which tasks reach one port of a service.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,8 +8,9 @@ use std::sync::Arc;
 use swarm_model::id::TaskId;
 use tokio::sync::{Semaphore, watch};
 
-/// Maximum number of connections of each kind in [`Limits`]. The limit is low enough that a single mesh connection
-/// has enough streams for all connections that enter at one node.
+/// Maximum number of connections of each kind in [`Limits`]. A proxied connection to another node takes one stream
+/// of the mesh connection to that node. The limit is so low that one mesh connection has a stream for every
+/// connection that enters at this node.
 const CONNECTIONS_MAX: usize = 512;
 /// Each connection limit is the daemon's file descriptor limit divided by this number. Including its listening
 /// sockets, the proxy uses at most half of the descriptors.
@@ -86,7 +88,7 @@ impl Proxy {
     /// Safe.
     pub(crate) async fn variables_of(&self, task: TaskId) -> BTreeMap<String, String> {
         let mut all = self.variables.subscribe();
-        // This handle keeps the channel open.
+        // The wait cannot fail, because this handle keeps the channel open.
         let found = all.wait_for(|all| all.contains_key(&task)).await;
         found.ok().and_then(|all| all.get(&task).cloned()).unwrap_or_default()
     }

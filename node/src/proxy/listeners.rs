@@ -1,4 +1,4 @@
-//! A set of listening sockets of the proxy, each with its route.
+//! A set of listening sockets of the proxy, each with its route: the tasks that receive the socket's connections.
 //!
 //! Closing a socket or changing its route does not affect open connections.
 
@@ -18,8 +18,8 @@ use crate::core::Core;
 
 /// Pause after a failed `accept`, for example while the daemon has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// After a warning about too many connections, the warning is repeated only once this many permits have been free
-/// at the same time.
+/// The warning about too many connections is not repeated until the proxy has had room for this many connections
+/// again.
 const RELIEF: usize = 16;
 /// Number of connections that the kernel queues for a socket.
 const BACKLOG: i32 = 1024;

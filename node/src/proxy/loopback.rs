@@ -1,4 +1,4 @@
-//! The loopback addresses of tasks and services on a node without root. Pure.
+//! The loopback addresses of tasks and services on a node without root. This module does no I/O.
 //!
 //! Every user may listen on any address in 127.0.0.0/8. The addresses are derived from hashes, so they need not be
 //! stored, and they stay the same after a restart of the daemon. Running tasks keep using the addresses that they
@@ -9,9 +9,10 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use ring::digest::{SHA256, digest};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 
-/// The port of all endpoints. An endpoint's address alone identifies the service and the service's port. An
-/// endpoint cannot use the service's own port: ports below 1024 need root, and the endpoint would conflict with
-/// programs that bind that port on the wildcard address.
+/// The port of all endpoints. An endpoint is a loopback address on which the daemon accepts connections for one
+/// port of one service, so the IP address alone identifies both. An endpoint cannot use the service's own port:
+/// ports below 1024 need root, and the endpoint would conflict with programs that bind that port on the wildcard
+/// address.
 pub(super) const PORT: u16 = 12_377;
 /// The addresses of tasks are in 127.64.0.0/10.
 const TASKS: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);

@@ -1,4 +1,5 @@
-//! The proxy: connects the host programs of nodes without root to the networks of the cluster.
+//! The proxy: on a node without root, it connects tasks to the networks of the cluster. These tasks run directly
+//! on the host, without a container.
 //!
 //! A node without root cannot create network interfaces or firewall rules. Its daemon instead listens on loopback
 //! addresses and on the published ports, and tunnels each TCP connection over a mesh stream to the target task's

@@ -58,9 +58,9 @@ pub(super) fn check(
     shared.map(|(_, address)| address).or(is_published.then_some(first)).ok_or(Denial::Outsider)
 }
 
-/// Whether the task in `ask` accepts the connection now. `newest` is the local agent's status of the task. The
-/// agent marks a task as not ready before sending the stop signal, so this status is current even if the cluster
-/// has no leader.
+/// Whether the task in `ask` accepts the connection now. `newest` is the local agent's status of the task. This
+/// status is preferred to the replica's, because it is current even if the cluster has no leader. In particular,
+/// the agent marks a task as not ready before it sends the stop signal.
 pub(super) fn is_welcome(view: &View, ask: Ask, newest: Option<&TaskStatus>) -> bool {
     view.tasks.get(&ask.task).is_some_and(|task| {
         let is_ready = newest.unwrap_or(&task.status).is_ready();

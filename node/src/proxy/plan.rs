@@ -1,4 +1,4 @@
-//! The sockets of the proxy on a node without root, computed from the replica. Pure.
+//! Computes from the replica which sockets the proxy opens on a node without root. This module uses no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -24,7 +24,8 @@ pub(super) struct Plan {
     pub(super) services: BTreeMap<SocketAddrV4, Route>,
     /// The published TCP ports.
     pub(super) published: BTreeMap<u16, Route>,
-    /// The endpoints of each local task that is attached to a network.
+    /// The endpoints of each local task that is attached to a network. An endpoint is the loopback address at
+    /// which the task reaches a port of a service.
     pub(super) tasks: BTreeMap<TaskId, Endpoints>,
 }
 
@@ -54,7 +55,8 @@ type Names<'a> = BTreeMap<(String, u16), (SocketAddrV4, Vec<&'a Service>)>;
 /// that run on this node.
 fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
     let mut services: Vec<&Service> = view.services.values().map(|it| &**it).collect();
-    // If two hashes collide, the older service keeps its address.
+    // The addresses are derived from hashes. Sort by age, so that the older service keeps its address if two
+    // hashes collide.
     services.sort_by_key(|service| (service.meta.created_at, service.id));
     let (mut all, mut taken) = (BTreeMap::<ObjectId, Names<'_>>::new(), BTreeSet::new());
     for service in services {
@@ -128,8 +130,9 @@ fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16
             Some(Target { task: task.id, node: task.node?, port: at.port(), only_if_ready })
         };
         let targets: Vec<Target> = port.targets.iter().filter_map(target).collect();
-        // If the node chose the port number, open the port only once it has a target. Until the task starts, the
-        // agent checks that the port is free, and an open port would fail that check.
+        // A port is not reserved if the node chose its number. Open such a port only once it has a target. The
+        // reason is that the agent checks that the port is free before it starts the task, and an open port would
+        // fail that check.
         let is_due = port.is_reserved || !targets.is_empty();
         if port.protocol == Protocol::Tcp && port.addresses.is_empty() && is_due {
             routes.insert(

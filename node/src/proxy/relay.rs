@@ -64,15 +64,17 @@ impl Connection {
     }
 }
 
-/// Waits until the socket has failed, and leaves the error for the next read. A peer that has closed its socket
-/// looks the same as a peer that has only stopped sending. The closed socket is detected only when the peer's
+/// Waits until the socket has failed. Does not clear the error, so the next read still reports it.
+///
+/// This is how the relay detects an idle peer that has closed its socket. At first, such a peer looks the same as
+/// a peer that has only stopped sending. The socket fails only when the peer's
 /// kernel answers a keep-alive probe with a reset.
 async fn failure(socket: &WriteHalf<'_>) {
     socket.ready(Interest::ERROR).await.ok();
 }
 
-/// Copies one direction between two sockets. Returns without an error if `to` fails while idle, because a response
-/// may still be waiting to be read from `to`.
+/// Copies one direction between two sockets. If the socket of `to` fails while there is nothing to copy, the
+/// result is not an error, because the opposite direction may still have a response to read from that socket.
 async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
     let mut part = vec![0; DATA_MAX];
     loop {
@@ -87,8 +89,8 @@ async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
     }
 }
 
-/// Sends the socket's data to the other node. Returns without an error if that node no longer reads, because it
-/// may still have a response to send.
+/// Sends the socket's data to the other node. If that node no longer reads, the result is not an error, because
+/// the node may still have a response to send. `deliver` sets `was_reset` if it has seen a reset of the socket.
 async fn send(
     mut from: ReadHalf<'_>,
     mut to: MessageSender,
@@ -126,8 +128,8 @@ async fn deliver(
         match received.ok().flatten().as_ref().and_then(Message::decode) {
             Some(Message::Data(data)) => {
                 if let Err(error) = to.write_all(&data).await {
-                    // Remember the reset, because the kernel reports a reset only once. Later reads would look
-                    // like a clean end of the data.
+                    // Any error except `BrokenPipe` counts as a reset. Record it for `send`, because the kernel
+                    // reports a reset only once: to `send`, the next read looks like a clean end of the data.
                     was_reset.store(error.kind() != ErrorKind::BrokenPipe, Ordering::Relaxed);
                     return Ok(());
                 }
@@ -180,7 +182,7 @@ mod tests {
                 client.read_to_end(&mut answer).await.unwrap();
                 assert!(
                     answer == request,
-                    "the echo of {} bytes differs from the request",
+                    "the echo must equal the request; it has {} bytes",
                     answer.len()
                 );
             };

@@ -1,4 +1,7 @@
-//! Applies the plan on a node without root: opens the endpoints and the published ports, and informs the tasks.
+//! Opens the proxy's sockets on a node without root: the endpoints and the published ports.
+//!
+//! An endpoint is a loopback address at which local tasks reach one port of a service. Each task learns its
+//! endpoints from environment variables and from its endpoint file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -72,8 +75,8 @@ impl Rootless {
         has_ports || self.write_failed || !self.services.failed().is_empty()
     }
 
-    /// Listens on each address of the node separately. A wildcard socket would conflict with tasks that use the
-    /// same port on their own loopback addresses.
+    /// Opens the published ports, with a separate socket for each IPv4 address of the node. A wildcard socket
+    /// would conflict with tasks that use the same port on their own loopback addresses.
     async fn publish(&mut self, core: &Arc<Core>, ports: BTreeMap<u16, Route>) {
         let mut addresses = vec![self.listen];
         if self.listen.is_unspecified() && !ports.is_empty() {
@@ -98,7 +101,7 @@ impl Rootless {
         tell_taken_ports(core, &taken, &mut self.reported);
     }
 
-    /// Updates the files. A full disk must not keep tasks from starting, so a failure is only logged.
+    /// Updates the endpoint files. A full disk must not keep tasks from starting, so a failure is only logged.
     async fn write(&mut self, core: &Core, tasks: &BTreeMap<TaskId, Endpoints>) {
         if self.written.as_ref() == Some(tasks) {
             return;

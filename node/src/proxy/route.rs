@@ -1,4 +1,5 @@
-//! The destinations of the connections to one proxy socket, and the order in which tasks are tried. Pure.
+//! The tasks to which one socket of the proxy forwards connections, and the order in which the tasks are tried.
+//! Uses no I/O.
 
 use std::net::IpAddr;
 
@@ -14,8 +15,8 @@ pub(super) struct Target {
     pub(super) task: TaskId,
     pub(super) node: NodeId,
     pub(super) port: u16,
-    /// Whether the task must be ready. The task's node checks the readiness, because this node's replica may be
-    /// out of date.
+    /// Whether the task must be ready. The task's node checks the readiness, because this node's replica of the
+    /// cluster's state may be out of date.
     pub(super) only_if_ready: bool,
 }
 

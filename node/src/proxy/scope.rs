@@ -1,6 +1,7 @@
 //! Which nodes and tasks use the proxy, and which ports it forwards. Pure.
 //!
-//! The kernel forwards all ports of an address. The proxy needs a socket for each port, so ports must be declared.
+//! On nodes without root, the proxy forwards traffic in place of the kernel. The kernel can forward all ports of
+//! an address, but the proxy needs a socket for each port, so services must declare their ports.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ pub(crate) const ROOTLESS_LABEL: &str = "swarm.rootless";
 pub(super) const PORTS_LABEL: &str = "swarm.ports";
 /// Maximum number of ports in [`PORTS_LABEL`].
 const LABEL_PORTS_MAX: usize = 64;
-/// Lower ports usually need root.
+/// Opening a port below this one usually needs root.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// Whether the daemon of `node` does not run as root.

@@ -17,8 +17,8 @@ use super::relay::Connection;
 use super::wire::{Ask, Message};
 use crate::core::Core;
 
-/// How long a denied request waits for this node's replica to catch up. The replica may not contain the caller's
-/// task yet.
+/// How long a denied request waits for this node's replica to catch up. The request may have been denied only
+/// because the replica does not contain the caller's task yet.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// Time limit for connecting to a task.
 const PATIENCE: Duration = Duration::from_secs(4);

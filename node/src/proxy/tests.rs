@@ -131,7 +131,10 @@ fn addresses_do_not_change_with_other_services_or_versions() {
     add(&mut view, 0, spec("aaa", SHOP, Some("1,9000"), &[]), &[HERE]);
     assert_eq!(endpoint(&plan_of(&view, HERE), "api", 9000), before);
     assert!(before.ip().is_loopback() && loopback::task_address(TaskId::from_raw(1)).is_loopback());
-    assert!(!plan_of(&view, THERE).services.contains_key(&before), "nodes may share a machine");
+    assert!(
+        !plan_of(&view, THERE).services.contains_key(&before),
+        "each node has its own addresses, because nodes may share a machine"
+    );
     assert_eq!(loopback::hash("abc"), 0xba78_16bf);
 }
 
@@ -183,7 +186,10 @@ fn stopping_tasks_and_unreachable_nodes_get_no_connections() {
     assert!(permission::is_welcome(&view, Ask { only_if_ready: false, ..ask(11) }, None));
     assert!(permission::is_welcome(&view, ask(12), None));
     let ended = sample::status(ObservedState::Failed);
-    assert!(!permission::is_welcome(&view, ask(12), Some(&ended)), "the agent's status is newer");
+    assert!(
+        !permission::is_welcome(&view, ask(12), Some(&ended)),
+        "the agent's status overrides the older status in the view"
+    );
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The messages of [`Method::Proxy`]: one stream carries one TCP connection.
 //!
-//! The hello is an [`Ask`]. The task's node answers with [`Message::Connected`] or [`Message::Refused`]. Then both
-//! sides send data. If one direction ends without [`Message::End`], the connection was reset.
+//! The stream's first message, the hello, is an [`Ask`]. The task's node answers with [`Message::Connected`] or
+//! [`Message::Refused`]. Then both sides send data. If one direction ends without [`Message::End`], the connection
+//! was reset.
 //!
 //! [`Method::Proxy`]: swarm_net::rpc::Method::Proxy
 
@@ -11,8 +12,9 @@ use swarm_model::fuzz::Target;
 use swarm_model::id::TaskId;
 use swarm_net::frame;
 
-/// Maximum size of the data in one message. Messages of up to 8 KiB do not count against the budget that all
-/// streams of a node share, so a slow connection does not delay the others.
+/// Maximum size of the data in one message. With the byte for its kind, a message then has at most 8 KiB. Such
+/// messages do not count against the receive budget that all streams of a node share, so a slow connection does
+/// not delay the others.
 pub(super) const DATA_MAX: usize = (8 << 10) - 1;
 
 /// A request for a connection to a port of a task.

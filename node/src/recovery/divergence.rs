@@ -1,8 +1,10 @@
 //! Detects replicas with different histories. Histories differ if copies of a cluster continued independently, or
 //! if the managers continued without some records that this replica knows to be committed.
 //!
-//! This module compares log outlines ([`swarm_raft::Outline`]) with the other voters. The history of the majority
-//! is kept. A replica with another history goes into quarantine and downloads all records again.
+//! An *outline* ([`swarm_raft::Outline`]) summarizes a log by its digests at some positions. This module compares
+//! the local outline with the outlines of the other voters. The history of the majority is kept. A node with
+//! another history goes into quarantine: it discards its replica, and does not vote until it has downloaded all
+//! records again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +20,7 @@ use crate::core::Core;
 use crate::recovery::loss::{self, Loss};
 use crate::recovery::quarantine;
 
-/// Interval at which a participating node compares its replica with the other replicas.
+/// Interval at which a node compares its replica with the other replicas while it takes part in consensus.
 const LOOK: Duration = Duration::from_secs(60);
 /// The pause between comparisons while the leader's records contradict this log. The leader resends the records
 /// until the conflict is resolved.
@@ -50,7 +52,8 @@ pub(crate) enum Verdict {
 struct Baseline {
     /// Records below this index were committed.
     agreed: u64,
-    /// The voter sets. Each committed record was stored on a majority of at least one of these sets.
+    /// The voter sets: one set, or two during a change of voters. Each committed record was stored on a majority
+    /// of at least one of these sets.
     voters: Voters,
 }
 
@@ -75,8 +78,8 @@ impl Comparison {
         self.told.insert(peer, told);
     }
 
-    /// The log positions to ask the peers about: a sample from the local log, and the bounds of the outlines
-    /// received so far.
+    /// The log positions to ask the peers about: a sample from the local log, and the first, last and committed
+    /// positions of the outlines received so far.
     pub(crate) async fn places(&self, core: &Core) -> Vec<u64> {
         let mine =
             core.consensus.outline(&[]).await.map_or_else(|_stopped| vec![0], |it| it.ends());
@@ -84,7 +87,7 @@ impl Comparison {
         mine.into_iter().chain(bounds).chain([self.baseline.agreed]).collect()
     }
 
-    /// The result so far; `voters` determine the majority.
+    /// The result so far. A history wins if a majority of `voters` has it.
     pub(crate) async fn verdict(&self, core: &Core, voters: &BTreeSet<NodeId>) -> Verdict {
         let ends = self.told.values().flat_map(|told| told.outline.ends()).collect::<Vec<_>>();
         match core.consensus.outline(&ends).await {
@@ -95,7 +98,7 @@ impl Comparison {
     }
 }
 
-/// Groups voters by their history. Pure.
+/// Determines which history the majority of `voters` has. `told` has the answers of the other nodes. Pure.
 fn judge(
     me: NodeId,
     voters: &BTreeSet<NodeId>,
@@ -175,8 +178,8 @@ pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
     }
 }
 
-/// Discards this replica, because from `divergence` onwards its records differ from the records of the majority,
-/// which includes `peer`. Stores a note of the lost changes. The node gets a new replica after its restart.
+/// Discards this replica, because its records differ from the majority's records from `divergence` onwards. `peer`
+/// is a node of that majority. Stores a note of the lost changes. The node gets a new replica after its restart.
 pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
     let divergence = narrow(core, peer, divergence).await;
     let (from, to) = (Revision(divergence.same), core.consensus.status_now().last_log);
@@ -199,8 +202,8 @@ pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
 pub(crate) async fn run(core: Arc<Core>) {
     let cancel = core.tasks.token();
     loop {
-        // No comparison is needed until the node participates, because the node already compares its log at
-        // startup.
+        // Wait until the node takes part in consensus. No comparison is needed before then, because the node
+        // already compares its log at startup.
         let open = cancel.run_until_cancelled(core.consensus.gate().opened()).await;
         if open.is_none() {
             return;

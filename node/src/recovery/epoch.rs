@@ -1,10 +1,13 @@
-//! This node's epoch. The node stores the epoch on disk, compares it with the epochs of other nodes, and announces
-//! it to the nodes that a recovery has excluded.
+//! This node's epoch. Each recovery of a cluster begins a new epoch, and the node that performs the recovery is
+//! the epoch's founder. This node stores its epoch on disk, compares it with the epochs of other nodes, and
+//! announces it to the nodes that a recovery has excluded.
 //!
 //! When a manager reports a newer epoch, a recovery has taken place that either kept or excluded this node. A node
-//! that was kept comes back through quarantine. A node that was excluded is fenced: it takes no part in the
-//! cluster until a user intervenes. An epoch is not accepted if its founder was removed or demoted in this
-//! cluster. [`crate::recovery::recover`] begins a new epoch. See docs/design/recovery.md.
+//! that was kept comes back through quarantine: it discards its replica, and does not vote until it is readmitted.
+//! A node that was excluded is fenced: it takes no part in the cluster until a user intervenes. An epoch is not
+//! accepted if its founder was removed or demoted in this cluster. If two clusters exist and neither may replace
+//! the other automatically, they are rivals. [`crate::recovery::recover`] begins a new epoch. See
+//! docs/design/recovery.md.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +31,7 @@ use crate::recovery::quarantine;
 
 /// The file with the epoch.
 const EPOCH_FILE: &str = "epoch.json";
-/// The file with the fence.
+/// The file that records that this node is fenced.
 pub const FENCE_FILE: &str = "fenced.json";
 /// The first and the longest interval between calls to excluded nodes.
 const CALL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -118,8 +121,9 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// Records the epoch on disk, because this node must still know its epoch if the replica is lost later. The
-/// replica's position is saved first, so that a node that starts with a recorded epoch also has a member list.
-/// Without a member list, the node would trust every certificate from a CA that was replaced in the meantime.
+/// position of the newest committed log record is saved first. A node that starts with a recorded epoch therefore
+/// also restores a view with a member list. Without a member list, the node would trust every certificate from a
+/// CA that was replaced in the meantime.
 async fn note(core: &Core) {
     let mut views = core.consensus.views();
     let mut noted = None;
@@ -248,8 +252,8 @@ pub(crate) fn dismisses(core: &Core, told: Epoch) -> bool {
 }
 
 /// Whether `told`, the epoch of a reported removal, is this node's own epoch. A node in quarantine may come from
-/// an older epoch, so it may not be a member of the epoch that it has recorded. For such a node, the recorded
-/// epoch counts only if it is the cluster's first epoch.
+/// an older epoch, so it might never have been a member of the epoch that it has recorded. For such a node, the
+/// recorded epoch counts only if it is the cluster's first epoch.
 fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
     ours.unwrap_or_default() == told && (!quarantined || told == Epoch::FIRST)
 }

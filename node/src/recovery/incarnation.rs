@@ -30,12 +30,12 @@ use crate::recovery::{quarantine, start_count};
 
 /// Time limit for one call.
 const DEADLINE: Duration = Duration::from_secs(1);
-/// Pause between rounds.
+/// Pause between two rounds of calls to the other members.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long a sole voter waits for the other nodes, although it can proceed without their answers.
 const ALONE: Duration = Duration::from_millis(500);
 
-/// The pause while replicas have different histories and none of them has a majority.
+/// Pause between rounds while the replicas have different histories and no history has a majority.
 const UNDECIDED: Duration = Duration::from_millis(500);
 /// How long to wait for the other voters once a majority has answered. One of the missing voters may be the
 /// leader, and only the leader knows which records this node had.
@@ -44,9 +44,9 @@ const ABSENT: Duration = Duration::from_secs(1);
 /// voters may be lost. After the timeout, the logs count as one history, and Raft resolves the conflict by
 /// overwriting records in one of the logs.
 const CONFLICT: Duration = Duration::from_secs(5);
-/// Applies during a change of voters, once a majority of one voter set has answered: how long to wait for a
-/// majority of the second set as well. The wait is limited because the other nodes may have finished or undone the
-/// change, so the second set may no longer exist.
+/// During a change of voters, there is an old and a new set of voters. This is how long to wait for a majority of
+/// both sets, if a majority of only one set has answered. The wait is limited because the other nodes may have
+/// finished or undone the change, so the second set may no longer exist.
 const JOINT: Duration = Duration::from_secs(5);
 /// Number of rounds before a difference between histories is reported. Early rounds are inconclusive, because
 /// nodes that start together find each other only one by one.
@@ -76,9 +76,9 @@ struct IncarnationAnswer {
 }
 
 /// Returns true once a majority of the voters (counting this node) has answered and all conflicts between
-/// histories are resolved. Returns false if there are too few answers within `patience` after the first answer.
-/// The call never returns if this node goes into quarantine. That happens if another node knows a newer state of
-/// this node, or if the majority has another history.
+/// histories are resolved. Returns false if there are still too few answers when the time `patience` has passed
+/// since the first answer. The call never returns if this node goes into quarantine. That happens if another node
+/// knows a newer state of this node, or if the majority has another history.
 pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duration>) -> bool {
     let peers: BTreeSet<NodeId> = peers.keys().copied().collect();
     let begun = Instant::now();
@@ -146,7 +146,7 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
 }
 
 /// Asks `peer` for two things: the newest incarnation of this node that the peer knows, and the outline of the
-/// peer's log at the positions `places`.
+/// peer's log. The outline consists of the log's digests at the positions `places`.
 async fn visit(
     core: &Core,
     peer: NodeId,
@@ -174,7 +174,8 @@ async fn ask(core: &Core, peer: NodeId) -> (NodeId, Option<IncarnationAnswer>) {
     }
 }
 
-/// Makes the next start use a number above `known`, a start number that other members have already seen.
+/// Each start of a node has a number. This function makes the next start use a number above `known`, which other
+/// members have already seen.
 async fn pass(core: &Core, known: u64) {
     let dir = core.data_dir.clone();
     if let Err(error) = core.work.run(move || start_count::pass(&dir, known)).await {
@@ -285,7 +286,7 @@ pub(crate) fn serve(core: &Core, from: Peer, body: &[u8]) -> Result<Bytes, Refus
         had: had(core, node),
         successor_waits: returning.is_some_and(|other| is_later(other, life.boot())),
     };
-    // Only members are recorded, so the map cannot outgrow the cluster.
+    // Record only members, so that `peer_incarnations` cannot have more entries than the cluster has nodes.
     if core.consensus.view().nodes.contains_key(&node) {
         core.peer_incarnations.note(node, life);
     }
@@ -334,8 +335,8 @@ async fn recorded_double(core: &Core) -> Option<String> {
 
 /// Waits until another node knows a newer incarnation of this node. A follower need not ask while it hears from
 /// its leader, because the leader would send its records to the newer process if one existed. A leader must ask
-/// the other nodes. Its replicated state would never show a newer process of its own node, because that process
-/// finds no other leader to report to.
+/// the other nodes. The replicated state would never show a newer process of the leader's own node, because that
+/// process would have to report to a leader on another node.
 async fn remembered_double(core: &Core) {
     loop {
         tokio::time::sleep(LOOK_AROUND).await;
@@ -365,9 +366,9 @@ async fn remembered_double(core: &Core) {
     }
 }
 
-/// Hands the leadership to another node, so that a newer process of this node can be readmitted. Only a leader can
-/// readmit a node, but a leader cannot readmit its own node. This process keeps running until the newer process
-/// has been readmitted, because the other voters may need this process for a majority.
+/// Hands the leadership to another node, so that a newer process of this node can be readmitted to the consensus
+/// group. Only a leader can readmit a node, but a leader cannot readmit its own node. This process keeps running
+/// until the newer process has been readmitted, because the other voters may need this process for a majority.
 async fn hand_over(core: &Core) {
     tracing::warn!(
         "handing over the leadership, because a newer process of this node needs a new replica"
@@ -473,14 +474,24 @@ mod tests {
             may_begin(me, &voters, &heard.iter().copied().collect(), &doubts, first)
         };
         let at_once = [begins(&[peer, silent], History::Unclear), begins(&[peer], History::Same)];
-        assert_eq!(at_once, [true, false], "all other voters have answered");
+        assert_eq!(
+            at_once,
+            [true, false],
+            "the node begins at once only if all other voters have answered"
+        );
         tokio::time::advance(ABSENT).await;
         assert!(begins(&[peer], History::Same));
-        assert!(!begins(&[peer], History::Unclear), "the third voter could decide");
+        assert!(
+            !begins(&[peer], History::Unclear),
+            "the node waits, because the third voter could settle the conflict"
+        );
         tokio::time::advance(CONFLICT - ABSENT - Duration::from_millis(1)).await;
         assert!(!begins(&[peer], History::Unclear));
         tokio::time::advance(Duration::from_millis(1)).await;
-        assert!(begins(&[peer], History::Unclear), "the third voter may be lost");
+        assert!(
+            begins(&[peer], History::Unclear),
+            "the wait ends, because the third voter may be lost"
+        );
     }
 
     #[test]

@@ -16,7 +16,7 @@ const LOSS_FILE: &str = "lost.json";
 /// How long a loss is shown to users.
 const SHOWN: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// Records of this node's replica that are missing in the cluster's history.
+/// Log records that this node's replica had, but that are missing in the cluster's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Loss {
@@ -24,7 +24,8 @@ pub struct Loss {
     pub from: Revision,
     /// The last missing record.
     pub to: Revision,
-    /// When the first and the last of these changes were made; `None` if there were no changes.
+    /// When the first and the last command in the missing records were made; `None` if these records contain no
+    /// command or could not be read.
     pub made: Option<(Timestamp, Timestamp)>,
     /// When the loss was detected.
     pub found_at: Timestamp,

@@ -10,7 +10,8 @@ use std::time::Duration;
 use swarm_model::id::{Incarnation, NodeId};
 use tokio::time::Instant;
 
-/// How long a request for readmission stays valid. The node repeats its request at shorter intervals.
+/// A node that has lost its replica asks for readmission to the consensus group. This is how long such a request
+/// stays valid. The node repeats its request at shorter intervals.
 const LATELY: Duration = Duration::from_secs(15);
 
 /// The incarnations of the members.

@@ -1,5 +1,5 @@
-//! Quarantine of a replica that must not be trusted. This module manages the marker file in the data directory,
-//! and opens the tables of a marked directory.
+//! Quarantine of a replica that must not be trusted. A marker file in the data directory records the quarantine.
+//! This module manages that file, and takes it into account when it opens the node's tables.
 //!
 //! A replica (log, vote, positions, snapshots) is always lost as a whole. The loss is recorded durably before an
 //! empty replica is put in place. Otherwise, after a crash, the empty replica could be mistaken for the replica of
@@ -21,7 +21,7 @@ use crate::recovery::start_count;
 /// The marker file.
 pub const MARKER_FILE: &str = "quarantine.json";
 
-/// Why a node's replica does not take part in the group.
+/// Why a node's replica does not take part in the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Quarantine {
@@ -50,7 +50,8 @@ impl Quarantine {
         self.step == Step::Superseded
     }
 
-    /// The proof of the readmission, if there is one.
+    /// The condition of the readmission: the log record that this node must have before it may vote. `None` if the
+    /// node has not been readmitted.
     pub(crate) fn grounds(&self) -> Option<Readmission> {
         match self.step {
             Step::Granted(grounds) => Some(grounds),
@@ -133,8 +134,8 @@ pub enum OpenError {
 /// replica aside, and stays in quarantine until it is readmitted. The call may be repeated; the newest reason is
 /// kept. Blocks on the disk.
 ///
-/// Possible reasons are damage found at startup or at run time, an old copy of the directory, and a higher epoch.
-/// For a running node use [`enter`].
+/// Possible reasons are damage found at startup or at run time, an old copy of the directory, and a recovery of
+/// the cluster that this node has missed (a higher epoch). For a running node use [`enter`].
 ///
 /// # Errors
 /// See [`ConfigError`]; the node must not continue in that case.
@@ -159,7 +160,8 @@ async fn stop(core: &Core, reason: &str, step: Step) {
     tracing::error!(reason, "this node's replica has stopped taking part in consensus");
     let (dir, text) = (core.data_dir.clone(), reason.to_owned());
     if let Err(error) = core.work.run(move || save(&dir, &text, step)).await {
-        // The replica no longer takes part in consensus, and the next start detects the same problem again.
+        // It is safe to go on without the marker, because the replica no longer takes part in consensus, and the
+        // next start detects the same problem again.
         tracing::error!(%error, "cannot record the quarantine");
     }
     core.restart.cancel();
@@ -177,7 +179,8 @@ fn save(dir: &Path, reason: &str, step: Step) -> Result<(), ConfigError> {
     config::save(&dir.join(MARKER_FILE), &Quarantine { reason: reason.to_owned(), step })
 }
 
-/// Records the proof of the readmission durably. Blocks on the disk.
+/// Records durably that the node was readmitted. `grounds` names the log record that the node must have before it
+/// may vote. Blocks on the disk.
 ///
 /// # Errors
 /// See [`ConfigError`]; the node does not participate in that case.
@@ -238,12 +241,14 @@ pub(crate) fn loss_in(error: &(dyn std::error::Error + 'static)) -> Option<Strin
 
 /// Whether the node ran before, but its tables are missing.
 fn emptied(dir: &Path, store: &Store) -> Result<bool, OpenError> {
-    // After a readmission, the node's vote and records count again, so their loss has to be detected.
+    // Empty tables are expected during a quarantine, but only until the readmission. After that, the node's vote
+    // and records count again, so their loss has to be detected.
     let trusted = read(dir)?.is_none_or(|quarantine| quarantine.grounds().is_some());
     Ok(trusted && start_count::last(dir)? > 0 && store.meta.identity()?.is_none())
 }
 
-/// Moves a replica aside if the marker says that this step is still pending.
+/// Moves the replica aside if the marker says that a lost replica is still in place. Fails if the marker says that
+/// another process uses this node's identity.
 fn replace(dir: &Path, home: &dyn Home) -> Result<(), OpenError> {
     let Some(Quarantine { reason, step }) = read(dir)? else { return Ok(()) };
     if step == Step::Superseded {

@@ -3,8 +3,9 @@
 //! a vote for that leader in the leader's term. The node then receives records as a learner, and may vote again
 //! once it has all the records that it had before.
 //!
-//! Until then, the node neither votes nor responds to calls of the consensus group. Its tasks keep running. If the
-//! other nodes have no majority, the node waits. docs/design/recovery.md has the protocol and its proof.
+//! Until it is confirmed or readmitted, the node neither votes nor responds to calls of the consensus group. A
+//! node without a trusted replica is *in quarantine* until it may vote again. Its tasks keep running. If the other
+//! nodes have no majority, the node waits. docs/design/recovery.md has the protocol and its proof.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,14 +28,15 @@ use crate::leader::leadership::ReadmissionRequest;
 use crate::recovery::quarantine::Quarantine;
 use crate::recovery::{incarnation, quarantine, start_count};
 
-/// Time limit for one attempt: the leader changes the group twice per attempt.
+/// Time limit for one request for readmission. It is long because the leader changes the consensus group twice per
+/// request.
 const ATTEMPT: Duration = Duration::from_secs(15);
-/// Pause between two rounds.
+/// Pause before a request for readmission is repeated.
 const RETRY: Duration = Duration::from_millis(250);
 /// After this much silence a leader counts as gone.
 const GONE: Duration = Duration::from_secs(3);
-/// How long a node waits for more voters after the first answer. When this time has passed, the node asks for
-/// readmission.
+/// How long a starting node waits for a majority of the voters to confirm it, counted from the first answer. When
+/// this time has passed, the node asks for readmission.
 const STRANDED: Duration = Duration::from_secs(10);
 /// Interval at which a node that waits for readmission looks for more nodes to ask.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
@@ -53,7 +55,8 @@ struct Ask {
 struct Grant {
     /// The proof that the node was removed from the group.
     grounds: Readmission,
-    /// The highest start number that the leader knows for the node, not counting the current start.
+    /// Each node numbers its starts. This is the highest start number that the leader knows for the node, not
+    /// counting the current start.
     boot: u64,
 }
 
@@ -89,8 +92,8 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
         core.consensus.catch_up(grounds).await.map_err(|error| error.to_string())?;
         tracing::warn!(record = grounds.record.0, "this node has recovered all its records");
     }
-    // Remove the marker even if the node started without quarantine. A readmission may have been granted and
-    // stored in the marker just before the voters answered.
+    // Remove the marker file of the quarantine even if the node started without quarantine. A readmission may have
+    // been granted and stored in the marker just before the voters answered.
     let dir = core.data_dir.clone();
     let lifted = core.work.run(move || quarantine::lift(&dir)).await;
     lifted.map_err(|error| error.to_string())?;
@@ -233,13 +236,13 @@ async fn accept(
 /// Answers [`Method::Readmit`]: removes the caller, and only the caller, from the group.
 ///
 /// # Errors
-/// When this node does not lead (the detail names the leader), the caller is not a member, or the other voters
-/// have no majority without the caller.
+/// When this node does not lead, the caller is not a member, or the other voters have no majority without the
+/// caller. If another node is known to lead, the refusal's detail names that node.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let ask: Ask = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
     let node = from.node_id;
-    // Only members are recorded, so the map cannot outgrow the cluster.
+    // Record only members, so that `peer_incarnations` cannot have more entries than the cluster has nodes.
     if core.consensus.view().nodes.contains_key(&node) {
         core.peer_incarnations.note_returning(node, ask.incarnation);
     }

@@ -1,8 +1,9 @@
 //! Recovery without a majority: reports which data the surviving manager has and what is lost, and performs the
 //! recovery.
 //!
-//! The recovery works on the tables of a stopped node, either between two runs of the node inside the daemon or
-//! without a daemon. The recovery is atomic, and may be repeated. See docs/design/recovery.md.
+//! The recovery works on the tables of a stopped node. Either the daemon stops its node for the recovery and then
+//! starts it again, or no daemon runs at all. The recovery is atomic, and may be repeated. See
+//! docs/design/recovery.md.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -87,7 +88,8 @@ pub struct Survivor<'a> {
     pub committed: Revision,
     /// The voters.
     pub voters: &'a BTreeSet<NodeId>,
-    /// The managers that remain members. All other managers are lost.
+    /// The managers that the survivor still hears from. They remain members, as does the survivor. All other
+    /// managers are lost.
     pub heard: &'a BTreeSet<NodeId>,
     /// Time since a leader was last heard.
     pub silent_ms: Option<u64>,
@@ -96,7 +98,7 @@ pub struct Survivor<'a> {
 }
 
 impl Survivor<'_> {
-    /// The report for a user's decision.
+    /// The report from which a user decides whether to recover.
     pub fn report(&self) -> RecoveryReport {
         let stays = |node: &Node| {
             node.spec.role == Role::Worker || node.id == self.me || self.heard.contains(&node.id)
@@ -199,13 +201,14 @@ fn open(dir: &Path) -> Result<(NodeConfig, Tables, Replica), RecoverError> {
     Ok((config, tables, replica))
 }
 
-/// The tables of a store that consensus uses.
+/// Takes the tables that Raft uses out of `store`.
 pub(crate) fn tables(store: Store) -> Tables {
     let Store { log, vote, meta, snapshots, .. } = store;
     Tables { log, vote, meta, snapshots }
 }
 
-/// Makes the stopped node in `dir` the only voter of the cluster's next epoch. Blocks on the disk.
+/// Makes the stopped node in `dir` the only voter of the cluster's next epoch. An epoch is the period between two
+/// recoveries. Blocks on the disk.
 ///
 /// # Errors
 /// See [`RecoverError`]. The call may be repeated after a disk error.

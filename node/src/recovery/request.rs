@@ -12,6 +12,6 @@ pub struct RecoveryRequest {
     pub lost: BTreeSet<NodeId>,
     /// When the order was given.
     pub at: Timestamp,
-    /// Random bits for the new epoch.
+    /// Random bits that identify the new epoch. Each recovery begins a new epoch of the cluster.
     pub draw: u64,
 }

@@ -1,6 +1,8 @@
-//! Recovery and backup on a running node: the report, the order to recover, and the exported state.
+//! Recovery and backup on a running node. This module reports what a recovery would do, accepts a user's order to
+//! recover, and exports the state.
 //!
-//! The caller checks that there is no quorum; [`crate::recovery::recover`] has the recovery itself.
+//! Before a recovery, the caller checks that there is no quorum. [`crate::recovery::recover`] performs the
+//! recovery itself.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -28,9 +30,9 @@ fn unfit(reason: impl Into<String>) -> ProposeError {
     ProposeError::Forbidden { reason: reason.into() }
 }
 
-/// Whether this node can be used for a recovery. This checks the quarantine marker on disk. The published
-/// quarantine reason is not a reliable sign, because a healthy node also publishes a reason while it waits for a
-/// lost majority.
+/// Whether this node can be used for a recovery. A node in quarantine cannot be used, because its replica is not
+/// trusted. This function reads the quarantine marker on disk. It ignores the quarantine reason that the node
+/// publishes in gossip, because a healthy node also publishes a reason while it waits for a lost majority.
 async fn fit(core: &Core) -> Result<(), ProposeError> {
     if let Some(reason) = &core.fence {
         return Err(unfit(reason));
@@ -48,7 +50,7 @@ async fn fit(core: &Core) -> Result<(), ProposeError> {
     Ok(())
 }
 
-/// The state of this node, and the effect of continuing alone.
+/// Reports the state of this node, and what would happen if the node continued as the only voter.
 pub(crate) async fn report(core: &Core) -> Result<RecoveryReport, ProposeError> {
     fit(core).await?;
     let view = core.consensus.view();
@@ -76,13 +78,14 @@ fn heard(core: &Core) -> BTreeSet<NodeId> {
     alive.map(|(id, _)| *id).collect()
 }
 
-/// The number of voters that can contribute to a majority: this node, and the reachable voters that are not in
-/// quarantine.
+/// The number of voters that can contribute to a majority: this node, and the voters in `heard`. The caller passes
+/// the reachable nodes that are not in quarantine as `heard`.
 fn able(me: NodeId, voters: &BTreeSet<NodeId>, heard: &BTreeSet<NodeId>) -> usize {
     voters.iter().filter(|id| **id == me || heard.contains(id)).count()
 }
 
-/// Restarts the node as the only voter.
+/// Restarts the node as the only voter. `lost` are the members to remove, as listed in the report that the user
+/// saw.
 pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), ProposeError> {
     let now: BTreeSet<_> = report(core).await?.lost.iter().map(|member| member.node_id).collect();
     let mut heard = heard(core);
@@ -113,7 +116,8 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
     Ok(())
 }
 
-/// Creates a backup with everything that is needed to restore the cluster.
+/// Creates a backup with everything that is needed to restore the cluster. `stale` means that this node's replica
+/// may lack the latest changes.
 pub(crate) async fn backup(core: &Core, stale: bool) -> Result<Vec<u8>, ProposeError> {
     fit(core).await?;
     let unavailable = |error: &dyn std::fmt::Display| ProposeError::Unavailable {

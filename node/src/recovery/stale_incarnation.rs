@@ -1,5 +1,6 @@
 //! Decides whether this process is an old incarnation of its node. Peers may report a newer incarnation, but such
-//! a report is unreliable if the peer has a different history.
+//! a report is unreliable if the peer's log has a different history, for example because the peer belongs to a
+//! copy of the cluster.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use swarm_model::id::NodeId;
 pub(super) enum History {
     /// There is no sign of different histories.
     Same,
-    /// The logs conflict, and this node does not know which records are committed.
+    /// The logs have records of different terms at one position, and this node does not know which record is
+    /// committed.
     Unclear,
     /// The histories differ.
     Other,
@@ -28,7 +30,8 @@ pub(super) struct Doubts {
 }
 
 impl Doubts {
-    /// Notes the answer of `peer`.
+    /// Notes the answer of `peer`. `doubt` is the peer's reason to consider this process an old incarnation, if it
+    /// has one.
     pub(super) fn note(&mut self, peer: NodeId, history: History, doubt: Option<String>) {
         let (to, from) = match history {
             History::Same => (&mut self.alike, &mut self.unlike),

@@ -12,8 +12,8 @@ use crate::config::{self, ConfigError};
 /// The file with the number.
 const BOOT_FILE: &str = "boot.json";
 
-/// Numbers from this value upwards are not counts. They are random values from a version that did not count
-/// starts.
+/// Counts of starts are below this value. Higher numbers come from old versions of the program, which chose a
+/// random number at each start.
 const COUNTED: u64 = 1 << 48;
 
 /// The number of the last start; zero before the first one. Blocks on the disk.

@@ -33,7 +33,8 @@ pub struct TaskTop {
     pub error: Option<String>,
 }
 
-/// The CPU use of a process since the previous measurement, which is `earlier`.
+/// The CPU use of a process since the previous measurement. `earlier` has the processes of that measurement, and
+/// `window` is the time that has passed since then.
 pub(super) fn busy(process: ProcessSample, earlier: &[ProcessSample], window: Duration) -> Busy {
     let window_us = u64::try_from(window.as_micros()).unwrap_or(u64::MAX).max(1);
     let before = earlier.binary_search_by_key(&process.pid, |it| it.pid).map(|at| &earlier[at]);
@@ -110,7 +111,7 @@ mod tests {
         };
         let mut all = vec![top(1, 5_000), top(2, 3), top(3, 2_000), top(4, 100_000), top(5, 0)];
         shorten(&mut all);
-        assert!(frame::encode(&all).len() < 3 << 20, "the answer is too large for a frame");
+        assert!(frame::encode(&all).len() < 3 << 20, "the answer must fit into a frame");
         let [a, b, c, d, e] = &all[..] else { panic!("expected five tasks") };
         assert_eq!((b.processes.len(), b.error.as_deref()), (3, None));
         assert_eq!((e.processes.len(), e.error.as_deref()), (0, None));

@@ -21,7 +21,7 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
     exec::answer(&core, silence, session, stream).await;
 }
 
-/// The request, for the fuzz driver.
+/// The fuzz target for the request.
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_model::id::TaskId;

@@ -15,7 +15,7 @@ use crate::remote::request::ExecAsk;
 use swarm_runtime::chunk::{Chunk, Ended};
 use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
 
-/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
+/// Serves a request from another node. The caller counts as gone if it sends nothing for the duration `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ExecAsk { task, request }) = frame::decode(&hello) else { return };
     carry(core, silence, task, request, stream).await;
@@ -33,7 +33,8 @@ pub(super) async fn carry(
     answer(&core, silence, session, stream).await;
 }
 
-/// Connects a request to its session, or reports why there is no session.
+/// Connects the caller's `stream` to `session`, which carries the input and output of the started program. If the
+/// start failed, sends the reason to the caller instead.
 pub(super) async fn answer(
     core: &Core,
     silence: Duration,
@@ -50,13 +51,13 @@ pub(super) async fn answer(
     relay(core, silence, session, stream.split()).await;
 }
 
-/// Ends a request whose action was not started.
+/// Ends a request that could not be started, and sends `ended` to the caller as the result.
 pub(crate) async fn refuse(mut sender: MessageSender, ended: Ended) {
     drop(sender.send(Chunk::Ended(ended).to_message()).await);
     sender.finish();
 }
 
-/// Relays between a request and a session until either of them ends.
+/// Relays input and output between the caller's stream and `session` until either of them ends.
 pub(crate) async fn relay(
     core: &Core,
     silence: Duration,

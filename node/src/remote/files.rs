@@ -16,13 +16,13 @@ use crate::remote::request::FilesAsk;
 use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
 
-/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
+/// Serves a request from another node. `silence` is how long the caller may send nothing before it counts as gone.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(FilesAsk { task, transfer }) = frame::decode(&hello) else { return };
     exec::carry(core, silence, task, ExecRequest::copy(transfer), stream).await;
 }
 
-/// The request, for the fuzz driver.
+/// The fuzz target for the decoder of the request.
 pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;

@@ -19,9 +19,8 @@ use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 /// Connects to the task and forwards data. The first message to the caller is a ping if the task has accepted the
 /// connection, and the error otherwise.
 ///
-/// There is no timeout for a silent caller, because an open connection does no harm, unlike a program that keeps
-/// running. The forwarded connection lasts as long as the mesh connection, and survives a caller that stalls for
-/// some seconds.
+/// Unlike `exec`, forwarding has no timeout for a silent caller, because an abandoned connection does no harm. The
+/// forwarded connection lasts as long as the mesh connection, and survives a caller that stalls for some seconds.
 pub(super) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -101,7 +100,7 @@ pub(crate) mod fuzz {
 
     use super::*;
 
-    /// A port of a task.
+    /// The fuzz target for the request that names a task and a port.
     pub(crate) const ASK: Target = Target::new("node.forward-ask", message::<ForwardAsk>, || {
         vec![frame::encode(&ForwardAsk { task: TaskId::from_raw(3), port: 8080 }).to_vec()]
     });

@@ -18,8 +18,8 @@ use swarm_runtime::CpuTimes;
 /// Time limit for the other node.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// Asks `node`, which may be this node. If `node` does not respond, or runs a version without this call, its tasks
-/// are missing from the result.
+/// Asks `node` for the CPU times of `tasks`. `node` may be this node. If `node` does not respond, or runs a
+/// version without this call, its tasks are missing from the result.
 pub(crate) async fn ask(core: &Core, node: NodeId, tasks: Vec<TaskId>) -> CpuTimes {
     if node == core.id {
         return look(core, tasks).await;

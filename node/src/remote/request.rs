@@ -1,4 +1,5 @@
-//! The requests to nodes about their tasks, volumes and programs, and the reasons for refusing a request.
+//! The requests to a node about its tasks, its volumes and its `swarm` program, and the reasons for refusing a
+//! request.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,10 +10,10 @@ use swarm_runtime::archive::Transfer;
 use swarm_runtime::{Entrance, ExecRequest};
 use utoipa::ToSchema;
 
-/// A request to a node about a task, a volume or the node's program.
+/// A request to a node about a task, a volume or the node's `swarm` program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reach {
-    /// Run an additional program.
+    /// Run an additional program in a task.
     Exec(ExecAsk),
     /// Run a program in another container of the task, or attach to the task's main program.
     Enter(EnterAsk),
@@ -22,12 +23,12 @@ pub enum Reach {
     Forward(ForwardAsk),
     /// Copy or delete the files of a volume.
     Volume(VolumeAsk),
-    /// Replace the node's program.
+    /// Replace the node's `swarm` program.
     Upgrade(UpgradeAsk),
 }
 
 impl Reach {
-    /// Encodes the request for the mesh, as a method and a hello.
+    /// Encodes the request for the mesh, as the method and the first message (hello) of a stream.
     pub(crate) fn to_hello(&self) -> (Method, Bytes) {
         match self {
             Self::Exec(ask) => (Method::Exec, frame::encode(ask)),
@@ -113,7 +114,8 @@ pub enum VolumeOperation {
     Import,
     /// Deletes the files.
     Delete {
-        /// If set, only the directory of this slot is deleted. That directory is named after `.Task.Index`.
+        /// If set, only the directory of this slot is deleted. The directory's name is the value of the template
+        /// field `.Task.Index`, which is the slot number minus one.
         slot: Option<u32>,
     },
 }

@@ -15,14 +15,14 @@ use crate::core::Core;
 use crate::remote::request::ReachError;
 use swarm_runtime::{Failure, Samples};
 
-/// Time limit for the other node, which measures twice.
+/// Time limit for a call to another node. It includes both measurements.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Time between the two measurements for the CPU use.
 const WINDOW: Duration = Duration::from_millis(500);
 /// Maximum number of tasks in one call.
 pub(crate) const TASKS_MAX: usize = 10_000;
 
-/// Asks `node`, which may be this node.
+/// Asks `node` for the processes of `tasks`. `node` may be this node.
 pub(crate) async fn ask(
     core: &Arc<Core>,
     node: NodeId,

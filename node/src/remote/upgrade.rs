@@ -39,7 +39,7 @@ pub fn digest(program: &Path) -> io::Result<String> {
     Digest::of_reader(File::open(program)?).map(|digest| digest.hex())
 }
 
-/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
+/// Serves a request from another node. The caller counts as gone if it sends nothing for the duration `silence`.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<UpgradeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -123,7 +123,7 @@ async fn receive(
         match Chunk::of_message(message) {
             Ok(Chunk::Ping) => {}
             Ok(Chunk::Input(part)) => {
-                // The writing thread exits if the disk is full.
+                // Sending fails if the writing thread has exited, for example because the disk is full.
                 if parts.send(part).await.is_err() {
                     break;
                 }

@@ -24,7 +24,8 @@ const PARTS: usize = 16;
 /// How long an import waits for the cluster to record that this node holds the volume's data.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Serves a request from another node. The caller counts as gone if it sends nothing for `silence`.
+/// Serves a request from another node. `silence` is a timeout: an import fails if the caller sends nothing for
+/// that long.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<VolumeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();

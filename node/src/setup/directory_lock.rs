@@ -135,8 +135,8 @@ impl Drop for LockedDirectory {
         if self.kept {
             return;
         }
-        // Remove only the files that the preparation wrote. Before the preparation, the directory contained at
-        // most the daemon's log.
+        // Remove the directory if the preparation created it. Otherwise keep only the daemon's log and
+        // `lost+found`, because all other files were written by the preparation.
         let removed = if self.made {
             fs::remove_dir_all(&self.dir)
         } else {
@@ -169,7 +169,7 @@ fn clear_but(dir: &Path, kept: &[&str]) -> io::Result<()> {
             fs::remove_file(entry.path())?;
         }
     }
-    // Otherwise a power cut could bring the node and its keys back.
+    // Sync the directory, so that a power cut cannot bring back the removed node and its keys.
     File::open(dir)?.sync_all()
 }
 
@@ -187,7 +187,7 @@ mod tests {
         assert!(matches!(LockedDirectory::take(&dir), Err(SetupError::Busy { .. })));
         first.keep();
         assert!(matches!(LockedDirectory::take(&dir), Err(SetupError::Occupied { .. })));
-        assert!(dir.join(CONFIG_FILE).exists(), "a refused process deleted files");
+        assert!(dir.join(CONFIG_FILE).exists(), "a refused attempt deletes no files");
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub mod running;
 const JOIN_PATIENCE: Duration = Duration::from_secs(20);
 /// Time limit for one round of requests to all known managers.
 const JOIN_DEADLINE: Duration = Duration::from_secs(10);
-/// Minimum remaining time for another round.
+/// Another round starts only if at least this much time remains.
 const SHORTEST_ROUND: Duration = Duration::from_secs(2);
 /// Pause between two rounds.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -70,7 +70,8 @@ pub struct JoinOptions {
     pub data_dir: PathBuf,
     /// The UDP address on which the node listens.
     pub listen: SocketAddr,
-    /// The address at which peers reach the node. If `None`, the source address of the node's packets is used.
+    /// The address at which peers reach the node. If `None`, `listen` is used. If the IP address is unspecified
+    /// (`0.0.0.0` or `::`), the cluster replaces it with the source address of the node's packets.
     pub advertise: Option<SocketAddr>,
     /// Whether the node accepts tasks.
     pub availability: Availability,
@@ -78,7 +79,7 @@ pub struct JoinOptions {
     pub token: JoinToken,
     /// The managers to ask.
     pub managers: Vec<SocketAddr>,
-    /// The node's labels for placement; only for managers.
+    /// The node's labels for placement. Only a node that joins as a manager may set them.
     pub labels: BTreeMap<String, String>,
     /// The labels that the node declares itself, and the node's resources other than CPU and memory.
     pub offers: Offers,
@@ -175,7 +176,8 @@ async fn ask_and_prepare(
     Ok(prepared)
 }
 
-/// Writes all files of the node in `grant` into `dir`. Blocks on the disk.
+/// Writes all files of a new node into `dir`. `grant` is the cluster's response to the node's join request. Blocks
+/// on the disk.
 ///
 /// # Errors
 /// See [`SetupError`]. Some of the files may have been written.
@@ -225,9 +227,9 @@ async fn ask(
     frame::decode(&answer.await?).map_err(|error| SetupError::Answer(error.to_string()))
 }
 
-/// Calls managers until a manager gives a final response. The reported leader is asked first. The other managers
-/// are asked next, because that leader may be gone. Repeating the request is safe, because the request id stays
-/// the same.
+/// Calls managers until a manager gives a final response. If a manager has named the leader, the next round asks
+/// that leader first. The other managers are asked afterwards, because that leader may be gone. Repeating the
+/// request is safe, because the request id stays the same.
 async fn ask_all(
     managers: &[SocketAddr],
     mut call: impl AsyncFnMut(Vec<SocketAddr>, Duration) -> Result<Bytes, swarm_net::Error>,
@@ -261,7 +263,7 @@ async fn ask_all(
     }
 }
 
-/// The error after all calls have failed. `named` is the reported leader. Pure.
+/// The error after all calls have failed. `named` is the last leader that a manager has named. Pure.
 fn in_vain(error: swarm_net::Error, named: Option<SocketAddr>) -> swarm_net::Error {
     match (&error, named) {
         (swarm_net::Error::NoAnswer { .. }, _) | (_, None) => error,

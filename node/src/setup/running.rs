@@ -28,8 +28,8 @@ enum Answer {
     Nothing,
 }
 
-/// The leader of a cluster, if one of `managers` is the leader or names a leader. `known` are the CAs (DER) that
-/// may have signed the managers' certificates. The cluster may have replaced these CAs since.
+/// The leader of a cluster, if one of `managers` is the leader or names a leader. `known` lists the CAs (DER) that
+/// may have signed the managers' certificates. The cluster may have replaced these CAs in the meantime.
 pub async fn leader(
     managers: &[SocketAddr],
     known: &[Vec<u8>],

@@ -1,5 +1,8 @@
 //! Applying several declared objects in one request: either all objects change or none does, and repeating the
 //! request changes nothing.
+//!
+//! A set is a named group of applied objects. With `prune`, a request removes the objects of its set that it no
+//! longer declares.
 
 use serde_json::{Value, json};
 use swarm_node::api::Backend as _;
@@ -92,8 +95,8 @@ async fn a_set_removes_only_objects_that_it_created() {
     apply(&it, "?set=shop", &declared).await;
     let refused = it.client.post("/v1/apply?prune=true", &declared).await;
     assert_eq!(refused.code(), "invalid", "prune requires a set: {refused:?}");
-    // An object that existed before the set does not become part of the set, even though applying the set changes
-    // the object.
+    // The set declares `mine`, which was created outside of the set, with another mode. The request is refused, so
+    // `mine` stays outside of the set and is not pruned below.
     declared["Services"] = json!([mine]);
     let refused = it.client.post("/v1/apply?set=shop", &declared).await;
     assert_eq!(refused.code(), "invalid", "the mode of a service cannot change: {refused:?}");

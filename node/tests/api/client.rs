@@ -111,7 +111,7 @@ impl Client {
         timeout(DEADLINE, sender.send_request(request)).await.unwrap().unwrap()
     }
 
-    /// Requests a session, expecting a refusal.
+    /// Asks to upgrade the connection, as `exec` does. The node must refuse, because the response is read as JSON.
     pub(crate) async fn upgrade(&self, target: &str, body: &Value) -> Reply {
         let request = Request::post(target).header("host", "swarm").header("connection", "upgrade");
         let request = request.header("upgrade", swarm_node::api::PROTOCOL);

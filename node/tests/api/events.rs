@@ -200,7 +200,7 @@ async fn a_position_can_be_in_the_middle_of_a_revision() {
     let all = it.client.stream(&format!("/v1/events?since=0&until={last}")).await.all().await;
     let cursor = |event: &serde_json::Value| event["Cursor"].as_str().unwrap().to_owned();
     let cursors: Vec<String> = all.iter().map(cursor).collect();
-    assert!(cursors.iter().any(|it| it.ends_with(".3")), "no revision has 3 events: {cursors:?}");
+    assert!(cursors.iter().any(|it| it.ends_with(".3")), "one revision has 3 events: {cursors:?}");
     for (index, since) in cursors.iter().enumerate() {
         let rest = it.client.stream(&format!("/v1/events?since={since}&until={last}")).await;
         let rest: Vec<String> = rest.all().await.iter().map(cursor).collect();

@@ -70,10 +70,11 @@ pub(crate) struct Fake {
     quorum: AtomicBool,
     /// Number of reads that found no quorum.
     barred: watch::Sender<u32>,
-    /// The presumed leader if there is no quorum.
+    /// The node that is still reported as the leader while there is no quorum.
     lost_leader: Mutex<Option<NodeId>>,
     silent_ms: AtomicU64,
-    /// Time since the leader was last heard while there is a quorum, in milliseconds.
+    /// The leader's silence that is reported while there is a quorum: the milliseconds since the leader was last
+    /// heard.
     leader_silent_ms: AtomicU64,
     drawn: AtomicU64,
     /// Number of calls of `facts`.
@@ -166,8 +167,7 @@ impl Fake {
         self.silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
 
-    /// Sets how long the leader has been silent. A leader that is the only voter also counts as silent, because it
-    /// hears from no other node.
+    /// Sets the leader's silence that the node reports while there is a quorum.
     pub(crate) fn set_leader_silence(&self, silence: Duration) {
         self.leader_silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
@@ -213,7 +213,7 @@ impl Fake {
         self.view().service_named(&name.parse().unwrap()).unwrap().id
     }
 
-    /// Deletes a service that was removed.
+    /// Deletes a removed service from the state, as the leader does once the service's tasks are gone.
     pub(crate) fn forget(&self, service: ServiceId) {
         let view = self.view();
         let version = view.services.get(&service).unwrap().meta.version;
@@ -355,15 +355,15 @@ impl Backend for Fake {
     }
 
     fn view(&self) -> Arc<View> {
-        // Asserts that the caller holds no lock on the view. Taking a second read lock could deadlock if a writer
-        // is waiting for the first lock.
+        // Asserts that the caller holds no lock on the view, by taking the write lock in another thread. If the
+        // caller held a read lock, the second read lock below could deadlock with a waiting writer.
         let (views, (done, is_done)) = (self.views.clone(), mpsc::channel());
         thread::spawn(move || {
             views.send_if_modified(|_view| false);
             done.send(())
         });
         let unlocked = is_done.recv_timeout(Duration::from_secs(10));
-        assert!(unlocked.is_ok(), "the caller holds a lock on the view");
+        assert!(unlocked.is_ok(), "the caller must not hold a lock on the view");
         self.views.borrow().clone()
     }
 

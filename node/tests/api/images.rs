@@ -1,4 +1,5 @@
-//! Images are transferred as archives, which are larger than any other body.
+//! Tests the routes for images. Images are transferred as archives, which are larger than the bodies of all other
+//! requests.
 
 use http::Method;
 use http_body_util::BodyExt as _;
@@ -73,7 +74,7 @@ async fn an_image_is_imported_tagged_saved_removed_and_loaded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_requests_for_images_have_a_reason() {
     let it = fixture();
-    // The answer arrives although the body is not read completely.
+    // The node refuses this archive before it has read the whole body. The answer must still arrive.
     let nonsense = it.upload("/v1/images/load", vec![1; 20 << 20]).await;
     assert_eq!((nonsense.status, nonsense.code()), (400, "invalid"), "{nonsense:?}");
     let files = it.upload("/v1/images/load", files()).await;
@@ -86,7 +87,7 @@ async fn failed_requests_for_images_have_a_reason() {
     assert!(unnamed.message().contains("parameter `name`"), "{unnamed:?}");
     let wrong = it.client.post("/v1/images/pull", &json!({"Name": "Nginx"})).await;
     assert!(wrong.message().contains("lower case"), "{wrong:?}");
-    // A registry that does not exist: its address was free a moment ago.
+    // To name a registry that does not exist, bind a free port and release it again.
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let name = format!("{}/app", listener.local_addr().unwrap());
     drop(listener);

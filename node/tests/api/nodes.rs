@@ -29,7 +29,7 @@ async fn nodes_are_found_by_id_name_prefix_and_self() {
 #[tokio::test]
 async fn lists_do_not_collect_the_facts_of_the_machine() {
     let it = Fixture::new(3);
-    // The server collects the facts once, when it starts.
+    // The server collects the facts about its machine once, when it starts.
     it.client.get("/v1/ping").await;
     let before = it.backend.facts_read.load(Ordering::Relaxed);
     for target in ["/v1/nodes", "/v1/nodes/self", "/v1/services", "/v1/tasks"] {

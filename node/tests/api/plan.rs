@@ -1,4 +1,5 @@
-//! Plans: their content, their lack of side effects, and changes that are only valid for the planned state.
+//! Tests of `/v1/plan`, which shows what a change would do and changes nothing. Also tests the parameter
+//! `if-revision`, which refuses a change if the plan for it is outdated.
 
 use http::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! Progress: a line for each change, with reasons, until the service runs or has failed for good.
+//! The progress streams of services and nodes. A stream has a line for each change, with reasons. It ends at a
+//! final state, for example when the service runs or has failed permanently.
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ async fn reads_are_marked_stale_within_two_seconds_and_fresh_again_later() {
     it.backend.set_quorum(false);
     let began = Instant::now();
     let stale = it.client.get("/v1/nodes").await;
-    assert!(began.elapsed() >= Duration::from_secs(1), "the read did not wait for an election");
+    assert!(began.elapsed() >= Duration::from_secs(1), "the read waits for an election");
     assert!(began.elapsed() < Duration::from_millis(2500), "{:?}", began.elapsed());
     assert_eq!(stale.header("swarm-stale"), Some("true"));
     assert_eq!(stale.header("swarm-leader-silent-ms"), Some("4321"));
@@ -70,7 +70,7 @@ async fn a_failed_write_names_the_silent_voters_and_says_that_nothing_changed() 
     assert_eq!(
         (refused.status, refused.code()),
         (503, "no_quorum"),
-        "the config may exist on other nodes"
+        "the status is not 404, because the config may exist on other nodes"
     );
 }
 
@@ -116,7 +116,8 @@ async fn without_quorum_there_is_no_leader_and_silent_nodes_are_not_ready() {
     let explained = it.client.get("/v1/services/web/explain").await;
     let refusals = &explained.body["Nodes"][2]["Refusals"];
     assert_eq!(refusals, &json!(["not heard from"]), "{explained:?}");
-    // A stale read gives the same result once the leader has been silent for a long time.
+    // A read with `stale=true` also shows the two nodes as unknown, once the leader has been silent for a long
+    // time.
     let nodes = it.client.get("/v1/nodes?stale=true").await;
     assert_eq!(nodes.column("/Status/Reachability"), ["ready", "unknown", "unknown"]);
 }

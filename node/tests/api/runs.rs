@@ -72,7 +72,7 @@ async fn tasks_are_found_if_their_service_has_the_same_name_as_a_run() {
     let found = async || it.client.get("/v1/tasks/web.run3.1").await;
     assert_eq!(found().await.body["Name"], "web.run3.1");
     it.client.post("/v1/services/create", &spec("web", json!({"GlobalJob": {}}))).await;
-    assert_eq!(found().await.body["Name"], "web.run3.1", "the job `web` hides the task");
+    assert_eq!(found().await.body["Name"], "web.run3.1", "the job `web` must not hide the task");
 }
 
 #[tokio::test]

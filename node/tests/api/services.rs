@@ -41,7 +41,7 @@ async fn a_service_counts_slots_that_run() {
     assert_eq!(it.client.post(&target, &changed).await.status, 200);
     assert_eq!(it.client.post(&target, &changed).await.code(), "version_conflict");
     assert_eq!(counts(&it, "web").await, (2, 3, 0));
-    // The old and the new task of one slot count once.
+    // A slot counts once, even if both its old and its new task run.
     it.backend.start_task(3, "web", Slot::Replica(2), node_id(3));
     assert_eq!(counts(&it, "web").await, (2, 3, 1));
     it.backend.report(second, ObservedState::Failed);
@@ -286,7 +286,7 @@ async fn wrong_specs_name_the_field() {
     assert!(changed.message().contains("cannot change: remove the service"), "{changed:?}");
 }
 
-/// A service with one task on n1 whose program has ended with this state.
+/// A service with the restart policy `policy` and one task on n1. The task has ended with `state`.
 async fn ended(policy: Value, state: ObservedState) -> Fixture {
     let it = Fixture::new(1);
     let mut once = replicated("once", 1);
@@ -352,7 +352,8 @@ async fn exec_accepts_tasks_that_run_or_are_not_healthy_yet() {
     let task = swarm_model::id::TaskId::from_raw(1 << 64);
     for (state, code) in [
         (ObservedState::Preparing, "conflict"),
-        // There is no real task here, so these requests fail only at the runtime.
+        // The API accepts these two states. The request then fails in the runtime, because the test runs no real
+        // task.
         (ObservedState::Starting, "unavailable"),
         (ObservedState::Running, "unavailable"),
         (ObservedState::Failed, "conflict"),
@@ -372,7 +373,10 @@ async fn a_path_to_a_config_that_the_service_lacks_causes_a_warning() {
     let made = it.client.post("/v1/services/create", &wanted).await;
     let warnings = made.body["Warnings"].to_string();
     assert!(warnings.contains("{{.Configs}}/web.conf will not exist"), "{warnings}");
-    assert!(warnings.contains("n1 runs version"), "the fake nodes have no version: {warnings}");
+    assert!(
+        warnings.contains("n1 runs version"),
+        "a warning is expected because the fake nodes report no version: {warnings}"
+    );
     wanted["TaskTemplate"]["Runtime"]["Process"]["Command"] =
         json!(["web", "{{.Config}}/web.conf"]);
     let refused = it.client.post("/v1/services/create", &wanted).await;

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use crate::Fixture;
 use crate::client::collect;
 
-/// Much shorter than a request's wait without a quorum, and shorter than the one second that a stop may take.
+/// The time limit in these tests. It is much shorter than the time that a request waits for a quorum, and shorter
+/// than the one second that a stop may take.
 const AT_ONCE: Duration = Duration::from_millis(900);
 
 #[tokio::test]
@@ -27,7 +28,7 @@ async fn a_waiting_request_is_answered_with_retry() {
     assert_eq!((told.status, told.code()), (503, "unavailable"));
     assert_eq!(told.header("retry-after"), Some("1"));
     assert!(told.message().contains("stopping"), "{}", told.message());
-    assert!(!it.socket.exists(), "the socket was not removed");
+    assert!(!it.socket.exists(), "the socket is removed");
 }
 
 #[tokio::test]
@@ -39,6 +40,6 @@ async fn idle_clients_do_not_delay_the_stop() {
     let _unread = it.client.stream("/v1/events").await;
     let began = Instant::now();
     it.closing.close().await;
-    assert!(it.tasks.shutdown(AT_ONCE).await.is_empty(), "a task of the server is still running");
+    assert!(it.tasks.shutdown(AT_ONCE).await.is_empty(), "all tasks of the server have ended");
     assert!(began.elapsed() < AT_ONCE, "{:?}", began.elapsed());
 }

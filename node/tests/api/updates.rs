@@ -14,7 +14,8 @@ fn web(word: &str) -> Value {
     spec
 }
 
-/// A service with a running task that was updated once; returns both versions.
+/// Creates a service, starts its task, and updates the service once. Returns the versions before and after the
+/// update.
 async fn updated(it: &Fixture) -> (Value, Value) {
     let first = it.client.post("/v1/services/create", &web("1")).await;
     it.backend.start_task(1, "web", Slot::Replica(1), node_id(1));

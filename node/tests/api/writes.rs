@@ -1,4 +1,4 @@
-//! Changes: their answers, the recorded user, repetition, conflicts.
+//! Write requests: their responses, the user that is recorded as the caller, repeated requests, and conflicts.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -95,7 +95,8 @@ async fn a_secret_is_stored_sealed_and_never_shown() {
     // A request without content changes only the other fields.
     let labelled = it.client.post("/v1/secrets/key/update", &json!({"Name": "key"})).await;
     assert_eq!((labelled.status, stored()), (200, vec![!b'h', !b'i']));
-    // The Kubernetes owner label would make the content readable.
+    // Adding the Kubernetes owner label is refused, because the label would make the content readable with
+    // kubectl.
     let owned = json!({"Name": "key", "Labels": {"kubernetes.io/object": "Secret/default/a"}});
     let refused = it.client.post("/v1/secrets/key/update", &owned).await;
     assert!(refused.message().contains("together with new content"), "{refused:?}");

@@ -70,7 +70,7 @@ struct Level {
     names: std::vec::IntoIter<OsString>,
 }
 
-/// The contents of a member's header.
+/// The contents of the header of an archive member.
 struct Entry<'a> {
     name: &'a Path,
     kind: EntryType,
@@ -297,7 +297,7 @@ fn header(about: &Stat, kind: EntryType, size: u64) -> Header {
     header.set_mtime(u64::try_from(about.st_mtime).unwrap_or_default());
     header.set_size(size);
     if matches!(kind, EntryType::Char | EntryType::Block) {
-        // These calls cannot fail, because this header format has fields for both numbers.
+        // These calls cannot fail, because this header format has fields for both device numbers.
         header.set_device_major(major(about.st_rdev)).ok();
         header.set_device_minor(minor(about.st_rdev)).ok();
     }
@@ -310,7 +310,7 @@ fn changed(name: &Path, what: &str) -> Error {
     Error::refused(name, why)
 }
 
-/// The extended attributes of a file, as records.
+/// The extended attributes of a file, as PAX records.
 fn attributes(file: impl AsFd, about: &Stat, name: &Path) -> Result<Records, Error> {
     let attributes = Attributes::of_stat(about).with_xattrs(file);
     let attributes = attributes.map_err(Error::errno("read the attributes of", name))?;

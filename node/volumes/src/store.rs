@@ -48,7 +48,8 @@ pub struct Volumes {
     given: Mutex<BTreeMap<ObjectId, u64>>,
 }
 
-/// How often a volume had been given to tasks before an import or a deletion began: see [`Volumes::unused`].
+/// How often a volume had been given to tasks before an import or a deletion began. A higher count later shows
+/// that a task has started to use the volume. See [`Volumes::unused`].
 #[derive(Debug, Clone, Copy)]
 pub struct Unused {
     id: ObjectId,
@@ -183,7 +184,7 @@ impl Volumes {
         fs::rename(new, self.own(id)).and_then(|()| sync()).map_err(Error::io("rename", new))
     }
 
-    /// Records that the volume has been filled from its first image.
+    /// Records that the volume has been filled with an image's files, so that it is never filled again.
     ///
     /// # Errors
     /// When the disk fails. In that case, the volume may be filled again if a task or a user empties it.
@@ -209,8 +210,8 @@ impl Volumes {
     /// the volume's top directory.
     ///
     /// # Errors
-    /// When a task has started to use the volume since `before`; nothing is deleted in that case. Also when the
-    /// disk fails.
+    /// When a task has started to use the volume since [`Volumes::unused`] returned `before`; nothing is deleted
+    /// in that case. Also when the disk fails.
     pub fn delete(&self, before: Unused, name: &str, entry: Option<&str>) -> Result<(), Error> {
         let (id, own) = (before.id, self.own(before.id));
         let path = entry.map_or_else(|| own.clone(), |entry| own.join(DATA).join(entry));
@@ -281,8 +282,9 @@ impl Volumes {
     /// Makes a volume from a tar archive, which may be compressed with gzip or zstd.
     ///
     /// # Errors
-    /// When the volume already has data on this node, when a task has started to use the volume since `before`, or
-    /// when the archive cannot be unpacked completely. The volume is unchanged in these cases.
+    /// When the volume already has data on this node, when a task has started to use the volume since
+    /// [`Volumes::unused`] returned `before`, or when the archive cannot be unpacked completely. The volume is
+    /// unchanged in these cases.
     pub fn import(
         &self,
         before: Unused,

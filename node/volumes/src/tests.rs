@@ -83,7 +83,8 @@ fn an_imported_copy_equals_the_exported_volume() {
     fs::hard_link(from.join("base/suid"), from.join("again")).unwrap();
     symlink("/etc/passwd", from.join("link")).unwrap();
     mknodat(CWD, from.join("pipe"), FileType::Fifo, Mode::from_raw_mode(0o622), 0).unwrap();
-    // The length of a record determines its end, even if the value contains a line feed.
+    // The archive stores this attribute in a PAX record, which ends with a line feed. The value contains a line
+    // feed too, so the import must find the record's end by its length.
     setxattr(from.join(&long), "user.note", b"a\nb", XattrFlags::empty()).unwrap();
     let sparse = File::create(from.join("sparse")).unwrap();
     sparse.write_all_at(b"one", 1 << 20).unwrap();
@@ -96,7 +97,7 @@ fn an_imported_copy_equals_the_exported_volume() {
 
     let mut packed = Vec::new();
     assert_eq!(volumes.export(A, "a", &mut packed).unwrap(), SkippedFiles::default());
-    assert!(packed.len() < 1 << 20, "the archive includes the holes: {} bytes", packed.len());
+    assert!(packed.len() < 1 << 20, "the archive leaves out the holes: {} bytes", packed.len());
     volumes.import(volumes.unused(B), "b", &packed[..]).unwrap();
     let to = volumes.find(B).unwrap();
     assert!(to.is_filled);
@@ -119,7 +120,7 @@ fn an_imported_copy_equals_the_exported_volume() {
     assert!(again.contains("volume b already has data on this node"), "{again}");
     let none = volumes.export(ObjectId::from_raw(3), "c", Vec::new()).unwrap_err();
     assert_eq!(none.to_string(), "volume c has no data on this node");
-    // This directory exists while the image's files are copied.
+    // This directory marks a volume that is not yet completely filled with the files of a container's image.
     fs::create_dir(from.join(".swarm-unfinished")).unwrap();
     let half = volumes.export(A, "a", Vec::new()).unwrap_err();
     assert!(matches!(half, Error::HalfFilled { .. }), "{half}");

@@ -1,4 +1,5 @@
-//! Parses Dockerfiles into stages and instructions. Pure; variables are replaced later, by the plan.
+//! Parses Dockerfiles into stages and instructions. The parser does no I/O. Variables are replaced later, when the
+//! build is planned.
 
 mod instruction;
 mod lines;

@@ -13,7 +13,8 @@ pub const TEXT_MAX: usize = 1 << 20;
 /// # Errors
 /// When the file is too large, or is not text. The message names the file, the line and the cause.
 pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Error> {
-    // Callers stop reading just past the limit, possibly in the middle of a character.
+    // Check the size before decoding, because callers stop reading just past the limit, possibly in the middle of
+    // a character.
     if bytes.len() > TEXT_MAX {
         return Err(format!("{name} is larger than 1 MiB: is it a Dockerfile?").into());
     }

@@ -1,6 +1,7 @@
 //! Splits the arguments of an instruction. Quotes and variables stay as they are written.
 
-/// The first word of `text`, and the rest. Whitespace in quotes, in `${…}` or after `escape` belongs to the word.
+/// The first word of `text`, and the rest. Whitespace belongs to the word if it is in quotes, is in `${…}`, or
+/// follows the character `escape`.
 pub(crate) fn first_word(text: &str, escape: char) -> (&str, &str) {
     let text = text.trim_start();
     let (mut quote, mut braces) = (None, 0_usize);

@@ -15,7 +15,8 @@ use crate::ignore::Ignore;
 use crate::plan::Copy;
 
 impl Executor<'_> {
-    /// The layer that creates the directory `path`; `None` if it exists.
+    /// The layer that creates the directory `path`; `None` if the directory already exists. `tree` has the files
+    /// of the image so far.
     pub(super) fn directory(
         &self,
         path: &str,
@@ -52,7 +53,8 @@ impl Executor<'_> {
             if let Some((scratch, files)) = self.unpacked(source, copy)? {
                 unpacked.push(scratch);
                 changes.directory(&target)?;
-                // A directory with mtime 0 is only an implied parent, and has no entry in the archive.
+                // A directory with mtime 0 has no entry in the archive: it was created only as the parent of other
+                // entries.
                 let is_listed = |entry: &Entry| !entry.is_directory() || entry.mtime != 0;
                 changes.merge(&files, &target, &|entry| is_listed(entry).then(|| adjust(entry)))?;
             } else if source.top.is_directory() {

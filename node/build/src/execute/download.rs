@@ -15,7 +15,7 @@ use crate::files::{Selection, TreeNode};
 use crate::ignore::Ignore;
 
 impl Executor<'_> {
-    /// Downloads `url` as a file named after its last path segment. The file is removed with the build.
+    /// Downloads `url` as a file named after its last path segment. The file is removed when the build ends.
     pub(super) fn download(
         &self,
         url: &str,

@@ -24,8 +24,8 @@ const BUFFER: usize = 256 << 10;
 /// Provides base images on this node.
 pub trait Supply: Debug + Send + Sync {
     /// Fetches the image `name` and returns its digest. Also fetches the image's layers for `platform`, if there
-    /// are any. With `is_fresh`, the registry is asked even if the image is already stored. The error is a message
-    /// for users.
+    /// are any. With `is_fresh`, an image that came from a registry is pulled again even if it is already stored.
+    /// The error is a message for users.
     fn image<'a>(
         &'a self,
         name: &'a Reference,
@@ -54,7 +54,7 @@ pub(super) struct Executor<'a> {
     pub(super) options: &'a Options,
     pub(super) workspace: &'a Workspace,
     pub(super) scratch: &'a Scratch,
-    /// The unpacked context. No step changes it.
+    /// The unpacked build context. No step changes it.
     pub(super) context: &'a Path,
     pub(super) proxies: &'a [(String, String)],
 }
@@ -108,7 +108,8 @@ impl Executor<'_> {
             return Ok(());
         }
         let (base, whole) = (self.stack(&image.layers[..kept])?, self.stack(&image.layers)?);
-        // A stack omits hidden and repeated layers, so `kept` is not a valid index into the stack.
+        // A `Stack` omits repeated layers, and layers that a higher layer hides completely. `kept` is therefore
+        // not a valid index into `whole.layers`.
         let pairs = whole.layers.iter().rev().zip(base.layers.iter().rev());
         let common = pairs.take_while(|(own, other)| own == other).count();
         let top = TreeNode::of_layers(&whole.layers[..whole.layers.len() - common])?;

@@ -1,4 +1,4 @@
-//! The files that a step reads from the context, from stages and from images.
+//! The files that a build step reads. They come from an *origin*: the build context, a stage or an image.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,8 @@ impl Executor<'_> {
         Ok(all)
     }
 
-    /// The digest of `start`, and of the names, contents, modes and owners of `inputs`. Timestamps are ignored.
+    /// The cache key of a step: the digest of `start`, and of the names, contents, modes and owners of `inputs`.
+    /// `start` is a text that describes the step. Timestamps are ignored.
     pub(super) fn digest(&self, start: &str, inputs: &[Selection]) -> Result<Digest, Error> {
         let mut hasher = Hasher::new();
         hasher.update(start.as_bytes());

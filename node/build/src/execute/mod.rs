@@ -32,7 +32,8 @@ use crate::plan::{Bases as _, Plan, plan};
 /// The subdirectory of a build's scratch directory that holds the context.
 pub(crate) const CONTEXT: &str = "context";
 
-/// Builds `file`, whose context is in `scratch`, and gives the image the names `tags`.
+/// Builds an image from the Dockerfile `file`, and gives it the names in `tags`. The build context is in the
+/// scratch directory.
 pub(crate) fn build(
     shared: &Shared,
     caller: &Caller,
@@ -61,8 +62,8 @@ pub(crate) fn build(
     Ok(workspace.commit(&image, tags)?)
 }
 
-/// The reusable steps of the images in `cache_from`. An unusable image only causes a warning, because the image
-/// does not exist yet when a project is first built.
+/// The reusable steps of the images in `cache_from`. An unusable image only causes a warning, because it is normal
+/// for the image not to exist yet in a project's first build.
 fn inline_cache(
     executor: &Executor<'_>,
     plan: &Plan,

@@ -1,7 +1,7 @@
 //! Prepares the mounts of a `RUN`.
 //!
-//! The runtime only gets paths that this module has generated, or symlink-free paths in the immutable context. The
-//! runtime resolves the mount targets inside the container.
+//! The source of a mount is either a path that this module has generated, or a path without symlinks in the build
+//! context, which is immutable. The runtime resolves the mount targets inside the container.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown};
@@ -46,7 +46,9 @@ fn bind(path: PathBuf, subpath: Option<PathBuf>, is_writable: bool) -> Source {
 }
 
 impl Executor<'_> {
-    /// The mounts of `run`. `inputs` are the files of its bind mounts, in the order of the mounts.
+    /// The mounts of `run`. `inputs` are the files of its bind mounts, in the order of the mounts. `origins` has
+    /// an entry for each place that a mount can take files from: the layers of a stage or image, or `None` for the
+    /// build context.
     pub(super) fn mounts(
         &self,
         run: &Run,

@@ -1,4 +1,4 @@
-//! Forwards the output of a `RUN` while it runs.
+//! Forwards the output of a `RUN` instruction to the build's caller while the command is running.
 
 use futures::StreamExt as _;
 use swarm_model::id::TaskId;

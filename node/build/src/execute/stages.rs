@@ -70,7 +70,8 @@ impl<'a> Stages<'a> {
         cancel.cancel();
     }
 
-    /// The image of an origin; `None` for the context. If the origin is a stage, waits until that stage is built.
+    /// The image that `origin` refers to; `None` if `origin` is the build context. If it is a stage, waits until
+    /// that stage is built.
     fn image(&self, origin: Origin) -> Result<Option<&Draft>, Error> {
         match origin {
             Origin::Context => Ok(None),
@@ -108,8 +109,9 @@ impl<'a> Stages<'a> {
         Ok(draft)
     }
 
-    /// The cache key and the result of a step on top of the layers `below`; `None` if the step changes only
-    /// settings.
+    /// Performs a step on top of the layers `below`, or finds its result in a cache. Returns the cache key and the
+    /// result; `None` if the step changes only settings. `origins` has the layers of each image or stage that the
+    /// step reads, and `None` for the build context.
     fn step(
         &self,
         number: usize,
@@ -122,7 +124,8 @@ impl<'a> Stages<'a> {
         let hosts = matches!(action, Action::Run(_))
             .then_some((&executor.options.hosts, executor.options.no_network));
         let start = format!("{KEY_VERSION} {:?} {action:?} {hosts:?}", ids(below));
-        // If all origins are layers, the key can be computed from their digests without reading any file.
+        // If the step does not read the build context, the key can be computed from the digests of layers, without
+        // reading any file.
         let known: Option<Vec<_>> =
             origins.iter().map(|origin| origin.as_deref().map(ids)).collect();
         // The key of a download with a checksum can also be computed without reading any file.

@@ -15,7 +15,7 @@ use crate::ignore::Ignore;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ChangeKind {
-    /// The file was written to, or something in the directory has changed.
+    /// The file was written to. For a directory: something in it has changed.
     Modified,
     /// The image has no such file.
     Added,
@@ -29,8 +29,8 @@ type Note<'a> = &'a mut dyn FnMut(&Path, ChangeKind, u64) -> Result<(), Error>;
 
 /// Reports how `upper` differs from the tree `below`. Each directory comes before its entries.
 pub(crate) fn diff(upper: &Upper, below: &TreeNode, note: Note<'_>) -> Result<(), Error> {
-    // The outermost opaque directory so far. An opaque directory also hides the image's files in all
-    // subdirectories.
+    // The outermost opaque directory on the current path. An opaque directory hides the image's files in that
+    // directory and in all its subdirectories.
     let mut opaque: Option<PathBuf> = None;
     walk(&upper.root, &Ignore::default(), &mut |path, node| {
         if upper.stubs.contains(path) {

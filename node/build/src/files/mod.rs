@@ -1,8 +1,8 @@
-//! Reads contexts and layers, and writes archives.
+//! Reads build contexts and image layers, and writes archives.
 //!
 //! Paths and links in contexts and layers are not trusted. Every file is opened with `swarm_images::files::open`,
-//! which follows no link, and `resolve` interprets links within the root. This module never writes to a context or
-//! a layer.
+//! which follows no symlink. The module `resolve` follows symlinks itself, and never leaves the root of the
+//! context or the layers. This module never writes to a context or a layer.
 
 mod archive;
 mod changes;

@@ -1,4 +1,5 @@
-//! Looks up the owner of `--chown` and of `WORKDIR` in the files of a stage.
+//! Resolves the names of users and groups to ids, using the files of a build stage. `--chown` and `WORKDIR` need
+//! the ids to set the owner of files.
 
 use super::tree::TreeNode;
 use crate::error::Error;
@@ -14,8 +15,8 @@ pub(crate) fn owner(root: &TreeNode, text: &str) -> Result<(u32, u32), Error> {
     Ok((uid, if group.is_empty() { gid } else { ids(root, "/etc/group", group)?.0 }))
 }
 
-/// The third and fourth fields of the line for `name` in `file`. If `name` is a number, that number is returned
-/// for both fields.
+/// The third and fourth fields of the line for `name` in `file`. In `/etc/passwd`, these are the uid and the gid.
+/// In `/etc/group`, the third field is the gid. If `name` is a number, that number is returned for both fields.
 fn ids(root: &TreeNode, file: &str, name: &str) -> Result<(u32, u32), Error> {
     // The kernel interprets the highest id as "leave unchanged".
     let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id != u32::MAX);

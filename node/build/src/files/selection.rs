@@ -22,8 +22,8 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// Selects `node` and everything below it that `exclude` does not exclude, under the name `path`. `None` for a
-    /// socket.
+    /// Selects `node` and the files below it, except those that `exclude` matches. `path` is the path of `node`.
+    /// Returns `None` if `node` is a socket.
     pub(crate) fn of(
         path: PathBuf,
         node: &TreeNode,
@@ -61,7 +61,8 @@ impl Selection {
     }
 }
 
-/// The file at `source` below `root`. Symlinks are resolved within `root`. `root_name` is for messages.
+/// The file at `source` below `root`. Symlinks are resolved within `root`. Error messages refer to `root` as
+/// `root_name`.
 pub(crate) fn find(root: &TreeNode, source: &str, root_name: &str) -> Result<TreeNode, Error> {
     let path: PathBuf = names(source).into_iter().collect();
     let real = root.resolve(&path)?;
@@ -80,8 +81,8 @@ pub(crate) fn find(root: &TreeNode, source: &str, root_name: &str) -> Result<Tre
     })
 }
 
-/// The files that `source` names, with their paths. A pattern may match nothing. `**` only recurses with
-/// `is_deep`.
+/// The files that `source` names, with their paths. A pattern may match nothing. `**` matches any number of
+/// directories only if `is_deep` is set.
 pub(crate) fn matching(
     root: &TreeNode,
     source: &str,

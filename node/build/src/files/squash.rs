@@ -7,9 +7,9 @@ use super::entry::{Entry, Kind};
 use super::tree::TreeNode;
 use crate::error::Error;
 
-/// Adds to `archive` the changes that turn the tree `base` into `whole`. `top` holds the layers that `whole` has
-/// in addition to `base`. Only the directories in `top` are visited, so unchanged directories of `base` are not
-/// read.
+/// Adds to `archive` the changes that turn the tree `base` into `whole`. `whole` is `base` with more layers on it,
+/// and `top` is the tree of those additional layers alone. Only the directories in `top` are visited, so unchanged
+/// directories of `base` are not read.
 pub(crate) fn squash(
     archive: &mut Archive<'_>,
     [base, top, whole]: [&TreeNode; 3],

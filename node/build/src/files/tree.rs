@@ -1,4 +1,5 @@
-//! Reads a context, or reads layers as overlayfs would merge them. Nothing is mounted, and nothing is written.
+//! Reads the files of a build context, or the files of image layers as overlayfs would merge them. Nothing is
+//! mounted, and nothing is written.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -29,7 +30,8 @@ pub(crate) struct TreeNode {
     stat: Option<Stat>,
     /// The layers that contain this path, topmost first. Only a directory can have several layers.
     layers: Vec<Arc<OwnedFd>>,
-    /// Whether whiteouts hide files. If false, whiteouts are treated as ordinary device files.
+    /// Whether whiteouts (the markers of overlayfs for deleted files) hide files. If false, whiteouts are treated
+    /// as ordinary device files.
     is_merged: bool,
 }
 
@@ -98,7 +100,8 @@ impl TreeNode {
         Ok(top.map(|stat| Self { path, stat: Some(stat), layers, is_merged: self.is_merged }))
     }
 
-    /// The names in this directory, including the names that [`TreeNode::child`] hides.
+    /// The names in this directory, from all of its layers. This includes the names of deleted files, for which
+    /// [`TreeNode::child`] returns `None`.
     pub(super) fn names(&self) -> Result<BTreeSet<OsString>, Error> {
         let (mut names, failed) = (BTreeSet::new(), |why| Error::file("list", &self.path, why));
         for layer in self.layers.iter().filter(|_| self.is_directory()) {

@@ -25,10 +25,10 @@ pub(crate) struct Upper {
 }
 
 impl Upper {
-    /// Reads the writable layer `dir` on top of `below`. `old` is the earlier owner and mode of `/`, and `targets`
-    /// are the mount points. Files that were created only as mount points are left out of the archive, but are
-    /// never removed from the disk. The program may have put symlinks into the paths of these files, and a removal
-    /// could follow those symlinks.
+    /// Reads the writable layer `dir`, which lies on top of the files in `below`. `old` is the earlier owner and
+    /// mode of `/`, and `targets` are the mount points. Files that were created only as mount points are left out
+    /// of the archive. They are never removed from the disk, because a removal could follow symlinks that the
+    /// program has put into their paths.
     pub(crate) fn open(
         dir: &Path,
         below: &TreeNode,

@@ -10,7 +10,7 @@ use crate::ignore::Ignore;
 pub(super) type Visit<'a> = &'a mut dyn FnMut(&Path, &TreeNode) -> Result<(), Error>;
 
 /// Visits the files below `start` that `ignore` does not exclude. Each directory comes before its entries. An
-/// excluded directory is visited only if a `!` pattern includes one of the directory's files again. Symlinks are
+/// excluded directory is visited only if a `!` pattern re-includes a file below that directory. Symlinks are
 /// not followed.
 pub(super) fn walk(start: &TreeNode, ignore: &Ignore, visit: Visit<'_>) -> Result<(), Error> {
     // The open directories, each with the names that remain to be read. The first `visited` directories have

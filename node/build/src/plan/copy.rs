@@ -34,7 +34,7 @@ impl Scope {
         }
         let is_set =
             |name, default| self.flag(instruction, name)?.map_or(Ok(default), |it| switch(&it));
-        // `--link` only changes how Docker caches the layer.
+        // `--link` is validated and then ignored, because it only changes how Docker caches the layer.
         is_set("link", false)?;
         let exclude: Result<Vec<_>, _> =
             instruction.flag("exclude").map(|it| self.word(it)).collect();

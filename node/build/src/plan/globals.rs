@@ -1,11 +1,11 @@
-//! The variables that exist before the first stage.
+//! The predefined variables of a Dockerfile, which exist before its first stage.
 
 use swarm_images::Platform;
 
 use super::scope::Values;
 
-/// Variables that `RUN` gets without `ARG`, in upper or lower case. They may contain passwords, and do not affect
-/// the cache.
+/// Variables that a `RUN` instruction gets even if no `ARG` declares them. Their names may be in upper or lower
+/// case. Their values may contain passwords, and do not affect the cache.
 const PROXIES: [&str; 5] = ["HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"];
 
 /// The supported architectures, by their Go names.

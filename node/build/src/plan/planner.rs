@@ -1,4 +1,7 @@
-//! Follows the references between stages, from the target stage to everything that the target needs.
+//! Plans the stages of a Dockerfile. Follows the references between stages, from the target stage to everything
+//! that the target needs.
+//!
+//! A *scope* holds the variables and settings that are in effect at one line of a stage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +21,9 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 /// Provides the images that a Dockerfile names.
 pub(crate) trait Bases {
-    /// Returns an image's index for [`Origin::Image`], the image's settings, and the image's platform. Without
-    /// `is_exact`, a single-platform image is accepted even if it is for another platform.
+    /// Looks up the image `name`. Returns the index by which [`Origin::Image`] refers to the image, the image's
+    /// settings, and its platform. If `is_exact` is false, a single-platform image is accepted even if it is for
+    /// another platform.
     fn image(
         &mut self,
         name: &str,
@@ -145,7 +149,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Resolves a `from` option: a stage by name or number, or an image. `None` means the build context.
+    /// Resolves the source of a `COPY`, an `ADD` or a mount. `from` is the name or number of a stage, or the name
+    /// of an image. `None` means the build context.
     fn origin(&mut self, from: Option<String>) -> Result<Origin, StepError> {
         let Some(name) = from else { return Ok(Origin::Context) };
         if let Some(image) = self.options.contexts.get(&name) {

@@ -7,7 +7,8 @@ use super::values::{number, size, switch};
 use crate::dockerfile::{Heredoc, Instruction, list, words};
 use crate::pattern::absolute;
 
-/// The path of a here-document that is run as a script. `/dev` is not part of any layer.
+/// The path of a here-document that is run as a script. The script stays out of the image, because `/dev` is not
+/// part of any layer.
 const SCRIPT: &str = "/dev/pipes/script";
 
 /// Aliases of mount options, each with the canonical name.
@@ -19,7 +20,8 @@ const ALIASES: [(&str, &str); 5] = [
     ("readwrite", "rw"),
 ];
 
-/// The `from` values of a step, in the order of its origins; `None` is the context.
+/// The `from` values of a step. Each value names a file tree that the step reads, and the step refers to the tree
+/// by its index in this list. `None` stands for the build context.
 pub(super) type Froms = Vec<Option<String>>;
 
 impl Scope {

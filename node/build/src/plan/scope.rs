@@ -1,4 +1,4 @@
-//! The variables and settings at one line of a stage.
+//! The variables and settings that are in effect at one line of a Dockerfile stage.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,8 @@ impl Scope {
         Ok(value.filter(|value| !value.is_empty()))
     }
 
-    /// Splits arguments that are a JSON list or words. Variables are not expanded.
+    /// Splits the arguments of an instruction, which are either a JSON list or words with blanks between them.
+    /// Variables are not expanded.
     pub(super) fn items(&self, arguments: &str) -> Vec<String> {
         let words = || words(arguments, self.escape).into_iter().map(str::to_owned).collect();
         list(arguments).unwrap_or_else(words)
@@ -88,8 +89,9 @@ impl Scope {
         self.check_size()
     }
 
-    /// Applies `ARG`, and returns the names that it declares. Each value comes from `given`, otherwise from the
-    /// instruction, otherwise from `global`.
+    /// Applies `ARG`, and returns the names that it declares. Each value comes from the first of these sources
+    /// that has one: the user's build arguments (`given`), the default in the instruction, and the `ARG` variables
+    /// before the first `FROM` (`global`).
     pub(super) fn declare(
         &mut self,
         arguments: &str,

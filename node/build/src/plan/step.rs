@@ -11,16 +11,17 @@ use crate::ignore::Ignore;
 /// Everything that a build does.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Plan {
-    /// The stages that the target needs. Each stage comes after its dependencies, so the target is last.
+    /// The build's target stage and the stages that it needs. Each stage comes after its dependencies, so the
+    /// target stage is last.
     pub(crate) stages: Vec<Stage>,
-    /// Variables for `RUN` that do not affect the cache.
+    /// Proxy variables for `RUN`, such as `https_proxy`. They do not affect the cache.
     pub(crate) proxies: Vec<(String, String)>,
     pub(crate) warnings: Vec<String>,
 }
 
 impl Plan {
-    /// The [`Origin::Image`] index of the image that the target is based on, directly or through stages; `None`
-    /// for `scratch`.
+    /// The image that the target stage is based on, directly or through other stages. Returns the image's index,
+    /// as in [`Origin::Image`], or `None` for `scratch`.
     pub(crate) fn base_image(&self) -> Option<usize> {
         let mut stage = self.stages.last()?;
         loop {
@@ -79,7 +80,7 @@ pub(crate) enum Action {
     },
 }
 
-/// `COPY` or `ADD`. It reads the step's only origin.
+/// `COPY` or `ADD`. Its step has only one entry in [`Step::origins`], and the files are copied from that tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Copy {
     pub(crate) sources: Vec<Source>,

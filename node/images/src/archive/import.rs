@@ -52,7 +52,7 @@ impl Images {
         self.import_at(archive, name, config, None)
     }
 
-    /// The same as [`Images::import`], for an image with the date `created` in RFC 3339.
+    /// Like [`Images::import`], but gives the image the creation date `created`, in RFC 3339 format.
     ///
     /// # Errors
     /// The same as for [`Images::import`].

@@ -79,8 +79,8 @@ impl Images {
     /// Loads all images of an archive, which may be compressed.
     ///
     /// # Errors
-    /// When the archive is damaged, or when one of its images is not complete for any platform. No image gets a
-    /// name in that case.
+    /// When the archive is damaged, or when one of its images lacks files. An image for several platforms needs
+    /// the files of only one platform. After an error, no image gets a name.
     pub fn load(&self, archive: impl Read + Send) -> Result<Vec<Loaded>, Error> {
         self.need_writes("load images")?;
         let mut lease = self.lease();
@@ -245,7 +245,7 @@ impl Stored {
 }
 
 impl Received {
-    /// The file `path`; follows one link.
+    /// The file at `path`. If `path` is a link, returns its target, but follows no further links.
     fn find(&self, path: &Path) -> Result<Stored, Error> {
         let path = clean(path);
         let target = self.links.get(&path).unwrap_or(&path);

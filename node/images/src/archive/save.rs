@@ -27,8 +27,8 @@ impl Images {
             }
             blobs.extend(self.parts(digest));
             entries.push(self.entry(name, digest)?);
-            // The list for older Docker versions supports only one platform per image, so an image may have no
-            // entry in that list.
+            // The list for older Docker versions supports only one platform per image, and this node's platform is
+            // used. A multi-platform image that is not stored for this platform has no entry in that list.
             docker.extend(self.old_entry(name, digest));
         }
         let blobs: Vec<_> = blobs

@@ -72,7 +72,7 @@ impl Draft {
         };
         let layers: Vec<_> = manifest.layers.iter().zip(file.rootfs.diff_ids).map(layer).collect();
         let mut history = whole["history"].as_array().cloned().unwrap_or_default();
-        // Other programs refuse a history that does not have one entry for each layer.
+        // Other programs refuse an image unless its history has exactly one non-empty step for each layer.
         if history.iter().filter(|step| step["empty_layer"] != true).count() != layers.len() {
             history = vec![json!({}); layers.len()];
         }
@@ -108,8 +108,8 @@ impl Draft {
         platform.suits(&self.platform).is_some()
     }
 
-    /// Replaces all layers except the lowest `kept` with `layer`. The steps of the replaced layers stay in the
-    /// history.
+    /// Keeps the lowest layers, as many as `kept` says, and replaces all layers above them with `layer`. The steps
+    /// of the replaced layers stay in the history.
     pub fn squash(&mut self, kept: usize, layer: Layer) {
         let with_layer = self.history.iter_mut().filter(|step| step["empty_layer"] != true);
         for step in with_layer.skip(kept).filter_map(Value::as_object_mut) {

@@ -41,8 +41,8 @@ impl InlineCache {
         has_steps
     }
 
-    /// Whether the history of one of the images begins with all the steps of `draft`, including steps that change
-    /// only settings.
+    /// Whether the history of one of the images begins with all the steps of `draft`, the image that is being
+    /// built. Steps that change only settings are compared too.
     pub fn has_history_of(&self, draft: &Draft) -> bool {
         self.histories.iter().any(|history| history.starts_with(&draft.history))
     }
@@ -54,7 +54,7 @@ impl InlineCache {
 }
 
 impl Draft {
-    /// Like [`Draft::add`], for a step with the cache key `key`.
+    /// Adds a step to the image, like [`Draft::add`], and records its cache key and layer in the history.
     pub fn add_cached(&mut self, instruction: &str, key: Digest, made: StepResult) {
         let layer = made.layer.as_ref().map(|layer| layer.diff_id.hex()[..LAYER_DIGITS].to_owned());
         let comment =

@@ -21,7 +21,8 @@ use crate::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_MANIFEST};
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, Images, Platform, Reference, Root};
 
-/// One build's handle to the store. The handle holds a lease on every image and layer that its methods return.
+/// One build's handle to the store. The handle holds a lease on every image and layer that its methods return,
+/// which protects them from removal.
 #[derive(Debug)]
 pub struct Workspace {
     images: Images,
@@ -68,7 +69,8 @@ impl Workspace {
         Ok(draft)
     }
 
-    /// Unpacks `layers`, the lowest one first. Returns their directories, the top one first.
+    /// Unpacks `layers`, the lowest one first. Returns their directories, the top one first, and the owner and
+    /// mode of `/`.
     ///
     /// # Errors
     /// The same as for [`Images::image`].
@@ -110,8 +112,8 @@ impl Workspace {
         }
     }
 
-    /// Stores the image durably, and gives it the names `tags`. The image then counts as loaded rather than
-    /// pulled.
+    /// Stores the image durably, and gives it the names `tags`. The store records the image's origin as loaded,
+    /// like an image from a file, rather than pulled from a registry.
     ///
     /// # Errors
     /// When the image has too many layers, a layer is missing, or the disk fails. No image is created in that

@@ -26,8 +26,8 @@ pub(crate) fn set_sum(file: impl AsFd, sum: u32) {
     }
 }
 
-/// The stored CRC-32C of the file's content. Layers from before version 0.4 get their checksums during their first
-/// scrub.
+/// The stored CRC-32C of the file's content. Layers that were unpacked before version 0.4 get their checksums
+/// during their first scrub, which is a check for damaged files.
 pub(crate) fn sum(file: impl AsFd) -> Option<u32> {
     let mut stored = [0; 4];
     let length = fgetxattr(file, SUM, &mut stored[..]).ok()?;

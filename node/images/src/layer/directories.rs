@@ -25,8 +25,8 @@ pub const DEPTH_MAX: usize = 250;
 /// Maximum number of links in the path of a directory, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// Maximum total size of the paths of opaque directories. These paths are kept in memory until the layer is
-/// complete.
+/// Maximum total size of the paths of opaque directories, which hide the content of the lower layers. These paths
+/// are kept in memory until the layer is complete.
 const PATHS_MAX: usize = 64 << 20;
 
 /// An open directory of the layer. New entries change the directory's modification time, so dropping this value
@@ -122,6 +122,7 @@ impl Directories {
             return Ok(place.clone());
         }
         // This path may resolve to the same directory as the cached lookup, so close the cached directory first.
+        // Closing it restores its modification time.
         self.forget();
         let place = match Directory::open(&self.root, path) {
             Ok(place) => place,
@@ -160,8 +161,8 @@ impl Directories {
         self.below.find(path)
     }
 
-    /// Resolves the links in a directory's path, as a container would. With `make`, each missing directory is
-    /// created to match the same directory in the lower layers.
+    /// Resolves the links in a directory's path, as a container would. If `make` is set, creates each missing
+    /// directory. A directory that exists in the lower layers gets the attributes that it has there.
     pub(super) fn resolve(&mut self, path: &Path, make: bool) -> Result<PathBuf, Nowhere> {
         let mut ahead: VecDeque<OsString> = names(path).collect();
         let (mut real, mut links) = (PathBuf::new(), 0);
@@ -191,8 +192,8 @@ impl Directories {
         Ok(real)
     }
 
-    /// Resolves the last component of `path`. Returns its target if it is a link. Otherwise, with `make`, creates
-    /// the directory if it is missing.
+    /// Resolves the last component of `path`. Returns its target if it is a link. Otherwise creates the directory
+    /// if it is missing and `make` is set.
     fn step(&mut self, path: &Path, make: bool) -> Result<Option<PathBuf>, Nowhere> {
         let here = Found::open(&self.root, path)?;
         let was_deleted = self.has_whiteouts && here.as_ref().is_some_and(Found::is_whiteout);

@@ -10,8 +10,8 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 const HEAD: usize = 6;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-/// The magic bytes of a skippable zstd frame, without the first one, which varies. Such a frame holds data for
-/// other programs, and may start a stream.
+/// The magic bytes of a skippable zstd frame, except the first byte, which varies. Such a frame holds data for
+/// other programs, and may be the first frame of a stream.
 const ZSTD_SKIPPABLE: &[u8] = &[0x2a, 0x4d, 0x18];
 const XZ: &[u8] = &[0xfd, b'7', b'z', b'X', b'Z', 0];
 const BZIP2: &[u8] = b"BZh";

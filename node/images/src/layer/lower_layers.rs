@@ -10,7 +10,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-/// Marks a directory that hides the directories below it.
+/// The extended attribute that makes a directory opaque: the directory hides the same path in all lower layers.
 pub(super) const OPAQUE: &str = "trusted.overlay.opaque";
 
 /// A file or directory of one layer, opened only for its metadata.
@@ -65,7 +65,7 @@ pub fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno
     }
 }
 
-/// The layers below another one, the top one first.
+/// The directories of the layers below a given layer, from top to bottom.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LowerLayers(pub(crate) Vec<PathBuf>);
 

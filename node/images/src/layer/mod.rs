@@ -100,8 +100,8 @@ pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Res
     if contents.members == 0 {
         return Err(damaged(io::Error::other("it is empty")));
     }
-    // Read to the end, because the compression format's checksums come last. A complete archive still has at least
-    // one closing block here, so an empty rest means that the archive is truncated.
+    // Read to the end, because the compression format's checksums come last. A complete tar archive has at least
+    // one closing block left at this point. If no bytes are left, the archive is truncated.
     match tree::drain(members.into_inner()).map_err(damaged)? {
         0 => Err(damaged(io::Error::other("it is truncated"))),
         _rest => Ok(()),

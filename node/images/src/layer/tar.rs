@@ -41,7 +41,8 @@ pub(crate) struct Member {
     pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     /// Whether this is a sparse file, whose holes are omitted from the content.
     pub(crate) is_sparse: bool,
-    /// The parts of a sparse file. `None` if the list of parts has an unsupported format.
+    /// The parts of a sparse file that contain data. `None` for other files, or if the list of parts has an
+    /// unsupported format.
     pub(crate) extents: Option<Extents>,
 }
 
@@ -58,7 +59,7 @@ struct Extensions {
     is_sparse: bool,
     /// The real name of a sparse file; its header contains a placeholder.
     sparse_name: Option<Vec<u8>>,
-    /// The size of a file whose content begins with the list of its parts.
+    /// The real size of a sparse file. Set only if the content in the archive begins with the list of parts.
     sparse_size: Option<u64>,
 }
 

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::{Tar, gzip, is_root};
 
-/// Unpacks a layer on top of others (the top one first) into a new directory.
+/// Unpacks a layer into a new directory. `below` lists the lower layers, the topmost first.
 fn unpacked(layer: &[u8], below: &[PathBuf]) -> Result<(tempfile::TempDir, Contents), Error> {
     let dir = tempfile::tempdir().unwrap();
     let below = LowerLayers(below.to_vec());
@@ -41,7 +41,7 @@ fn a_layer_is_unpacked_in_the_form_for_overlayfs() {
     if !is_root() {
         return;
     }
-    // The value contains a line feed, which does not end a PAX record.
+    // The value contains a line feed. The parser must not take that byte for the end of the PAX record.
     let capability =
         b"\x01\x00\x00\x02\x00\x0a\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00";
     let long = "n".repeat(200);
@@ -200,8 +200,8 @@ fn an_archive_inside_an_archive_stays_a_file() {
     if !is_root() {
         return;
     }
-    // If there are two sizes, the size in the PAX header takes precedence. That size also determines where the
-    // next entry begins.
+    // If an entry's own header and its PAX header give different sizes, the PAX size takes precedence. That size
+    // also determines where the next entry begins.
     let inner = Tar::new().file("smuggled", "x").bytes();
     let size = inner.len().to_string();
     let archive =
@@ -249,7 +249,8 @@ fn a_sparse_file_in_the_old_form_of_gnu_tar_keeps_its_holes() {
     if !is_root() {
         return;
     }
-    // The lists of parts need zero, one and two additional headers. The file begins and ends with a hole.
+    // Files with 4, 5 and 30 parts need zero, one and two additional headers. The file begins and ends with a
+    // hole.
     for count in [4_u8, 5, 30] {
         let offsets: Vec<usize> = (1..=usize::from(count)).map(|part| part << 16).collect();
         let mut file = vec![0_u8; 4 << 20];
@@ -305,7 +306,7 @@ fn directories_that_a_layer_omits_come_from_the_layers_below() {
         .file("hidden/file", "")
         .bytes();
     let (base, contents) = unpacked(&base, &[]).unwrap();
-    // There is no entry for "usr".
+    // The layer depends on the layers below it, because it has "usr/lib" but no entry for "usr".
     assert!(contents.depends);
     let middle = Tar::new().file(".wh.hidden", "").bytes();
     let (middle, contents) = unpacked(&middle, &[base.path().to_owned()]).unwrap();
@@ -318,7 +319,10 @@ fn directories_that_a_layer_omits_come_from_the_layers_below() {
     assert_eq!((home.mode() & 0o7777, home.uid(), home.gid()), (0o700, 5, 6));
     assert_eq!(fs::read_to_string(top.path().join("copy")).unwrap(), "content");
     assert_eq!(fs::read_to_string(top.path().join("usr/lib/so")).unwrap(), "so");
-    assert!(!top.path().join("lib").exists(), "the link below is not hidden");
+    assert!(
+        !top.path().join("lib").exists(),
+        "the top layer must not hide the base layer's link `lib`"
+    );
     let deleted = Tar::new().link("copy", "hidden/file").bytes();
     let error = unpacked(&deleted, &below).unwrap_err().to_string();
     assert!(error.contains("does not exist"), "{error}");
@@ -410,7 +414,7 @@ fn zstd_is_read_frame_by_frame() {
 
 /// Paths with up to four components. The component `@` stands for a directory that no layer may change.
 fn paths() -> impl Strategy<Value = String> {
-    // A refused entry ends the whole layer, so parts that cause a refusal are generated rarely.
+    // A refused entry ends the whole layer, so components that cause a refusal are generated rarely.
     let parts = "a a a a a b b b b b c c c d d d @ @ . .. .wh.a .wh.b .wh..wh..opq";
     let parts: Vec<_> = parts.split(' ').collect();
     prop::collection::vec(prop::sample::select(parts), 1..5).prop_map(|parts| parts.join("/"))

@@ -1,8 +1,8 @@
 //! Writes the members of an archive into a directory, either as a layer in overlayfs form or as plain files.
 //!
-//! In a layer, a deleted file becomes a character device 0/0, and an emptied directory gets the opaque attribute.
-//! The kernel confines every path lookup to the target directory, so neither links nor names can escape from that
-//! directory.
+//! In a layer, a deleted file becomes a character device 0/0, and an emptied directory gets the opaque attribute,
+//! which hides its content in the lower layers. The kernel confines every path lookup to the target directory, so
+//! neither links nor names can escape from that directory.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -26,7 +26,7 @@ use super::tar::{Member, Members};
 use crate::error::plain;
 use crate::{Digest, Error};
 
-/// The prefix for the names of deleted files.
+/// The name prefix of a whiteout: the archive member `.wh.NAME` deletes the file `NAME` of the lower layers.
 const WHITEOUT: &[u8] = b".wh.";
 /// The entry that empties its directory.
 const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
@@ -41,7 +41,7 @@ pub(super) enum Form {
     /// The layer with this digest. In a layer, whiteout names and whiteout devices delete files of the lower
     /// layers.
     Layer(Digest),
-    /// Files without any special meaning.
+    /// Plain files. No name or device is treated as a whiteout.
     Files,
 }
 
@@ -200,8 +200,8 @@ impl Tree {
         }
     }
 
-    /// Converts a path from the archive to a path relative to the layer. A leading slash is ignored. Refuses `..`,
-    /// zero bytes and too deep nesting.
+    /// Converts a path from the archive to a path relative to the layer. A leading slash is ignored. Refuses a
+    /// path that contains `..` or a NUL byte, or that is nested too deeply.
     fn inside(&self, shown: &Path) -> Result<PathBuf, Error> {
         let mut path = PathBuf::new();
         for part in shown.components() {
@@ -246,7 +246,7 @@ impl Tree {
         self.places.forget();
         let kind = FileType::from_raw_mode(old.st_mode);
         if kind == FileType::Directory {
-            // The path has no links, and no other process writes here.
+            // Removing by path is safe, because the path has no links and no other process writes here.
             let path = self.places.base.join(&spot.place.path).join(spot.name);
             fs::remove_dir_all(&path).map_err(Error::io("replace", &path))?;
             return Ok(false);
@@ -305,8 +305,8 @@ impl Tree {
             .map_err(|error| self.failed(spot.shown, error))
     }
 
-    /// Creates a file of `size` bytes. `content` has the `parts` of the file, each given by its offset and length;
-    /// the rest of the file is holes. Returns the CRC-32C of the parts.
+    /// Creates a file of `size` bytes. `parts` lists the offset and length of each range that holds data, and
+    /// `content` supplies that data. The rest of the file consists of holes. Returns the CRC-32C of the parts.
     fn file<R: Read>(
         &mut self,
         spot: &Spot<'_>,

@@ -48,7 +48,7 @@ impl Images {
     /// Why the download failed. Downloaded parts are kept.
     ///
     /// # Cancel safety
-    /// The same as after an error.
+    /// If the future is dropped, the parts that were already downloaded are kept.
     pub async fn pull_base(
         &self,
         name: &Reference,
@@ -75,7 +75,7 @@ impl Images {
     /// no container could start from that image.
     ///
     /// # Errors
-    /// Errors of the disk.
+    /// When the disk cannot be written.
     pub fn keep_base(
         &self,
         name: &Reference,

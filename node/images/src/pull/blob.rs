@@ -72,8 +72,8 @@ impl Job<'_> {
             self.tell(digest, size, size);
             return Ok(());
         }
-        // Data from other nodes, or from before a power cut, may be damaged. In that case, the second attempt
-        // downloads the whole blob from the registry.
+        // The first attempt may use data from other nodes, or a partial file from before a power cut. If that data
+        // is damaged, the second attempt downloads the whole blob from the registry.
         for may_ask_others in [true, false] {
             match self.download(&arrival, (digest, size), may_ask_others).await? {
                 None => return Ok(()),

@@ -92,7 +92,7 @@ impl Read for Follow {
                 return Ok(0);
             }
             let changed = self.runtime.block_on(self.step.changed());
-            // This cannot happen: `arrival` contains the sender.
+            // The channel cannot be closed, because `arrival` contains the sender.
             let closed = || format!("the download has no sender: {:?}", self.arrival);
             changed.map_err(|_closed| io::Error::other(closed()))?;
         }

@@ -43,7 +43,7 @@ impl Arrivals {
         all.entry(digest).or_insert_with(make).clone()
     }
 
-    /// Like `of`, but returns `None` if no pull needs the blob.
+    /// Like `of`, but returns `None` instead of creating a state for an unknown blob.
     pub(crate) fn known(&self, digest: Digest) -> Option<Arc<Arrival>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&digest).cloned()
     }

@@ -37,7 +37,7 @@ const AT_ONCE: usize = 3;
 /// Settings of a pull.
 #[derive(Clone, Default)]
 pub struct Pull {
-    /// The login for its registry.
+    /// The login for the image's registry.
     pub login: Login,
     /// Other sources of blobs, which are asked before the registry.
     pub sources: Vec<Arc<dyn Source>>,
@@ -67,8 +67,8 @@ pub struct Progress {
 /// The result of resolving a name in its registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
-    /// The digest to pin. If the image has an index, this is the digest of the index, so that each node finds the
-    /// image for its own platform.
+    /// The digest that the name stands for now, to which a caller can pin the image. If the image has an index,
+    /// this is the digest of the index, so that each node finds the image for its own platform.
     pub digest: Digest,
     /// The platforms of the image.
     pub platforms: Vec<Platform>,
@@ -128,14 +128,14 @@ impl Images {
         job.defaults(name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?).await
     }
 
-    /// Pulls the image `name` for this node's platform and unpacks it. A name without a digest becomes a tag. May
-    /// be called concurrently: shared parts are downloaded once.
+    /// Pulls the image `name` for this node's platform and unpacks it. If `name` has no digest, it is stored as a
+    /// tag of the pulled image. May be called concurrently: shared parts are downloaded once.
     ///
     /// # Errors
     /// Why the pull failed. Downloaded parts are kept, and the next pull resumes the download.
     ///
     /// # Cancel safety
-    /// The same as after an error.
+    /// Dropping the future has the same effect as an error: downloaded parts are kept.
     pub async fn pull(&self, name: &Reference, how: &Pull) -> Result<Pulled, Error> {
         self.need_writes("pull the image")?;
         let mut job = self.job(name, how).await?;
@@ -176,7 +176,8 @@ impl Images {
         blocking(move || {
             fetched.map_err(|error| images.measured(digest, error))?;
             // All downloads succeeded, so a failed unpacking gets a second try. The first try may have failed only
-            // because the reader did not notice that another pull had resumed a download.
+            // because it read a layer during the download, and did not notice that another pull had resumed that
+            // download.
             if unpacked.is_err() {
                 images.image(digest)?;
             }
@@ -206,7 +207,7 @@ async fn joined<T>(work: JoinHandle<T>) -> T {
     match work.await {
         Ok(done) => done,
         Err(ended) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
-        // The runtime is shutting down and never started the work. The shutdown also drops the caller.
+        // The tokio runtime is shutting down and never started the work. The shutdown also drops the caller.
         Err(_shut_down) => std::future::pending().await,
     }
 }

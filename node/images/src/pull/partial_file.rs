@@ -25,8 +25,8 @@ pub(super) enum End {
     Other(Digest),
 }
 
-/// Writes the parts of a blob of `size` bytes as they arrive, until the channel closes. Before writing, reports
-/// how many bytes earlier attempts have already stored. Blocks on the disk and on the channel.
+/// Writes the parts of a blob of `size` bytes as they arrive, until the channel closes. Before writing, sends to
+/// `begin` the number of bytes that earlier attempts have already stored. Blocks on the disk and on the channel.
 pub(super) fn write(
     blobs: &Blobs,
     (digest, size): (Digest, u64),

@@ -5,14 +5,14 @@ use crate::scrub::Damage;
 use crate::{Error, Images};
 
 impl Images {
-    /// Unpacks a damaged layer again, from the local blob or from any of the sources in `how`. Running tasks keep
-    /// using the damaged layer until they end.
+    /// Unpacks a damaged layer again, from the local blob. If that blob is missing or damaged, it is downloaded
+    /// with the settings in `how`. Running tasks keep using the damaged layer until they end.
     ///
     /// # Errors
     /// When the layer cannot be replaced. The damaged layer stays in use.
     ///
     /// # Cancel safety
-    /// The same as after an error.
+    /// Cancelling has the same effect as an error.
     pub async fn renew(&self, damage: &Damage, how: &Pull) -> Result<(), Error> {
         self.need_writes("replace a damaged layer")?;
         let layer = damage.layer.clone();

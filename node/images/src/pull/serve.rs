@@ -21,7 +21,8 @@ impl Images {
         let arrival = self.arrivals().known(digest);
         match arrival.map(|arrival| *arrival.step.borrow()) {
             Some(Step::Growing(_)) => Held::Part,
-            // The blob was just renamed, or has been removed since.
+            // The download is complete. Look for the blob again, because it may have got its final name after the
+            // check above. It may also have been removed since the download.
             Some(Step::Whole) if self.blobs().size(digest).is_some() => Held::Whole,
             Some(Step::Waiting | Step::Whole | Step::Broken) | None => Held::Nothing,
         }

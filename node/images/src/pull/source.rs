@@ -1,4 +1,4 @@
-//! Other sources of blobs: nodes of the cluster, which are asked before a registry.
+//! Other nodes of the cluster as sources of blobs. A pull asks these nodes before it asks a registry.
 //!
 //! For each blob, all nodes compute the same ranking of nodes. The first node in the ranking downloads the blob,
 //! and the other nodes read the blob from the first node while it arrives. As a result, one download serves many
@@ -51,14 +51,15 @@ pub trait Source: Debug + Send + Sync {
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
 }
 
-/// The rank of a source for a blob, highest first. The order differs from blob to blob, so the work is shared.
+/// The rank of a source for a blob, as a sort key that puts the highest-ranked source first. The order differs
+/// from blob to blob, so the nodes share the downloads.
 fn rank(digest: Digest, name: &str) -> Reverse<Digest> {
     Reverse(Digest::of(&[digest.as_bytes(), name.as_bytes()].concat()))
 }
 
 /// The sources for a blob, the best source first. `own` is the name of this node. An empty result means that this
-/// node should ask the registry. If another node is responsible for the download and is responding, waits up to
-/// `patience` for that node.
+/// node should ask the registry. If no source has the blob yet, but a higher-ranked node responds and is about to
+/// pull the image, waits up to `patience` for that node to start its download.
 pub(super) async fn choose(
     sources: &[Arc<dyn Source>],
     own: &str,

@@ -1,4 +1,4 @@
-//! Pulls from registries with all kinds of errors, and from other nodes.
+//! Tests pulling images from registries, including faulty ones, and from other nodes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -391,9 +391,9 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
     assert_eq!(other.missing(digest), None, "blobs that no registry is known to have are kept");
     assert!(other.is_pulled(digest));
     other.load(archive.as_slice()).unwrap();
-    assert!(!other.is_pulled(digest), "a copy that is loaded counts as loaded");
+    assert!(!other.is_pulled(digest), "a pulled image counts as loaded once it is loaded too");
     other.pull(&name.pinned(digest), &how).await.unwrap();
-    assert!(!other.is_pulled(digest), "a pull by digest does not change that");
+    assert!(!other.is_pulled(digest), "the image still counts as loaded after a pull by digest");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use http::Uri;
 use http::uri::{PathAndQuery, Scheme};
 
-/// The server for Docker Hub.
+/// Docker Hub's name in image names, and the host name of its server.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "registry-1.docker.io");
 
 /// An HTTP server.

@@ -15,7 +15,7 @@ use super::helper;
 
 /// The user name that `docker login` stores to mark the password as a token.
 const TOKEN_USER: &str = "<token>";
-/// Docker Hub, and its name in `docker login`.
+/// Docker Hub's name in image names, and the name under which `docker login` stores the login for Docker Hub.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "https://index.docker.io/v1/");
 
 /// Which login is sent to a registry.
@@ -100,7 +100,8 @@ pub(super) enum LoginLocation {
     },
 }
 
-/// The registry that an entry is for. Old entries are written as URLs.
+/// The registry that `entry` refers to. `entry` is a key in Docker's configuration file. Old keys are written as
+/// URLs.
 fn registry_of(entry: &str) -> &str {
     let rest = entry.trim_start_matches("https://").trim_start_matches("http://");
     match rest.split('/').next().unwrap_or(rest) {

@@ -17,7 +17,8 @@ use crate::pull::Chunks;
 const REDIRECTS_MAX: usize = 10;
 
 impl Registries {
-    /// The content at `url`. Redirects to plain HTTP and to loopback addresses are refused, as for registries.
+    /// The content at `url`. Redirects follow the same rules as for registries. A redirect from TLS to plain HTTP
+    /// is refused. A redirect to another host must use TLS, and must not point to a loopback address.
     pub(crate) async fn download(&self, url: &str) -> io::Result<Chunks> {
         let (tls, patience) = (self.tls().await.map_err(io::Error::other)?, self.settings.patience);
         let (mut url, mut before) = (url.parse::<Uri>().ok(), None::<Address>);

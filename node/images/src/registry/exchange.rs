@@ -67,8 +67,8 @@ pub(super) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     error.to_string()
 }
 
-/// Sends `request` along `route`. The head of the response must arrive within `within`, and each part of its body
-/// within `patience`.
+/// Sends `request` along `route`. `within` is the time limit for the head of the response, and `patience` is the
+/// time limit for each part of its body.
 pub(super) async fn exchange(
     route: Route<'_>,
     mut request: Request<Sending>,

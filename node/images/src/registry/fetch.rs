@@ -37,7 +37,8 @@ impl Session {
         }
     }
 
-    /// Gets a blob that contains a document, and verifies its digest.
+    /// Gets a small blob, such as an image's config, and verifies its digest. `what` names the blob in error
+    /// messages.
     pub(crate) async fn document(
         &self,
         what: &'static str,
@@ -75,7 +76,7 @@ impl Session {
     }
 }
 
-/// The start position of a part of a blob: `bytes 100-199/200`.
+/// The start offset in the `Content-Range` header, for example 100 in `bytes 100-199/200`.
 fn start(headers: &HeaderMap) -> Option<u64> {
     let range = headers.get(CONTENT_RANGE)?.to_str().ok()?;
     range.strip_prefix("bytes ")?.split('-').next()?.trim().parse().ok()

@@ -1,8 +1,11 @@
 //! The images that a registry is known to have, because the registry has sent their manifests to this process.
 //!
-//! The name table cannot provide this information, because a pulled image may have come from another node and may
-//! not exist in any registry. The set is kept only in memory. A restarted daemon may therefore keep more
-//! compressed layers than necessary, but never removes a layer that cannot be downloaded again.
+//! Garbage collection may remove the compressed layers of these images, because the layers can be downloaded
+//! again. The store's table of image names cannot tell which images these are: an image that the table marks as
+//! pulled may have come from another node, and may not exist in any registry.
+//!
+//! The set is kept only in memory. A restarted daemon may therefore keep more compressed layers than necessary,
+//! but never removes a layer that cannot be downloaded again.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -15,7 +15,8 @@ type Find = dyn Fn(&str) -> Vec<String> + Send + Sync;
 pub struct Mirrors(Arc<Find>);
 
 impl Mirrors {
-    /// `find` is called for each pull, with the registry as written in image names.
+    /// `find` returns the mirror addresses of a registry. It is called for each pull, with the registry's name as
+    /// written in image names.
     pub fn new(find: impl Fn(&str) -> Vec<String> + Send + Sync + 'static) -> Self {
         Self(Arc::new(find))
     }

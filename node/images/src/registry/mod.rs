@@ -40,7 +40,8 @@ use crate::{Error, Reference};
 /// Settings for connections to registries.
 #[derive(Debug, Clone)]
 pub struct RegistrySettings {
-    /// Mirrors, and registries without TLS. Registries on loopback addresses need not be declared.
+    /// Mirrors, and the registries that are used without TLS. A registry on a loopback address is used without TLS
+    /// even if it is not listed here.
     pub mirrors: Mirrors,
     /// Files with certificate authorities (PEM) that are trusted in addition to the machine's own.
     pub authorities: Vec<PathBuf>,
@@ -112,7 +113,8 @@ impl Registries {
         Ok(places)
     }
 
-    /// The registry of `image`.
+    /// A session with the registry of `image` itself, not with a mirror. `actions` names the access to request,
+    /// such as `pull`.
     pub(crate) async fn origin(
         &self,
         image: &Reference,
@@ -173,7 +175,7 @@ impl Registries {
     /// The login that `docker login` has stored. The file is read each time, so a new login is effective at once.
     async fn kept_login(&self, registry: &str) -> Option<Credentials> {
         let path = self.settings.docker_config.as_ref()?;
-        // Helpers may have their own files in the home directory.
+        // Docker's credential helpers may have their own files in the home directory.
         let home = path.parent().and_then(Path::parent).unwrap_or(Path::new("/"));
         let kept = Credentials::of_docker(path, home, registry, self.settings.patience).await;
         match kept {

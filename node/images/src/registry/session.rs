@@ -1,4 +1,5 @@
-//! Requests about one repository to one server: logins, tokens, redirects, and overloaded servers.
+//! Sends requests about one repository to one registry server. Handles logins, tokens, redirects, and retries if
+//! the server is overloaded.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -139,8 +140,8 @@ impl Session {
         }
     }
 
-    /// Resolves the address `next` that the server `from` has named: a redirect, an upload address or a token
-    /// server. Fails if the client is not allowed to go there.
+    /// Turns the address `next` into a full URL. `from` is the server that sent this address, as a redirect, an
+    /// upload address or the address of a token server. Fails if the client is not allowed to go there.
     pub(super) fn follow(&self, from: &Address, next: &str) -> Result<Uri, Error> {
         let url = if next.starts_with('/') { from.url(next) } else { next.parse().ok() };
         let found = url.and_then(|url| Address::of(&url).map(|address| (url, address)));
@@ -285,7 +286,7 @@ impl Session {
 }
 
 /// The delay before retrying a request to an overloaded server: the server's `Retry-After`, or else a delay that
-/// doubles with each of the earlier `waits`.
+/// doubles with each retry. `waits` is the number of earlier retries.
 fn wait(headers: &HeaderMap, waits: u32) -> Duration {
     let told = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
     told.map_or(Duration::from_millis(500) * 2u32.pow(waits), Duration::from_secs)

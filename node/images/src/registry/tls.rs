@@ -22,7 +22,8 @@ use crate::Digest;
 /// The name of the error that the verifier reports if a server uses a CA certificate as its server certificate.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
-/// Reads the authorities. Blocks on the disk.
+/// Creates a connector that trusts this machine's certificate authorities and those in the PEM files `added`.
+/// Blocks on the disk.
 pub(super) fn connector(added: &[PathBuf]) -> io::Result<TlsConnector> {
     let mut roots = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();

@@ -1,5 +1,5 @@
-//! Tests a registry whose TLS certificate is signed by an authority from the settings, directly and through a
-//! proxy.
+//! Tests TLS connections to a registry, both direct and through a proxy. The settings name the certificate
+//! authority to trust.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -15,8 +15,8 @@ use crate::testing::registry::{Connection, Registry};
 use crate::testing::{Layout, settings};
 use crate::{Images, Login, Mirrors, Proxies, Pull, Reference};
 
-/// The TLS configuration of a server called `name`, and its own certificate as PEM. With `is_authority`, the
-/// certificate is a CA certificate.
+/// The TLS configuration of a server called `name`, and the server's self-signed certificate as PEM. If
+/// `is_authority` is set, the certificate is a CA certificate.
 fn certified(name: &str, is_authority: bool) -> (Arc<ServerConfig>, String) {
     let signing = KeyPair::generate().unwrap();
     let mut made = CertificateParams::new(vec![name.to_owned()]).unwrap();
@@ -53,8 +53,8 @@ async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
     let dir = tempfile::tempdir().unwrap();
     let authority = dir.path().join("authority.pem");
     fs::write(&authority, pem).unwrap();
-    // Registries on loopback addresses do not use TLS, so the test registry acts as a mirror of a registry that is
-    // down.
+    // The client uses no TLS for a registry on a loopback address, but a mirror's URL can ask for `https`. The
+    // test registry therefore acts as a mirror of a registry that is down.
     let down = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let name: Reference = format!("{down}/app:v0").parse().unwrap();
     let ask = async |is_trusted: bool| {
@@ -107,7 +107,7 @@ async fn a_proxy_forwards_tls_and_sees_only_the_name_of_the_server() {
         |_request| None,
         move |mut stream| {
             let head = head(&mut stream)?;
-            // me:secret
+            // The header's value is `me:secret` in Base64.
             let is_known = head.contains("\r\nProxy-Authorization: Basic bWU6c2VjcmV0\r\n");
             seen.lock().unwrap().push(head);
             let answer = if is_known { "200 Connection established" } else { "407 Login" };

@@ -17,8 +17,8 @@ use crate::{Digest, Error};
 /// The prefix of partial files that cannot be resumed after a restart.
 const TEMPORARY: &str = "tmp-";
 
-/// A flipped bit is corrected only in documents up to this size, because the correction computes one digest per
-/// bit.
+/// A flipped bit is corrected only in documents (manifests and configurations) up to this size, because the
+/// correction computes one digest per bit.
 const CORRECTED_MAX: usize = 8 << 10;
 
 /// The folders of blobs.
@@ -197,7 +197,7 @@ impl Blobs {
         self.partial.join(format!("{TEMPORARY}{number}"))
     }
 
-    /// Makes the names of all blobs durable.
+    /// Syncs the folder of complete blobs, so that their file names are durable.
     pub(crate) fn sync(&self) -> Result<(), Error> {
         let synced = File::open(&self.whole).and_then(|dir| dir.sync_all());
         synced.map_err(Error::io("sync", &self.whole))

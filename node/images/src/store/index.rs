@@ -1,4 +1,5 @@
-//! Index of unpacked layers: a table in sled that only duplicates data from the folders.
+//! Index of unpacked layers: a table in the embedded database sled. The table only duplicates data from the
+//! layers' directories.
 //!
 //! sled does not detect all damage, so each value has a checksum. If a checksum is wrong, the store rebuilds the
 //! table.
@@ -9,7 +10,7 @@ use std::path::Path;
 
 use crate::Error;
 
-/// Cache for pages of the table, which has a few hundred short values.
+/// The size of sled's page cache, in bytes. The table has only a few hundred short values.
 const CACHE: u64 = 1 << 20;
 
 /// The table. `None` if the disk is not writable.

@@ -1,8 +1,9 @@
 //! Unpacked layers: `layers/N/fs` has the files, `layers/N/id` identifies the layer.
 //!
-//! A layer gets its number as soon as the layer is complete, before it is synced to disk. Until [`Layers::settle`]
-//! syncs the layer, the layer's record holds the id of the current boot. A record with another boot id means that
-//! the machine rebooted before the sync. Such a layer is not trusted, and is unpacked again.
+//! A layer's folder gets its final name `N` as soon as the layer is complete, before it is synced to disk. Until
+//! [`Layers::settle`] syncs the layer, the record in the file `id` holds the id of the current boot. A record with
+//! another boot id means that the machine rebooted before the sync. Such a layer is not trusted, and is unpacked
+//! again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,13 +19,14 @@ use super::locks::Locks;
 use crate::layer::{self, Contents, LowerLayers};
 use crate::{Digest, Error};
 
-/// The prefix of folders that are incomplete or being removed.
+/// The prefix of folders that are incomplete.
 const UNFINISHED: &str = "tmp-";
+/// The prefix of folders that are being removed.
 const REMOVED: &str = "gone-";
 /// The kernel's id of the current boot.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
-/// The content of `id`.
+/// The content of a layer's file `id`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Record {
@@ -61,7 +63,7 @@ fn retired(number: u64) -> Digest {
 }
 
 impl Layer {
-    /// Whether this is the layer `diff_id` on top of the layers `on`.
+    /// Whether this is the layer `diff_id`, unpacked on top of the lower layers that have the digest `on`.
     pub(crate) fn is(&self, diff_id: Digest, on: Digest) -> bool {
         self.record.diff_id == diff_id && self.record.on.is_none_or(|own| own == on)
     }
@@ -71,8 +73,8 @@ impl Layer {
         self.record.diff_id == self.when_retired()
     }
 
-    /// The digest that the layer gets if it is damaged and replaced. A lease on this digest can be taken in
-    /// advance, and protects the layer after such a replacement.
+    /// The digest that the layer gets if it is damaged and replaced. A caller can take a lease on this digest in
+    /// advance, so that garbage collection keeps the layer after such a replacement.
     pub(crate) fn when_retired(&self) -> Digest {
         retired(self.number)
     }
@@ -206,7 +208,7 @@ impl Layers {
         layer.record.boot.is_none() || layer.record.boot == self.boot
     }
 
-    /// The unpacked layer `diff_id` on top of the layers `on`, if it exists.
+    /// The unpacked layer `diff_id`, if it exists. `on` is the digest of the lower layers.
     pub(crate) fn find(&self, diff_id: Digest, on: Digest) -> Result<Option<Layer>, Error> {
         let is_it = |layer: &Layer| layer.is(diff_id, on);
         for (diff_id, on) in [(diff_id, None), (diff_id, Some(on))] {
@@ -235,8 +237,8 @@ impl Layers {
         Ok(all.filter(|layer| self.is_trusted(layer) && is_wanted(layer)).collect())
     }
 
-    /// Returns the layer `diff_id` on top of `below`, which lists the top layer last. Unpacks the layer from
-    /// `blob` if necessary.
+    /// Returns the layer `diff_id`, and unpacks it from `blob` if necessary. `below` lists the lower layers, the
+    /// lowest one first, and `on` is their digest.
     pub(crate) fn unpack<R: std::io::Read + Send>(
         &self,
         diff_id: Digest,

@@ -30,7 +30,8 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Adds one more digest to the lease. Call this function before checking whether the data exists.
+    /// Adds one more digest to the lease. Call this function before checking whether the data exists, so that the
+    /// data cannot be removed after the check.
     pub(crate) fn add(&mut self, digest: Digest) {
         if self.digests.insert(digest) {
             *self.leases.held().entry(digest).or_default() += 1;

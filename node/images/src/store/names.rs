@@ -18,7 +18,7 @@ const TAG: u8 = b't';
 /// The key prefix of images, with or without a tag.
 const IMAGE: u8 = b'i';
 
-/// The key of the images that services need.
+/// The key under which the table lists the images that services need.
 const PINS: &[u8] = b"p";
 
 /// The origin of an image.
@@ -28,7 +28,7 @@ pub(crate) enum Way {
     Pulled,
     /// Fetched by digest from any source. An image that was loaded here earlier still counts as loaded.
     Copied,
-    /// Loaded or imported from a file, built here, or received part by part.
+    /// Loaded or imported from a file, built here, or uploaded to this node blob by blob.
     Loaded,
 }
 
@@ -67,8 +67,9 @@ fn put<T: Serialize>(key: Vec<u8>, value: &T) -> Write {
 }
 
 impl Names {
-    /// Opens the table below `dir`, and locks it against other processes. Returns whether the table was damaged. A
-    /// damaged table is kept beside its replacement. With `is_read_only`, changes stay in memory.
+    /// Opens the table below `dir`, and locks it against other processes. Also returns whether the table was
+    /// damaged. A damaged table is moved aside and replaced with an empty one. With `is_read_only`, changes stay
+    /// in memory.
     pub(crate) fn open(dir: &Path, is_read_only: bool) -> Result<(Self, bool), Error> {
         let disk: Arc<dyn Disk> = match is_read_only {
             true => Arc::new(Overlay::locked(dir)?),
@@ -132,7 +133,7 @@ impl Names {
             let before = known.and_then(|known| known.source.clone());
             // An image that counts as pulled keeps its recorded source in two cases. The first case is a copy by
             // digest, because such a copy does not show which registry has the image. The second case is a source
-            // with a short name like `nginx`. A short name follows its registry only while that name is the
+            // with a short name like `nginx`. A short name is looked up at Docker Hub only while that name is the
             // recorded source, so a pull under a longer name must not replace the source.
             let is_bare = |name: &Option<Reference>| name.as_ref().is_some_and(Reference::is_bare);
             let stays = known.is_some_and(|known| known.is_pulled)

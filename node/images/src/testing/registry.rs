@@ -13,7 +13,7 @@ use crate::Digest;
 pub(crate) struct Request {
     pub(crate) method: String,
     pub(crate) path: String,
-    /// By lower-case name.
+    /// The headers, keyed by their names in lower case.
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: Vec<u8>,
 }
@@ -167,7 +167,7 @@ fn serve(state: &State, mut stream: Box<dyn Connection>) {
 impl State {
     fn answer(&self, request: &Request) -> Reply {
         let path = request.path.split('?').next().unwrap_or_default();
-        // Clients send whole URLs to a proxy.
+        // A client that uses this server as a proxy sends the whole URL, so drop everything before the path.
         let path = path.find("/v2/").map_or(path, |at| &path[at..]);
         let Some(path) = path.strip_prefix("/v2/app/") else { return Reply::new(404, "") };
         if request.method == "GET" || request.method == "HEAD" {

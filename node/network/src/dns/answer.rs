@@ -1,4 +1,4 @@
-//! Answers to DNS queries, and their encoding. Pure.
+//! Answers to DNS queries, and their encoding. This module does no I/O.
 //!
 //! The resolvers of glibc, musl, busybox, Go and Java depend on two rules. First, if a name exists but has no
 //! records of the requested type, the answer is empty and never NXDOMAIN. Second, a truncated answer has the TC
@@ -63,8 +63,8 @@ impl Record {
 impl Question {
     /// Encodes the response to this question.
     pub(super) fn answer(&self, answer: &Answer) -> Vec<u8> {
-        /// Offsets in the header: of the answer count, and of the low bytes of the authority count and the
-        /// additional count.
+        /// Offsets of the record counts in the header. Each count has two bytes. `ANSWERS` points to the high byte
+        /// of its count, and the other two point to the low byte.
         const ANSWERS: usize = 6;
         const AUTHORITIES: usize = 9;
         const ADDITIONAL: usize = 11;

@@ -27,7 +27,7 @@ fn read(message: &[u8]) -> bool {
     for transport in [Transport::Udp, Transport::Tcp] {
         let Some(question) = Question::read(message, transport) else { continue };
         is_question = true;
-        assert!(question.name.len() <= message.len() * 3, "a name is longer than its message");
+        assert!(question.name.len() <= message.len() * 3, "a name is far longer than its message");
         let records = (0..2000).map(|number| match number % 4 {
             0 => Record::Address(Ipv4Addr::from(number)),
             1 => Record::Name("web.1.shop.swarm.internal".to_owned()),

@@ -130,7 +130,8 @@ pub(super) fn encoded(name: &str) -> Vec<u8> {
     bytes
 }
 
-/// The name at an offset, and the offset after it. Questions have no compressed names.
+/// Reads the name at the offset `at`. Returns the name and the offset after it. Compressed names are not
+/// supported, because questions do not use them.
 fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
     const LONGEST: usize = 255;
     let mut name = String::new();
@@ -169,7 +170,8 @@ pub(super) fn refused(message: &[u8]) -> Option<Vec<u8>> {
     Some(answer)
 }
 
-/// A question as resolvers write it. `size` is the maximum answer size that the resolver accepts over UDP.
+/// Encodes a question as a resolver would send it. `size` is the maximum answer size that the resolver accepts
+/// over UDP.
 pub(super) fn question(name: &str, kind: u16, size: Option<u16>) -> Vec<u8> {
     let mut message = vec![0xab, 0xcd, 1, 0, 0, 1, 0, 0, 0, 0, 0, u8::from(size.is_some())];
     message.extend(encoded(name));

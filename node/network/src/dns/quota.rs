@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A fixed number of permits, and how many of them each client holds.
 ///
-/// A client cannot hold more permits than remain free for other clients. The first greedy client therefore gets
-/// half of all permits, and the second gets a quarter. 256 permits are enough for nine greedy clients.
+/// A client gets another permit only if it holds fewer permits than are still free. The first greedy client
+/// therefore gets half of all permits, and the second gets a quarter. 256 permits are enough for nine greedy
+/// clients.
 #[derive(Debug)]
 pub(super) struct Quota {
     number: usize,

@@ -1,7 +1,8 @@
 //! The names of one network, and their records. Pure.
 //!
-//! Several services may share a name or a task. Each key therefore ends with the position of the service in the
-//! network, so that the entries of one service can be replaced without affecting other services.
+//! Several services may share a name or a task. The keys of the maps therefore end with the service's position in
+//! the network's list of services, so that the entries of one service can be replaced without affecting other
+//! services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -57,7 +58,7 @@ impl Names {
         names
     }
 
-    /// Replaces the names of some services.
+    /// Replaces the names of some services: removes the entries of `before`, and adds the entries of `after`.
     pub(super) fn replace(&mut self, before: &Self, after: Self) {
         before.addresses.keys().for_each(|key| drop(self.addresses.remove(key)));
         before.hostnames.keys().for_each(|key| drop(self.hostnames.remove(key)));

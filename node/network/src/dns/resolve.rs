@@ -1,4 +1,4 @@
-//! The names that a container can look up, and the records of these names. Pure.
+//! The names that a container can look up, and the records of these names. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -19,7 +19,7 @@ pub(crate) struct Zone {
     /// The lower-case name and the records of each network. Several networks may have the same lower-case name.
     networks: BTreeMap<ObjectId, (String, Names)>,
     subnets: Vec<Subnet>,
-    /// `None` if no network has IPv6.
+    /// The cluster's IPv6 prefix; `None` if no network has IPv6.
     prefix: Option<Prefix>,
     /// The local containers, by their addresses.
     members: BTreeMap<Ipv4Addr, Member>,
@@ -60,7 +60,7 @@ impl Zone {
         }
     }
 
-    /// Applies a change. `before` and `after` are the affected parts of the topology.
+    /// Applies a change. `before` and `after` are the affected part of the topology before and after the change.
     pub(crate) fn change(&mut self, change: &Change, [before, after]: [&Topology; 2]) {
         let both = before.networks.values().zip(after.networks.values());
         for ((id, (_, names)), (before, after)) in self.networks.iter_mut().zip(both) {
@@ -87,7 +87,8 @@ impl Zone {
             (Some(address), _) => self.reverse(member, address, question.wanted),
             (None, Some(address)) => Some(self.reverse_ipv6(member, address, question.wanted)),
             (None, None) => match member.links.get(&question.name) {
-                // A link is never looked up upstream, even if its target is gone.
+                // A link is an alias that only this container knows. It is never looked up upstream, even if its
+                // target is gone.
                 Some(name) => self.forward(member, name, question.wanted).or(Some(Answer::Missing)),
                 None => self.forward(member, &question.name, question.wanted),
             },
@@ -122,8 +123,8 @@ impl Zone {
         if is_in_domain && self.networks_of(member).any(|(network, _)| network == name) {
             return empty();
         }
-        // No top-level domain is a number, so a name that ends with a number can only be a task that is not
-        // running.
+        // No top-level domain is a number, so a name that ends with a number can only name a task, like `web.3`.
+        // No record was found, so that task is not running.
         let is_task = name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_ok());
         // If a network has a name like `cluster.local`, upstream servers cannot know any name in that domain.
         let is_below = |(network, _): (&str, &Names)| {

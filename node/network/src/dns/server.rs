@@ -1,6 +1,6 @@
 //! The DNS server for a node's containers. The server listens on one address inside the containers' network.
 //!
-//! Queries for names of the cluster are answered at once. Each other query gets a thread that waits for the
+//! Queries for names of the cluster are answered at once. Any other query gets a thread that waits for the
 //! upstream servers.
 
 use std::io;
@@ -41,7 +41,8 @@ pub(crate) struct Server {
 /// What to do with a message.
 enum Next {
     Answer(Vec<u8>),
-    /// The answer takes time: the query goes to the upstream servers, or its container is not in the topology yet.
+    /// The answer takes time: the query goes to the upstream servers, or the container that sent it is not known
+    /// yet.
     Wait(Question),
     Ignore,
 }

@@ -184,7 +184,8 @@ fn wait(servers: &VecDeque<Server>, until: Instant) -> bool {
     let sockets = servers.iter().filter_map(|server| server.socket.as_ref());
     let mut sockets: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
     let Ok(timeout) = Timespec::try_from(left) else { return false };
-    // An interrupted call is repeated. A server that never stops sending must not extend the time limit.
+    // If `poll` is interrupted, the result is true, so that the caller waits again. The time is checked first, so
+    // that a server that never stops sending cannot extend the time limit.
     !left.is_zero() && poll(&mut sockets, Some(&timeout)).map_or(true, |ready| ready > 0)
 }
 

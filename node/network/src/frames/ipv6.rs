@@ -1,4 +1,5 @@
-//! The headers of IPv6 packets, and packets above the path MTU (RFC 8200, RFC 4443). Pure.
+//! Reads the headers of IPv6 packets, and handles packets that exceed the path MTU (RFC 8200, RFC 4443). Uses no
+//! I/O.
 
 use std::net::Ipv6Addr;
 
@@ -8,7 +9,7 @@ use super::checksum;
 pub(super) const HEADER: usize = 40;
 /// The MTU that every link has to provide. Senders ignore reports of a smaller MTU.
 pub(super) const MTU_MIN: usize = 1280;
-/// Offset of the first "next header" field, and values of such fields.
+/// Offset of the "next header" field in the fixed header. The next four constants are values of this field.
 const NEXT: usize = 6;
 const HOP_OPTIONS: u8 = 0;
 const DESTINATION_OPTIONS: u8 = 60;
@@ -32,8 +33,8 @@ pub(crate) fn ipv6_addresses(packet: &[u8]) -> Option<(Ipv6Addr, Ipv6Addr)> {
     at(8).zip(at(24)).filter(|_| is_ipv6(packet))
 }
 
-/// Returns two offsets: the start of the first header after the options, and the "next header" field that holds
-/// the type of that header.
+/// Finds the first header after the options. Returns the offset of that header, and the offset of the "next
+/// header" field that holds its type.
 pub(super) fn after_options(packet: &[u8]) -> Option<(usize, usize)> {
     let (mut start, mut next) = (HEADER, NEXT);
     while matches!(*packet.get(next)?, HOP_OPTIONS | DESTINATION_OPTIONS) {
@@ -54,8 +55,8 @@ pub(super) fn pseudo_header(packet: &[u8], start: usize, protocol: u8) -> u16 {
     checksum::fold(checksum::sum(&packet[8..HEADER]) + u32::from(protocol) + length)
 }
 
-/// Builds the ICMPv6 error "packet too big", as if the destination had sent the error. `None` if the packet has to
-/// be fragmented instead.
+/// Builds the ICMPv6 error "packet too big", as if the destination had sent the error. `most` is the path MTU.
+/// Returns `None` if the packet has to be fragmented instead.
 pub(super) fn too_big(packet: &[u8], most: usize) -> Option<Vec<u8>> {
     const KIND: [u8; 2] = [2, 0];
     let (start, next) = after_options(packet)?;

@@ -1,5 +1,6 @@
-//! The keys that are derived from a ticket. Each key protects a limited number of frames, regardless of how long
-//! the ticket is in use. Pure.
+//! Derives the keys for frames from a *ticket*, which holds the secret that a receiving node issues to a sending
+//! node. Each key protects one *epoch*, a fixed number of frames, regardless of how long the ticket is in use.
+//! Pure.
 
 use ring::aead::{Algorithm, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
@@ -23,8 +24,8 @@ impl Keys {
         Self { secret: Salt::new(HKDF_SHA256, salt).extract(secret), algorithm, newest: None }
     }
 
-    /// Calls `work` with the key for a counter. The key of a new epoch is remembered only if `work` succeeds, so
-    /// forged frames change nothing.
+    /// Calls `work` with the key for the frame whose sequence number is `counter`. The key of a new epoch is
+    /// remembered only if `work` succeeds, so forged frames change nothing.
     pub(super) fn with<T>(
         &mut self,
         counter: u64,

@@ -13,7 +13,8 @@ const LENGTH: usize = OFFLOAD_LENGTH + 12;
 pub(crate) enum Message {
     /// A probe with its id. Padding may follow, to test the path MTU.
     Probe(u32),
-    /// The answer to a probe: the probe's id, and the number of frames that have arrived with the same key.
+    /// The answer to a probe: the probe's id, and the number of frames that the answering node has received under
+    /// the probe's encryption key.
     Answer(u32, u64),
 }
 

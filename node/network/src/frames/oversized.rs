@@ -156,7 +156,8 @@ mod tests {
                 prop_assert_eq!(usize::from((offset & !MORE_FRAGMENTS) - start) * 8, joined.len());
                 joined.extend(&one[HEADER..]);
             }
-            // The original checksum field stands for the sum of the pseudo-header, which the kernel writes there.
+            // With offloading, the kernel writes the sum of the pseudo-header into the checksum field. The test
+            // therefore treats the field's original value as that sum.
             let addresses = u32::from(u16::from_be_bytes([content[6], content[7]]));
             prop_assert_eq!(checksum::fold(checksum::sum(&joined) + addresses), u16::MAX);
             joined[6..8].copy_from_slice(&content[6..8]);

@@ -19,14 +19,17 @@ const JOINED_MAX: usize = 65_500;
 /// The minimum length of an IPv4 header, and of a TCP header.
 const SHORTEST: usize = 20;
 pub(super) const TCP: u8 = 6;
-/// `VIRTIO_NET_HDR_F_NEEDS_CSUM`, `VIRTIO_NET_HDR_GSO_TCPV4` and `VIRTIO_NET_HDR_GSO_TCPV6`.
+/// The kernel's `VIRTIO_NET_HDR_F_NEEDS_CSUM`.
 pub(super) const NEEDS_SUM: u8 = 1;
+/// The kernel's `VIRTIO_NET_HDR_GSO_TCPV4`.
 const TCP_SEGMENTS: u8 = 1;
+/// The kernel's `VIRTIO_NET_HDR_GSO_TCPV6`.
 const IPV6_TCP_SEGMENTS: u8 = 4;
 /// In [`Offload::flags`]: this frame continues the packet of the frame before it.
 const CONTINUES: u8 = 0x80;
-/// The offset of the TCP flags, and the flags that only the last segment has: FIN and PSH.
+/// The offset of the flags in the TCP header.
 const TCP_FLAGS: usize = 13;
+/// The TCP flags that only the last segment has: FIN and PSH.
 const LAST_ONLY: u8 = 0b1001;
 
 /// The source and destination of a packet; `None` if it is not IPv4.
@@ -154,15 +157,17 @@ pub(crate) struct Joined {
     offload: Offload,
     /// Payload length of the first segment. Later segments must not be longer.
     size: usize,
-    /// The ticket number and the counter that the next frame must have in order to continue this packet.
+    /// The ticket number and the counter that the next frame must have in order to continue this packet. Both are
+    /// in the frame's header: the ticket number identifies the sender, and the counter numbers the sender's
+    /// frames.
     next: (u32, u64),
     /// Whether nothing more can be appended: a shorter segment has arrived, or the packet is not a TCP segment.
     is_complete: bool,
 }
 
 impl Joined {
-    /// Adds the content of an authentic frame. Complete packets go to `give`, with the header for the TUN device.
-    /// Invalid contents are ignored.
+    /// Adds the content of a frame that has been decrypted and authenticated. Complete packets go to `give`, with
+    /// the header for the TUN device. Invalid contents are ignored.
     pub(crate) fn add(
         &mut self,
         (ticket, counter): (u32, u64),
@@ -324,7 +329,7 @@ mod tests {
                 }
             }
             for frame in frames(header, &forged, 150) {
-                prop_assert!(Offload::split(&frame).is_some(), "the receiver would reject the frame");
+                prop_assert!(Offload::split(&frame).is_some(), "the receiver accepts every frame");
             }
         }
     }

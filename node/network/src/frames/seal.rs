@@ -1,4 +1,4 @@
-//! Encryption of frames.
+//! Encryption of frames, the datagrams that the data planes of two nodes exchange.
 //!
 //! A receiver issues a ticket to each sender: a secret, and a number that identifies the sender's frames. The
 //! ticket travels over the mesh. Both sides derive the key from the secret and the sender's [`Start`]. Each frame
@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::key::Keys;
 use super::replay::Window;
 
-/// The first byte of a frame. QUIC packets have the second highest bit set and frames do not, so frames and QUIC
-/// can share a port.
+/// The first byte of a frame. The second highest bit of this byte is set in QUIC packets and clear in frames, so
+/// frames and QUIC can share a port.
 const KIND: u8 = 1;
 /// Length of the unencrypted header: kind, ticket number, counter.
 const HEAD: usize = 12;
@@ -133,7 +133,7 @@ impl Sealer {
         });
         match tag {
             Some(tag) => out.extend_from_slice(tag.as_ref()),
-            // This happens only with contents of many gigabytes.
+            // Encryption fails only if the content has many gigabytes.
             None => out.truncate(start),
         }
     }
@@ -153,12 +153,12 @@ impl Opener {
         Self { count: AtomicU64::new(0), state }
     }
 
-    /// Whether `counter` is the highest counter of all frames that were opened.
+    /// Whether `counter` is the highest counter of all frames that were decrypted.
     pub(crate) fn is_newest(&self, counter: u64) -> bool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).1.is_newest(counter)
     }
 
-    /// The number of frames that were opened.
+    /// The number of frames that were decrypted and accepted.
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
@@ -209,7 +209,7 @@ mod tests {
             assert_eq!(Opener::number(&first), Some(0x0a_0b0c));
             let again = first.clone();
             assert_eq!(opener.open(&mut first), Some((0, &b"packet"[..])));
-            assert_eq!(opener.open(&mut again.clone()), None, "a replay");
+            assert_eq!(opener.open(&mut again.clone()), None, "a replay is refused");
             for at in 0..second.len() {
                 let mut changed = second.clone();
                 changed[at] ^= 1;

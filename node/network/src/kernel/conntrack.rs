@@ -18,7 +18,7 @@ const HEADER: usize = 4;
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
 const STATUS: u16 = 3;
-/// The attributes of a direction's tuple, and the attribute for the protocol number.
+/// A direction has the attributes `ADDRESSES` and `PROTOCOL`. `NUMBER` is the protocol number within `PROTOCOL`.
 const ADDRESSES: u16 = 1;
 const PROTOCOL: u16 = 2;
 const NUMBER: u16 = 1;
@@ -84,7 +84,8 @@ fn filter(flows: Flows) -> Attributes {
     attributes
 }
 
-/// The original tuple of a connection, if the connection is of the kind `flows` and its reply source is stale.
+/// The tuple (addresses, protocol and ports) of a connection's original direction. `None` unless the connection is
+/// of the kind `flows` and the source of its replies is stale.
 fn to_delete(
     connection: &[u8],
     flows: Flows,

@@ -1,4 +1,5 @@
-//! Waits for network changes that other programs make in the kernel, and for wake-ups by other threads.
+//! Waits until other programs change the kernel's network configuration, or until another thread requests a
+//! wake-up.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -11,7 +12,8 @@ use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, bind, recv,
 
 use super::watch::Watch;
 
-/// `RTNLGRP_LINK`, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF` as bits: interfaces, and their settings.
+/// `RTNLGRP_LINK`, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF` as a bit mask. These netlink groups report
+/// changes of interfaces and of their settings.
 const GROUPS: u32 = 1 | 1 << 23 | 1 << 24;
 /// Changes within this time are reported together.
 const DEBOUNCE: Duration = Duration::from_millis(20);

@@ -8,8 +8,8 @@ use std::net::Ipv4Addr;
 use super::family::Family;
 use super::netlink::Attributes;
 
-/// The number of the first 4-byte register. The first four 4-byte registers share their memory with register 1,
-/// which has 16 bytes.
+/// The kernel's number for the first 4-byte register. The kernel also has 16-byte registers, numbered from 1, in
+/// the same memory: register 1 overlaps the first four 4-byte registers.
 const FIRST_REGISTER: u32 = 8;
 /// The verdict register.
 const VERDICT: u32 = 0;
@@ -95,9 +95,10 @@ pub(crate) enum Expression {
     FindInto { map: String, at: u32, to: u32 },
     /// Looks up the key at `at` in a map. If the map has a chain for the key, processing continues in that chain.
     Goto { map: String, at: u32 },
-    /// A random number below `below`.
+    /// Loads a random number in the range `0..below`.
     Random { below: u32, at: u32 },
-    /// A hash of `length` bytes at `from`, modulo `below`. Every node computes the same hash.
+    /// Loads a hash in the range `0..below`. The hash covers `length` bytes, starting at the register `from`.
+    /// Every node computes the same hash.
     Hash { from: u32, length: u32, below: u32, at: u32 },
     /// Redirects the connection to the address that begins in register `at`. With `has_port`, the register after
     /// the address holds the new destination port.

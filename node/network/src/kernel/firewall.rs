@@ -81,7 +81,7 @@ pub(crate) struct Firewall {
     pub(crate) chains: Vec<Chain>,
 }
 
-/// A table of the network namespace in which this value was created.
+/// A handle to an nftables table. The table belongs to the network namespace in which the handle was created.
 #[derive(Debug)]
 pub(crate) struct Table {
     netlink: Netlink,
@@ -217,7 +217,8 @@ impl Firewall {
         })
     }
 
-    /// Adds the messages that replace `before` with `after` to a transaction. Chains are added but never deleted.
+    /// Adds messages to the transaction `all` that replace `before` with `after`. Chains are added but never
+    /// deleted.
     fn exchange(&self, before: &Self, after: &Self, all: &mut Transaction<'_>) {
         for chain in after.chains.iter().filter(|chain| !self.has(chain)) {
             all.chain(chain);

@@ -27,7 +27,7 @@ fn discover(socket: &UdpSocket, ipv4: i32, ipv6: i32) -> io::Result<()> {
 #[expect(unsafe_code, reason = "rustix does not have these options")]
 fn set(socket: &UdpSocket, level: i32, option: i32, value: i32) -> io::Result<()> {
     let length = libc::socklen_t::try_from(size_of_val(&value)).unwrap_or_default();
-    // SAFETY: the value lives through the call and has this length.
+    // SAFETY: `value` outlives the call, and `length` is its size.
     let set = unsafe {
         libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const value).cast(), length)
     };

@@ -129,8 +129,8 @@ impl Links {
         unless_missing(self.change_ipv6_route((DELETE_ROUTE, 0), route, MAIN))
     }
 
-    /// Like [`Self::add_policy_route`] for IPv6. The next hop is a link-local address that ends with the IPv4 next
-    /// hop.
+    /// Like [`Self::add_policy_route`] for IPv6. The next hop is the link-local address whose last four bytes are
+    /// the IPv4 address `policy.hop`.
     pub(crate) fn add_ipv6_policy_route(&mut self, policy: &PolicyRoute<'_>) -> io::Result<()> {
         let (hop, route) = default_route(policy);
         self.add_ipv6_neighbour(policy.interface, hop, policy.ethernet)?;
@@ -185,7 +185,8 @@ impl Links {
     }
 }
 
-/// The next hop of a policy route, and the only route in its routing table.
+/// Returns the IPv6 next hop of a policy route, and the default route through that hop. The policy's routing table
+/// has no other route.
 fn default_route<'a>(policy: &PolicyRoute<'a>) -> (Ipv6Addr, Ipv6Route<'a>) {
     let hop = Ipv6Addr::from(0xfe80_u128 << 112 | u128::from(u32::from(policy.hop)));
     let via = Some((hop, Ipv6Addr::UNSPECIFIED));

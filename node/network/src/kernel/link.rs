@@ -165,7 +165,7 @@ pub(super) fn unless_missing(done: io::Result<()>) -> io::Result<()> {
     })
 }
 
-/// `struct ifinfomsg`. `flags` are the flags to set; all other flags stay unchanged.
+/// Encodes a `struct ifinfomsg`. The bits in `flags` are set, and all other flags stay unchanged.
 fn interface(index: u32, flags: u32) -> Vec<u8> {
     let words = [[0; 4], index.to_ne_bytes(), flags.to_ne_bytes(), flags.to_ne_bytes()];
     words.concat()

@@ -50,7 +50,8 @@ impl Namespace {
         Ok(files.filter(is_namespace).map(Self).collect())
     }
 
-    /// Removes a namespace with all its interfaces. The namespace stays alive as long as processes run in it.
+    /// Removes the name of a namespace. The kernel destroys the namespace and its interfaces once no process uses
+    /// the namespace.
     pub(crate) fn remove(name: &str) -> io::Result<()> {
         let path = Path::new(NAMES).join(name);
         match File::open(&path) {

@@ -10,7 +10,7 @@ use rustix::net::{
     recv, send, socket_with,
 };
 
-/// `struct nlmsghdr` and its flags, from `include/uapi/linux/netlink.h`.
+/// The size of `struct nlmsghdr`, then its flags and message types, from `include/uapi/linux/netlink.h`.
 const HEADER: usize = 16;
 const REQUEST: u16 = 1;
 const ACKNOWLEDGE: u16 = 4;
@@ -63,7 +63,8 @@ impl Attributes {
         self
     }
 
-    /// Bytes without a header of their own, like the struct before the attributes of a nested interface.
+    /// Appends bytes without an attribute header. An example is the struct that precedes the attributes of a
+    /// nested interface.
     pub(super) fn raw(&mut self, value: &[u8]) -> &mut Self {
         self.0.extend(value);
         self
@@ -85,7 +86,8 @@ impl Request {
         let mut bytes = u32::try_from(length).unwrap_or(u32::MAX).to_ne_bytes().to_vec();
         bytes.extend(kind.to_ne_bytes());
         bytes.extend((flags | REQUEST).to_ne_bytes());
-        // The sequence number, which `perform` sets, and the sender.
+        // Zeros for the sequence number and the sender's port id. The sequence number is set when the request is
+        // sent.
         bytes.extend([0; 8]);
         bytes.extend(header);
         bytes.extend(&attributes.0);
@@ -152,8 +154,8 @@ impl Netlink {
         loop {
             let (length, _) = recv(&self.socket, &mut *answer, RecvFlags::empty())?;
             for message in messages(&answer[..length.min(answer.len())]) {
-                // Errors with earlier sequence numbers are left over from an earlier transaction that had several
-                // errors.
+                // Skip errors with a sequence number below `first`. They are left over from an earlier transaction
+                // that had several errors.
                 if message.kind == ERROR && message.sequence >= first {
                     match message.error() {
                         Some(error) => return Err(error),
@@ -214,8 +216,8 @@ impl Message<'_> {
     }
 }
 
-/// Splits a response into messages. Truncated messages are ignored, unless they are errors. An error message
-/// includes a copy of the refused request, so the message can be longer than the receive buffer.
+/// Splits a response into messages. Truncated messages are ignored, unless they are errors. Errors are kept
+/// because they include a copy of the refused request, and so can be longer than the receive buffer.
 pub(super) fn messages(mut answer: &[u8]) -> Vec<Message<'_>> {
     let mut messages = Vec::new();
     while let Some((header, _)) = answer.split_first_chunk::<HEADER>() {

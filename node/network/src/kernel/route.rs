@@ -21,8 +21,9 @@ const LIST_RULES: u16 = 34;
 const REPLACE: u16 = 0x100;
 const EXCLUSIVE: u16 = 0x200;
 const CREATE: u16 = 0x400;
-/// The address family, and the main routing table. The main table is used unless a rule selects another table.
+/// The address family `AF_INET`.
 const IPV4: u8 = 2;
+/// The main routing table. It is used unless a rule selects another table.
 const MAIN: u32 = 254;
 /// The `local` table, which holds this namespace's own addresses. The kernel searches this table first.
 const OWN: u32 = 255;
@@ -164,8 +165,8 @@ impl Links {
         self.add_rule(Family::Ipv4, mark)
     }
 
-    /// Adds the rule of a policy route. The rule is added last, so its presence shows that the policy route is
-    /// complete.
+    /// Adds the rule of a policy route, and the rule for unmarked packets if that is missing. Callers add the rule
+    /// after the other parts of the policy route, so its presence shows that the policy route is complete.
     pub(super) fn add_rule(&mut self, family: Family, mark: u32) -> io::Result<()> {
         unless_existing(self.change_rule(NEW_RULE, (family, FIRST), 0, MAIN))?;
         unless_existing(self.change_rule(NEW_RULE, (family, OTHERS), mark, mark))

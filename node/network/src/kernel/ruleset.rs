@@ -22,12 +22,12 @@ pub(crate) struct Contents {
     pub(crate) chains: BTreeSet<String>,
     /// The forward chain whose policy is `drop`.
     pub(crate) dropping: Option<String>,
-    /// Whether a rule names the interface.
+    /// Whether a rule mentions the interface that the caller of [`tables`] looks for.
     pub(crate) names_interface: bool,
 }
 
-/// The tables in the calling thread's namespace, by address family and name. `names` checks whether the bytes of a
-/// rule mention the interface.
+/// The tables in the calling thread's namespace, by address family and name. The function `names` gets the bytes
+/// of each rule, and returns whether they mention the interface that the caller looks for.
 pub(crate) fn tables(
     names: impl Fn(&[u8]) -> bool,
 ) -> io::Result<BTreeMap<(u8, String), Contents>> {

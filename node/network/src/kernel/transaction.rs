@@ -15,7 +15,8 @@ const NEW_RULE: u16 = 6;
 const NEW_SET: u16 = 9;
 pub(super) const NEW_ELEMENT: u16 = 12;
 pub(super) const DELETE_ELEMENT: u16 = 14;
-/// The subsystem number in a message's kind, and the kinds of the messages that begin and end a transaction.
+/// The netfilter subsystem number of nftables, which is the high byte of a message's kind. `BEGIN` and `END` are
+/// the kinds of the messages that begin and end a transaction.
 const NFTABLES: u16 = 10;
 const BEGIN: u16 = 16;
 const END: u16 = 17;
@@ -94,8 +95,8 @@ impl<'a> Transaction<'a> {
     pub(super) fn chain(&mut self, chain: &Chain) {
         self.add(NEW_CHAIN, |it| {
             it.text(3, &chain.name);
-            // The numbers come from `include/uapi/linux/netfilter.h`. The priorities make these chains run just
-            // before the NAT chains of other programs.
+            // The numbers come from `include/uapi/linux/netfilter.h`. The priorities of the NAT chains make them
+            // run just before the NAT chains of other programs.
             let (kind, number, priority) = match chain.hook {
                 None => return,
                 Some(Hook::BeforeReassembly) => ("filter", 0, -450),

@@ -91,8 +91,8 @@ fn without_link(frame: &[u8]) -> Option<TapPacket<'_>> {
 /// Shifts the offsets in a virtio header by the length of the Ethernet header.
 fn moved(mut header: [u8; HEADER], by: impl Fn(u16, u16) -> u16) -> [u8; HEADER] {
     const LENGTH: u16 = 14;
-    // These fields hold the length of all headers and the start of the checksummed part. A field that is unused is
-    // 0.
+    // The fields at bytes 2 and 6 hold the length of all headers and the start of the checksummed part. A field
+    // that is unused is 0.
     for at in [2, 6] {
         let place = u16::from_le_bytes([header[at], header[at + 1]]);
         if place > 0 {

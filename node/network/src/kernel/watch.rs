@@ -1,4 +1,4 @@
-//! Detects changes of nftables tables by other programs, for example by `nft flush ruleset`.
+//! Detects when another program changes an nftables table, for example with `nft flush ruleset`.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -12,7 +12,7 @@ use rustix::net::{
 use super::firewall::Table;
 use super::netlink::{attribute, messages};
 
-/// The group for changes of nftables: `NFNLGRP_NFTABLES`.
+/// The netlink multicast group that announces changes of nftables: `NFNLGRP_NFTABLES`.
 const GROUP: u32 = 1 << 6;
 
 /// A subscription to the changes of some tables.
@@ -34,9 +34,9 @@ impl Watch {
         Ok(Self { socket, tables: tables.iter().map(known).collect::<io::Result<_>>()? })
     }
 
-    /// Pauses or resumes the subscription. While any subscriber exists on the machine, the kernel writes a
-    /// notification for each changed element in any namespace. Writing the notifications takes three times as long
-    /// as the change itself.
+    /// Pauses or resumes the subscription. A pause makes large changes faster: while any subscriber exists on the
+    /// machine, the kernel writes a notification for each changed element in any namespace. Writing the
+    /// notifications takes three times as long as the change itself.
     pub(crate) fn listen(&self, is_on: bool) -> io::Result<()> {
         let own = SocketAddrNetlink::try_from(getsockname(&self.socket)?)?.pid();
         Ok(bind(&self.socket, &SocketAddrNetlink::new(own, if is_on { GROUP } else { 0 }))?)

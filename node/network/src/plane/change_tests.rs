@@ -1,4 +1,5 @@
-//! Tests that applying a change gives the same state as applying the whole new topology.
+//! Tests that applying a change gives the same state as applying the whole new topology. A topology is the desired
+//! state of a node's networks, and a change is the difference between two topologies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};

@@ -2,9 +2,9 @@
 //! that the client has connected to. The packets keep the client's address, so replies have to return through the
 //! entry node.
 //!
-//! Each node has a number, which is part of the source MAC address of the packets from that node. The kernel
-//! stores the number as the connection mark, and routes replies by that mark. As a result, this process keeps no
-//! state for connections.
+//! This process gives each peer node a number, and puts that number into the source MAC address of the packets
+//! from the peer. The kernel stores the number as the connection mark, and routes replies by that mark. As a
+//! result, this process keeps no state for connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -43,8 +43,8 @@ pub(super) fn numbers<T>(nodes: &BTreeMap<NodeId, T>) -> BTreeMap<NodeId, u32> {
     numbers
 }
 
-/// The node's preferred number: 27 bits of its random id. The node gets this number unless another node has taken
-/// the number's zone.
+/// The node's preferred number, with 27 bits that are derived from its random id. The node gets this number unless
+/// another node has taken the number's zone.
 fn preferred(node: NodeId) -> u32 {
     let raw = node.raw();
     let mixed = (0..4).fold(0, |mixed, part| mixed ^ raw >> (part * 32));
@@ -87,8 +87,8 @@ mod tests {
 
     #[test]
     fn nodes_that_prefer_one_zone_get_different_ones_and_displace_nobody() {
-        // These ids prefer, in order: the same number twice, the same zone, the next zone, the default zone, and
-        // the last zone twice.
+        // The first two ids prefer the number 5. The third prefers another number in zone 5, and the fourth
+        // prefers zone 6. The fifth prefers zone 0, which is reserved. The last two prefer the highest zone.
         let ids = [5, 5 << 32, 0x1_0005, 6 << 64, 0x2_0000, 0xffff, 0xffff << 32];
         let all = numbers(&ids.map(|id| (NodeId::from_raw(id), ())).into());
         let found = ids.map(|id| all[&NodeId::from_raw(id)] - FIRST);

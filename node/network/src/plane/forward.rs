@@ -1,4 +1,6 @@
 //! Forwards packets between the containers of this node and those of other nodes.
+//!
+//! Packets travel between nodes in frames, which are encrypted UDP datagrams.
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -42,8 +44,8 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    /// Opens the port for frames in the host's network namespace. The devices are in the namespace of the
-    /// containers' network.
+    /// Opens the UDP port for frames. The port is in the host's network namespace, whereas `devices` are in the
+    /// namespace of the containers' network.
     pub(super) fn new(
         devices: Devices,
         listen: SocketAddr,
@@ -256,8 +258,8 @@ impl Forwarder {
                         self.receive(&mut buffer[..meta.len], meta, &mut joined);
                     }
                 }
-                // Wait for more datagrams. Other errors are ignored, because they only report that an earlier
-                // frame was sent to a node that is gone.
+                // Nothing has arrived, so wait for more datagrams. All other errors are ignored, because they only
+                // report that an earlier frame was sent to a node that is gone.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], None).ok();
                 }
@@ -268,7 +270,8 @@ impl Forwarder {
 
     fn receive(&self, frames: &mut [u8], meta: &RecvMeta, joined: &mut Joined) {
         let routes = self.peers.routes();
-        // The destination of the packet in `joined`. All its segments have the same destination.
+        // `joined` merges consecutive segments into one packet. `place` is the destination of that packet, and of
+        // all its segments.
         let mut place = Destination::Containers;
         for frame in frames.chunks_mut(meta.stride.max(1)) {
             let Some(ticket) = Opener::number(frame) else { continue };
@@ -323,7 +326,8 @@ impl Forwarder {
             // Ignore a failure to send the answer: a lost answer has the same effect as a lost probe.
             Message::Probe(id) => {
                 drop(self.tell(peer, Message::Answer(id, opener.count()), 0));
-                // The first probe with a new key retires the old keys.
+                // Wake the thread that checks the paths, because it also drops old keys. This probe may be the
+                // first frame with a new key, which makes the old keys obsolete.
                 self.paths.note_packet();
             }
             Message::Answer(id, count) => {

@@ -22,7 +22,8 @@ const OFF: &str = "0";
 pub(super) struct HostForwarding {
     links: Links,
     table: Table,
-    /// `None` until the first topology arrives, because an earlier process may have turned forwarding on.
+    /// Whether containers need forwarding; `None` until the first call of `set`. Nothing is changed until then,
+    /// because an earlier process may have turned forwarding on for containers that still run.
     is_needed: Option<bool>,
     /// Whether the last change was complete.
     is_done: bool,
@@ -62,7 +63,8 @@ impl HostForwarding {
         let (mut own, mut links, mut changes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for entry in fs::read_dir(format!("{SETTINGS}/conf"))? {
             let Ok(name) = entry?.file_name().into_string() else { continue };
-            // Skip names without an interface: `all`, `default`, and interfaces that have just disappeared.
+            // Skip `lo`, and names without an interface: `all`, `default`, and interfaces that have just
+            // disappeared.
             let Some(index) = self.links.index(&name).filter(|_| name != "lo") else { continue };
             let setting = format!("conf/{name}/forwarding");
             let value = fs::read_to_string(format!("{SETTINGS}/{setting}")).unwrap_or_default();

@@ -13,7 +13,8 @@ use crate::device::PREFIX;
 use crate::kernel::{Firewall, Links, SETTINGS, ipv6_interfaces, ipv6_setting, set, set_ipv6};
 
 const FORCE: &str = "force_forwarding";
-/// The values that this program writes to `net.ipv4.conf.*.tag`. The kernel does not use that setting.
+/// The values that this program writes to `net.ipv4.conf.*.tag`. The kernel does not use that setting. `OWN` means
+/// that this program has turned forwarding on for the interface. `FREE` is the default value.
 const OWN: &str = "83";
 const FREE: &str = "0";
 
@@ -26,7 +27,8 @@ pub(super) fn is_possible() -> bool {
     is_on("all", "forwarding") || ipv6_setting("all", FORCE).is_some()
 }
 
-/// The pending changes to the host's settings, and the interfaces that the guard rule has to cover.
+/// The pending changes to the host's settings, and the interfaces that the firewall rule from [`Self::guard`] has
+/// to cover.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     own: BTreeSet<u32>,
@@ -55,8 +57,8 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The guard rule. If this program has turned forwarding on for an interface, the rule drops the packets that
-    /// are forwarded from that interface, unless the packets are for containers.
+    /// The guard rule for the firewall. If this program has turned forwarding on for an interface, the rule drops
+    /// the packets that are forwarded from that interface, unless the packets are for containers.
     pub(super) fn guard(&self) -> Firewall {
         guard(&self.own, &self.links)
     }

@@ -1,6 +1,7 @@
 //! Publishes ports at the IPv6 addresses of this host. The host is only changed while such a port exists.
 //!
-//! The host's end of the link to the containers' network gets a route, but no address.
+//! A link connects the host to the containers' network. The host's end of that link gets an IPv6 route, but no
+//! IPv6 address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -44,7 +45,8 @@ pub(super) struct HostIpv6 {
     /// The ports that should be published over IPv6. The value says whether to reserve the port against other
     /// programs.
     wanted: BTreeMap<Port, bool>,
-    /// The wanted ports that were free. The reservation is `None` if other programs are allowed to take the port.
+    /// The wanted ports that no other program was using when they were checked. The reservation is `None` if other
+    /// programs are allowed to take the port.
     reserved: BTreeMap<Port, Option<Reservation>>,
     /// The ports that other programs use, with the names of these programs.
     taken: BTreeMap<Port, String>,
@@ -52,7 +54,7 @@ pub(super) struct HostIpv6 {
     datagrams: BTreeSet<u16>,
     /// Whether this process or an earlier one may have changed the host.
     is_on: bool,
-    /// `Some` while the link has its route.
+    /// The IPv6 prefix of the containers' network; `Some` only while the link has its route.
     prefix: Option<Prefix>,
     cannot_forward: bool,
 }
@@ -99,8 +101,8 @@ impl HostIpv6 {
         self.wanted = wanted.map(|port| (key(port), port.is_reserved)).collect();
     }
 
-    /// Configures the host for the chosen ports, given its current interfaces and settings. `prefix` is `None`
-    /// unless the containers' network has its IPv6 rules.
+    /// Configures the host for the chosen ports, given its current interfaces and settings. `prefix` is the IPv6
+    /// prefix of the containers' network, or `None` if that network has no nftables rules for IPv6.
     pub(super) fn update(&mut self, prefix: Option<Prefix>, link: HostLink<'_>) -> io::Result<()> {
         let prefix = prefix.filter(|_prefix| !self.wanted.is_empty());
         self.cannot_forward = prefix.is_some() && !is_possible();
@@ -136,7 +138,8 @@ impl HostIpv6 {
         enable(device)?;
         self.links.set_ethernet(device, own)?;
         inside.set_ethernet(name, ethernet(behind))?;
-        // This flushes the ARP cache, which may hold the old MAC address of the other end.
+        // Setting the MAC address a second time flushes the ARP cache, which may hold the old MAC address of the
+        // other end.
         self.links.set_ethernet(device, own)?;
         inside.add_ipv6_neighbour(name, HOP, own)?;
         self.links.add_ipv6_neighbour(device, prefix.address(behind), ethernet(behind))?;
@@ -146,9 +149,9 @@ impl HostIpv6 {
         Ok(())
     }
 
-    /// Reserves the wanted ports that are free, and releases all other ports. A port whose number was chosen by
-    /// the node is not reserved. This method still checks that such a port is free, because the node has checked
-    /// it only for IPv4.
+    /// Reserves the wanted ports that are free, and releases all other ports. A port is not reserved if the node
+    /// has chosen its number. This method still checks that such a port is free, because the node has checked it
+    /// only for IPv4.
     fn reserve(&mut self) {
         self.reserved.retain(|port, held| self.wanted.get(port) == Some(&held.is_some()));
         let mut before = std::mem::take(&mut self.taken);
@@ -173,8 +176,8 @@ impl HostIpv6 {
         }
     }
 
-    /// Deletes the conntrack entries of UDP ports that were published or unpublished, so that the change also
-    /// applies to active clients.
+    /// Deletes the conntrack entries of the UDP ports that have been published or unpublished since the last call,
+    /// so that the change also applies to active clients. `now` has the currently published UDP ports.
     fn redirect(&mut self, now: BTreeSet<u16>) -> io::Result<()> {
         if now != self.datagrams {
             let is_stale = |from: SocketAddr| {

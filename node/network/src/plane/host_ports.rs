@@ -1,4 +1,7 @@
 //! Reserves the published ports of this host. A port that another program already uses is not published.
+//!
+//! The host forwards published ports to the network namespace that connects the containers. The parameter `behind`
+//! is the address of that namespace on its link to the host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
@@ -19,9 +22,10 @@ fn runs(taken: &TakenPort) -> bool {
 /// The addresses that each published UDP port is bound to. The unspecified address stands for all addresses.
 type Bindings = BTreeMap<u16, BTreeSet<Ipv4Addr>>;
 
-/// Whether a conntrack entry with the reply source `from` may contradict the new bindings of its port. All entries
-/// that forward to containers have the same reply source, `behind`, so they cannot be told apart. A valid entry
-/// may therefore be reported as stale. That is harmless, because the next packet recreates the entry.
+/// Whether a conntrack entry with the reply source `from` may contradict the new bindings of its port. `before`
+/// has the old bindings, and `now` has the new ones. All entries that forward to containers have the same reply
+/// source, `behind`, so they cannot be told apart. A valid entry may therefore be reported as stale. That is
+/// harmless, because the next packet recreates the entry.
 fn is_stale(
     [before, now]: [&Bindings; 2],
     from: SocketAddrV4,
@@ -56,9 +60,9 @@ impl HostPorts {
         Ok(Self { connections: Connections::of(Family::Ipv4)?, datagrams, reserved, taken })
     }
 
-    /// Reserves the free ports in `ports`, and releases all other ports. `of_node` lists the node's own UDP ports.
-    /// The node's own ports are never published, even while the daemon is down, because a container would then
-    /// receive the packets from other nodes.
+    /// Reserves each of `ports` that asks for a reservation and is not in use. Releases the reservations that are
+    /// no longer wanted. `of_node` lists the node's own UDP ports. The node's own ports are never published, even
+    /// while the daemon is down, because a container would then receive the packets from other nodes.
     pub(super) fn set(&mut self, ports: &[PublishedPort], of_node: &BTreeSet<u16>) {
         let is_of_node = |port: &&PublishedPort| {
             port.protocol == Protocol::Udp && of_node.contains(&port.published)
@@ -95,8 +99,8 @@ impl HostPorts {
                         self.taken.push(TakenPort { protocol, port, program, process });
                     }
                 }
-                // Another error, for example because the kernel does not support the protocol. The port is
-                // published without a reservation.
+                // After any other error, the port is published without a reservation. For example, the kernel may
+                // not support the protocol.
                 Err(_other) => {}
             }
         }

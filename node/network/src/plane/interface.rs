@@ -1,4 +1,5 @@
 //! The addresses and routes of a container's interface.
+//! The *containers' network* is a network namespace on this node that has a link to each container.
 //!
 //! The data plane sets the addresses and routes when a container starts. The daemon changes them while the
 //! container runs, because only the daemon knows the container's process.
@@ -24,10 +25,9 @@ pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 pub(super) const INSIDE: &str = "eth0";
 
 /// Sets the routes of a container that has `addresses`. Call it in the container's namespace.
-///
-/// Published ports are forwarded to the first address in `with_ipv6`, or to the first of `addresses` if
-/// `with_ipv6` is empty. A UDP server has to reply from that address, so the default route uses it as the source
-/// address.
+/// `with_ipv6` has those of the addresses whose networks also have IPv6, each with its subnet. Published ports are
+/// forwarded to the first address in `with_ipv6`, or to the first of `addresses` if `with_ipv6` is empty. A UDP
+/// server has to reply from that address, so the default route uses it as the source address.
 pub(super) fn set_routes_inside(
     links: &mut Links,
     addresses: &BTreeMap<ObjectId, Ipv4Addr>,
@@ -54,8 +54,8 @@ pub(super) fn route_to(address: Ipv4Addr, device: &str) -> Route<'_> {
 
 /// Gives a running container exactly these `addresses`, plus their IPv6 forms in the networks of `ipv6`.
 /// Connections on the addresses that remain are not interrupted. `namespace` is the name of the containers'
-/// network, and `pid` is a process of the container. A container without an interface stays unchanged. Blocks, and
-/// is safe to repeat.
+/// network, and `pid` is a process of the container. A container without an interface stays unchanged. The call
+/// blocks, and is safe to repeat.
 ///
 /// # Errors
 /// When the process is not in the container, the node has no IPv6, or the kernel refuses. The container loses
@@ -114,7 +114,8 @@ pub fn readdress(
     after.difference(&before).try_for_each(|new| outside.add_route(&route_to(*new, &device)))?;
     let is_needed = !ipv6_after.is_empty() && ipv6_before != ipv6_after;
     let Some(prefix) = prefix.filter(|_prefix| is_needed) else { return Ok(()) };
-    // The data plane turns IPv6 on only after it has installed the IPv6 rules.
+    // The data plane turns IPv6 on only after it has installed the firewall rules for IPv6, so this check also
+    // proves that the rules exist.
     if !within(&namespace, || Ok(is_enabled(OVERLAY)))? {
         return Err(io::Error::other("this node cannot provide IPv6: run `swarm doctor`"));
     }

@@ -1,7 +1,9 @@
-//! IPv6 in the containers' network on this node: its rules, its routes, and the addresses of containers.
+//! IPv6 in the containers' network on this node: its rules, its routes, and the addresses of containers. The
+//! *containers' network* is a network namespace that has a link to each container.
 //!
-//! IPv6 is off on every interface until some network has IPv6. Even then, IPv6 stays off on the links to
-//! containers that are not in such a network. No interface of this namespace has a link-local address.
+//! IPv6 is off on every interface until one of the cluster's networks has IPv6. Even then, IPv6 stays off on the
+//! links to containers that are not in a network with IPv6. No interface of the namespace has a link-local
+//! address.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -30,13 +32,15 @@ pub(super) struct Ipv6Network {
     table: Table,
     /// The name of the overlay device.
     overlay: &'static str,
-    /// The IPv6 form of this address is the source address of ICMPv6 errors and of hairpin NAT.
+    /// The gateway's IPv4 address. The IPv6 address that is derived from it is the source address of ICMPv6 errors
+    /// and of hairpin NAT.
     gateway: Ipv4Addr,
-    /// The numbers of the nodes for which this process has added policy routes.
+    /// The nodes for which this process has added policy routes, as the numbers that [`entry::numbers`] gives
+    /// them.
     policy_routes: BTreeSet<u32>,
     /// Whether IPv6 may be on. An earlier process may have turned it on.
     is_on: bool,
-    /// `Some` while the kernel has all rules and routes.
+    /// The cluster's IPv6 prefix. It is `Some` only while the kernel has all IPv6 rules and routes.
     prefix: Option<Prefix>,
 }
 
@@ -99,8 +103,8 @@ impl Ipv6Network {
             })?;
             self.links.add_ipv6_address("lo", prefix.address(self.gateway))?;
             self.links.add_ipv6_address(host, prefix.address(behind))?;
-            // Only replies to clients actually leave through this route. Other packets to the outside also need a
-            // route, or they would never reach the rule that refuses them.
+            // Only replies to clients actually leave through this route. Other packets to the outside are refused
+            // by a rule, but without a route they would never reach that rule.
             let via = Some((HOP, Ipv6Addr::UNSPECIFIED));
             self.links.add_ipv6_route(&Ipv6Route { to: Ipv6Subnet::ALL, interface: host, via })?;
         }
@@ -114,7 +118,8 @@ impl Ipv6Network {
         Ok(())
     }
 
-    /// Routes replies to outside clients through the nodes with these numbers. Call it while IPv6 is ready.
+    /// Sets the routes that send a reply back through the node that the outside client has connected to. `wanted`
+    /// holds the numbers of these nodes. Call this only while [`Self::prefix`] returns `Some`.
     pub(super) fn set_policy_routes(&mut self, wanted: &BTreeSet<u32>) -> io::Result<()> {
         // A kernel without policy routing for IPv6 cannot have any policy routes, so an error is treated as an
         // empty list.
@@ -142,7 +147,8 @@ impl Ipv6Network {
         Ok(())
     }
 
-    /// Updates the rules for a part of the topology that has changed.
+    /// Updates the rules for a part of the topology that has changed. `parts` holds that part before and after the
+    /// change.
     pub(super) fn change(
         &mut self,
         parts: [&Topology; 2],
@@ -174,9 +180,9 @@ impl Ipv6Network {
 }
 
 impl Link<'_> {
-    /// Adds the IPv6 forms of these IPv4 addresses, and their routes. `router` gives access to the interfaces of
-    /// the containers' network. The default route is for replies to the clients of published ports. Safe to
-    /// repeat.
+    /// Adds the IPv6 addresses that are derived from these IPv4 addresses, and their routes. `router` gives access
+    /// to the interfaces of the containers' network. The container also gets a default route, for replies to the
+    /// clients of published ports. Safe to repeat.
     pub(super) fn add_ipv6(
         &self,
         router: &mut Links,
@@ -204,7 +210,8 @@ impl Link<'_> {
             }
             Ok(())
         })?;
-        // This flushes the ARP cache, which may hold the old MAC address of a running container.
+        // Setting the MAC address again flushes the ARP cache, which may hold the old MAC address of a running
+        // container.
         router.set_ethernet(outside, ethernet(gateway))?;
         for (address, _) in addresses {
             router.add_ipv6_neighbour(outside, prefix.address(*address), own)?;

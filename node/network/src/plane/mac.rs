@@ -1,6 +1,7 @@
 //! MAC addresses that users choose for the interface of a container.
 //!
-//! Each container has a link of its own, so two containers may have the same MAC address.
+//! Containers do not share an Ethernet segment: each container has a link of its own. Therefore, two containers
+//! may have the same MAC address.
 
 use std::io;
 

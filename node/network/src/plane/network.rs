@@ -1,7 +1,9 @@
 //! The containers' network on this node: a namespace of its own, with a device to the other nodes, a link to the
 //! host, and a link to each container.
 //!
-//! The host's firewall sees only traffic with the outside.
+//! The host's firewall sees only packets that enter or leave this network, not packets between containers.
+//!
+//! A *topology* is the desired state of this node's networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -37,8 +39,9 @@ const LINK_MTU: u32 = 1500;
 /// Names of interfaces.
 pub(super) const OVERLAY: &str = "overlay";
 const HOST: &str = "host";
-/// Settings that are off in the containers' network. Containers must not be able to change the network's routes or
-/// to choose the route of a packet. Every container must get a reply to its ARP requests for the gateway.
+/// Settings that are off in the containers' network. They are off so that no container can change the network's
+/// routes or choose the route of a packet, and so that every container gets a reply to its ARP requests for the
+/// gateway. [`set_up_forwarding`] then turns `route_localnet` back on for new interfaces.
 const OFF: [&str; 9] = [
     "accept_local",
     "accept_redirects",
@@ -65,7 +68,7 @@ pub(super) struct ContainerNetwork {
     links: Links,
     table: Table,
     ipv6: Ipv6Network,
-    /// The numbers of the nodes for which this process has added policy routes.
+    /// The nodes for which this process has added policy routes, by their numbers from [`entry::numbers`].
     policy_routes: BTreeSet<u32>,
     host_links: Links,
     host_table: Table,
@@ -102,7 +105,8 @@ fn set_up_forwarding() -> io::Result<()> {
     // use another container's address. The setting applies to interfaces that are created later.
     set("conf/all/rp_filter", "0")?;
     set("conf/default/rp_filter", "1")?;
-    // The DNS server has a loopback address. Nothing else listens on a loopback address in this namespace.
+    // Containers must reach the DNS server, which has a loopback address. Routing to loopback addresses is safe,
+    // because nothing else listens on one in this namespace.
     set("conf/default/route_localnet", "1")?;
     // IPv6 is later turned on for individual interfaces. Write the `all` setting only once, because writing it
     // again would turn IPv6 off on those interfaces.
@@ -185,8 +189,8 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Updates the routes and rules in the containers' network for a topology. The topology may be unchanged. Call
-    /// [`Self::set_host`] afterwards.
+    /// Updates the routes and rules in the containers' network for a topology. The topology may be the same as in
+    /// the last call. Call [`Self::set_host`] afterwards.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
         note("set the return routes to other nodes", self.set_policy_routes(topology));
@@ -227,8 +231,8 @@ impl ContainerNetwork {
         &self.host_ipv6
     }
 
-    /// Whether the host's rules can stay as they are. `part` is the changed part of the topology, after the
-    /// change.
+    /// Whether the host's rules can stay as they are. `part` holds the new state of the part of the topology that
+    /// has changed.
     pub(super) fn fits_host(&self, part: &Topology) -> bool {
         let mut ports = part.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         ports.all(|port| self.host_ipv6.is_unchanged(part, port))
@@ -286,7 +290,8 @@ impl ContainerNetwork {
             .try_for_each(|new| self.links.add_route(&Route::new(*new, OVERLAY)))
     }
 
-    /// Routes each reply to an outside client through the entry node of the client's connection.
+    /// Routes each reply to an outside client through the entry node, which is the node that the client has
+    /// connected to.
     fn set_policy_routes(&mut self, topology: &Topology) -> io::Result<()> {
         let there: BTreeSet<u32> = self.links.policy_routes(Family::Ipv4)?.into_iter().collect();
         let numbers = entry::numbers(&topology.peers).into_values();
@@ -295,7 +300,7 @@ impl ContainerNetwork {
             self.links.remove_policy_route(&entry::policy_route(*old))?;
         }
         // Routes that an earlier process has added must be added again. They lost their next hops when this
-        // process set the interface's MAC address.
+        // process set the MAC address of the interface for outside clients.
         let is_missing =
             |number: &&u32| !there.contains(number) || !self.policy_routes.contains(number);
         for new in wanted.iter().filter(is_missing) {

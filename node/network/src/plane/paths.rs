@@ -45,7 +45,9 @@ impl Paths {
         self.answers.notify();
     }
 
-    /// Starts the thread. It calls `ask` to probe a node, and `change` when the set of silent nodes has changed.
+    /// Starts the thread. The thread calls `ask` to probe a node, and `ask` returns the time of that node's next
+    /// check. The thread calls `change` when the set of silent nodes has changed. A node is *silent* if it does
+    /// not answer.
     pub(super) fn start(
         self: Arc<Self>,
         peers: Arc<Peers>,
@@ -66,8 +68,8 @@ impl Paths {
                 // wakes it.
                 let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
                 let has_rested = self.rests.swap(rests, Ordering::Relaxed);
-                // Check once more before sleeping. A packet that was sent during these checks was not counted, and
-                // did not wake this thread.
+                // Check once more before sleeping. The checks above may have missed a packet that was sent while
+                // they ran. Such a packet did not wake this thread either, because `rests` was still false.
                 let again = (rests && !has_rested).then(|| now() + CHECK_INTERVAL);
                 let next = [next, again, peers.retire(now())].into_iter().flatten().min();
                 known = self.news.wait(known, next);

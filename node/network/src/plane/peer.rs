@@ -1,4 +1,7 @@
 //! One of the other nodes: its address, the keys for frames to the node, and the state of the path to the node.
+//!
+//! A frame is an encrypted datagram between the data planes of two nodes. Each key is derived from a ticket that
+//! the receiving node has issued, and each frame carries the number of its ticket.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -35,7 +38,7 @@ pub(super) struct Peer {
     sealers: Mutex<Sealers>,
     /// The counter of the next frame to the node. All keys share this counter.
     pub(super) counter: Arc<AtomicU64>,
-    /// The ticket number that confirms the next key when a frame arrives with that number; 0 if no key awaits
+    /// A frame that arrives with this ticket number confirms the next key. The value is 0 if no key awaits
     /// confirmation.
     confirms: AtomicU32,
     path: Mutex<Path>,
@@ -140,8 +143,9 @@ impl Peer {
         [&sealers.current, &sealers.next].into_iter().flatten().any(|it| it.is_for(ticket))
     }
 
-    /// Installs a new key. Without `confirms`, the key is used at once. Otherwise the key is used after the node
-    /// has sent a frame with the ticket number `confirms`, because that frame proves that the node has the key.
+    /// Installs a new key. If `confirms` is `None`, the key is used at once. Otherwise the key is used after the
+    /// node has sent a frame with the ticket number `confirms`, because that frame proves that the node has the
+    /// key.
     pub(super) fn install(&self, sealer: Sealer, confirms: Option<u32>) {
         let mut sealers = lock(&self.sealers);
         sealers.since = Some(now());
@@ -208,7 +212,8 @@ impl Peer {
         self.change_path(|path| path.refuse(probe, now()));
     }
 
-    /// Records the answer to a probe.
+    /// Records the answer to the probe `id`. `count` is the number of frames that the node has received with the
+    /// current key.
     pub(super) fn answered(&self, id: u32, count: u64) {
         self.change_path(|path| path.answered(id, count, now()));
     }

@@ -1,4 +1,7 @@
 //! The other nodes: where they are, their keys, and which addresses belong to them.
+//!
+//! A node issues a *ticket* to each peer. The ticket holds the secret from which the peer derives the key for the
+//! frames that it sends to this node.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -38,8 +41,9 @@ struct Issued {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Routes {
     peers: BTreeMap<NodeId, Arc<Peer>>,
-    /// The [`entry::numbers`] of the peers, and the peers by these numbers.
+    /// The number of each peer, from [`entry::numbers`].
     numbers: BTreeMap<NodeId, u32>,
+    /// The peers by their numbers.
     entries: HashMap<u32, Arc<Peer>>,
     remote: HashMap<Ipv4Addr, Arc<Peer>>,
     local: HashSet<Ipv4Addr>,
@@ -78,12 +82,13 @@ impl Routes {
         Some([prefix.ipv4(from), prefix.ipv4(to)])
     }
 
-    /// The entry node with this number.
+    /// The peer with this number. Replies to an outside client return through the peer that the client has
+    /// connected to.
     pub(super) fn entered(&self, number: u32) -> Option<&Arc<Peer>> {
         self.entries.get(&number)
     }
 
-    /// The node that sends frames with this ticket number, and the key that opens those frames.
+    /// The node that sends frames with this ticket number, and the key that decrypts those frames.
     pub(super) fn from(&self, ticket: u32) -> Option<(&Arc<Peer>, &Arc<Opener>)> {
         let issued = self.issued.get(&ticket)?;
         Some((&issued.peer, issued.opener.as_ref()?))
@@ -133,7 +138,7 @@ impl Routes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Destination {
     /// The overlay device: the packet is for a local container, or is a reply to an outside client. The kernel
-    /// only passes replies that belong to a connection through this node.
+    /// forwards a reply only if the client's connection entered the cluster at this node.
     Containers,
     /// The ingress device: an outside client has sent the packet through the node with this number.
     Entered(u32),
@@ -198,7 +203,7 @@ impl Peers {
                 routes.local.remove(&address);
             }
             routes.add_tasks(after);
-            // The change may mean that a silent node is back.
+            // Set the nodes' addresses again, because the change may mean that a silent node is back.
             routes.all().zip(places.values()).for_each(|(peer, place)| peer.expect_at(*place));
         });
     }
@@ -270,8 +275,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Drops the tickets of nodes that now use a newer ticket. Returns the time at which the next ticket is due to
-    /// be dropped.
+    /// Drops old tickets whose nodes now use a newer ticket, once [`OVERLAP`] has passed. Returns the time at
+    /// which the next ticket is due to be dropped.
     pub(super) fn retire(&self, now: Instant) -> Option<Instant> {
         let routes = self.routes();
         let all = || routes.order.iter().filter_map(|number| routes.issued.get(number));
@@ -396,7 +401,7 @@ mod tests {
 
     #[test]
     fn packets_of_other_nodes_have_their_places() {
-        // Both nodes prefer the same number.
+        // With these ids, `entry::numbers` has to resolve a collision between the two nodes' numbers.
         let [a, b] = [1, 1 << 32].map(NodeId::from_raw);
         let [local, of_a, of_b, outside, other] =
             [1, 2, 3, 4, 5].map(|last| Ipv4Addr::new(10, 0, 0, last));
@@ -461,7 +466,10 @@ mod tests {
         let answers = [(); 2].map(|()| at_b.answer(a, &at_a.offer(b).unwrap()).unwrap());
         for answer in [&answers[0], &answers[1], &answers[0]] {
             at_a.accept(b, answer).unwrap();
-            assert!(send(&at_a, &at_b, b), "a counter was reused, so the frame counts as a replay");
+            assert!(
+                send(&at_a, &at_b, b),
+                "the frame has a new counter, so it does not count as a replay"
+            );
         }
     }
 

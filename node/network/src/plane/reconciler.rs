@@ -1,5 +1,6 @@
-//! Reconciles the kernel's state with the newest topology. The reconciler retries failed steps, restores rules and
-//! settings that other programs remove, and steers traffic away from silent nodes.
+//! Reconciles the kernel's state with the newest topology, which is the daemon's description of the networks,
+//! tasks and ports. The reconciler retries failed steps, restores rules and settings that other programs remove,
+//! and steers traffic away from silent nodes (nodes that do not answer).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -26,11 +27,12 @@ use crate::topology::Topology;
 
 /// Delay before failed steps are retried.
 const RETRY: Duration = Duration::from_secs(2);
-/// Interval at which the host's IPv6 settings are checked while it publishes ports. Writing 0 to
-/// `net.ipv6.conf.all.forwarding` clears `force_forwarding`, and causes no event if the value was 0 already.
+/// Interval at which the host's IPv6 settings are checked while it publishes ports. Events alone are not enough:
+/// writing 0 to `net.ipv6.conf.all.forwarding` clears each interface's `force_forwarding` setting, but causes no
+/// event if the value was 0 already.
 const IPV6_CHECK: Duration = Duration::from_secs(10);
-/// If this many tasks start or end at once, watching the host's tables would slow the update down. It is cheaper
-/// to pause the watch and to rewrite those tables afterwards.
+/// If this many tasks start or end at once, watching the host's firewall tables would slow the update down. It is
+/// cheaper to pause the watch and to rewrite those tables afterwards.
 const MANY: usize = 1000;
 
 /// The network and its desired state.
@@ -67,8 +69,8 @@ fn needs_forwarding(topology: &Topology) -> bool {
     !topology.tasks.is_empty() || !topology.ports.is_empty()
 }
 
-/// Runs `work`, and returns the DNS zone of `topology`. Both take about the same time, so the zone of a large
-/// topology is computed on another thread.
+/// Runs `work`, and returns the DNS zone of `topology`. Computing the zone takes about as long as `work`, so for a
+/// large topology it is done in parallel on another thread.
 fn with_zone(topology: &Topology, work: impl FnOnce()) -> Zone {
     let zone = || Zone::new(topology);
     thread::scope(|scope| {
@@ -79,7 +81,7 @@ fn with_zone(topology: &Topology, work: impl FnOnce()) -> Zone {
     })
 }
 
-/// Applies topologies and changes, and repairs the kernel's state in a thread.
+/// Applies whole topologies and changes to a topology. A background thread repairs the kernel's state.
 #[derive(Debug)]
 pub(super) struct Reconciler {
     state: Mutex<State>,

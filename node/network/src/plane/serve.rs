@@ -1,4 +1,4 @@
-//! Serves the control socket, for the daemon and for starting containers.
+//! Serves the data plane's control socket. Its clients are the daemon, and containers that are starting.
 
 use std::fs::{self, File, Metadata};
 use std::io;

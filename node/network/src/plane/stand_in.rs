@@ -22,9 +22,9 @@ use crate::kernel::{Links, Namespace, VethPair, disable_ipv6, in_new_namespace, 
 pub struct StandIn(File);
 
 impl StandIn {
-    /// Creates the namespace. An earlier stand-in for `task` is replaced. `namespace` is the name of the
-    /// containers' network. The data plane must be running, and its topology has to list the task as local.
-    /// Blocks.
+    /// Creates the namespace. An earlier stand-in for `task` is replaced. `namespace` is the name of another
+    /// network namespace: the one that connects the node's containers. The data plane must be running, and its
+    /// topology has to list the task as local. This function blocks.
     ///
     /// # Errors
     /// When the kernel refuses.

@@ -1,7 +1,7 @@
 //! A thread that deletes stale conntrack entries. Such entries keep clients from reaching a running task.
 //!
-//! Each search of the conntrack table takes milliseconds, so changes of the topology do not wait for the search.
-//! One search can cover several changes.
+//! Each search of the conntrack table takes milliseconds, so changes of the topology (the desired state of the
+//! node's networks) do not wait for the search. One search can cover several changes.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -26,13 +26,14 @@ const RETRY: Duration = Duration::from_secs(2);
 /// The task addresses in the kernel's current rules, and the searches that are due.
 #[derive(Debug, Default)]
 struct State {
-    /// `None` until the first topology: an earlier process may have left entries.
+    /// `None` until the first topology is set. The first topology always causes a search, because an earlier
+    /// process may have left stale entries.
     tasks: Option<BTreeSet<Ipv4Addr>>,
     subnets: Vec<Subnet>,
     prefix: Option<Prefix>,
     /// Whether a task has ended since the last search.
     has_ended: bool,
-    /// The tasks on silent nodes that the next search has to cover.
+    /// The addresses of tasks whose nodes have stopped answering. The next search has to cover these addresses.
     silent: BTreeSet<Ipv4Addr>,
     problem: Option<String>,
 }
@@ -84,8 +85,8 @@ impl Sweeper {
         }
     }
 
-    /// Replaces the topology. The UDP clients of ended tasks then reach other tasks. TCP connections to ended
-    /// tasks are reset by an nftables rule.
+    /// Replaces the topology. The next search deletes the UDP entries of ended tasks, so that their clients reach
+    /// other tasks. TCP connections to ended tasks are reset by an nftables rule.
     pub(super) fn set(&self, topology: &Topology) {
         let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
         self.update(|state| {
@@ -108,9 +109,9 @@ impl Sweeper {
         });
     }
 
-    /// Deletes the entries of unanswered connection attempts to tasks on `nodes`. The client retransmits its first
-    /// packet, which then reaches another task. If the entry stayed, even a later connection from the same source
-    /// port would be forwarded to the silent node.
+    /// Deletes the entries of unanswered connection attempts to tasks on `nodes`, which have stopped answering.
+    /// The client retransmits its first packet, which then reaches another task. If the entry stayed, even a later
+    /// connection from the same source port would be forwarded to the silent node.
     pub(super) fn avoid(&self, topology: &Topology, nodes: &BTreeSet<NodeId>) {
         let there = topology.remote.iter().filter(|(_, node)| nodes.contains(node));
         self.update(|state| state.silent.extend(there.map(|(address, _)| *address)));
@@ -161,7 +162,7 @@ mod tests {
         let sweeper = Sweeper::default();
         let is_due = || take(&mut sweeper.lock().has_ended);
         sweeper.set(&with(&[1, 2]));
-        assert!(is_due(), "an earlier process may have left entries");
+        assert!(is_due(), "the first topology causes a search");
         sweeper.set(&with(&[1, 2, 3]));
         sweeper.change([&with(&[2]), &with(&[2, 4])]);
         assert!(!is_due());

@@ -1,5 +1,5 @@
-//! The connection that the daemon keeps open to the data plane. The connection closes when this process exits, so
-//! the daemon notices the exit at once.
+//! The connection that the daemon keeps open to the data plane. The connection closes when the data plane's
+//! process exits, so the daemon notices the exit at once.
 
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;

@@ -41,7 +41,7 @@ pub fn closed_firewalls(interface: &str) -> io::Result<Vec<HostFirewall>> {
     Ok(closed)
 }
 
-/// Whether a rule names this interface, or matches `swarm-*`. Pure.
+/// Whether a rule names this interface, or uses the interface pattern `swarm-*`.
 fn names(rule: &[u8], interface: &str) -> bool {
     /// The bytes of the interface pattern `swarm-*` in an encoded rule: the prefix without the `*`, padded with
     /// zeros.
@@ -50,7 +50,7 @@ fn names(rule: &[u8], interface: &str) -> bool {
     has(ALL) || has(interface.as_bytes())
 }
 
-/// The firewall that owns this table, if the table drops the packets of containers. Pure.
+/// The firewall that owns this table, if the table drops the packets of containers.
 fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
     // The numbers come from `include/uapi/linux/netfilter.h`.
     let family = match family {

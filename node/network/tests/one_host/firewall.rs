@@ -17,7 +17,8 @@ const NFT: &str = "/usr/sbin/nft";
 const DROPPED_AFTER: Duration = Duration::from_millis(300);
 const PORT: u16 = 80;
 
-/// Two firewalls. The second firewall has a rule that lets the packets of containers pass.
+/// Three firewalls. Only the first one drops the packets of containers. The second has rules that accept those
+/// packets, and the third accepts all packets.
 const RULES: &str = r#"
 table inet strict {
   chain forward { type filter hook forward priority 0; policy drop; }

@@ -23,7 +23,8 @@ use super::machine::OTHER;
 
 /// The number of tasks of the service `many`.
 pub(super) const MANY: u8 = 100;
-/// The ports of the mesh and of frames. The host and another node use the same ports.
+/// The UDP ports for the QUIC mesh and for the data plane's encrypted frames. This host and the node at `OTHER`
+/// both use these ports.
 pub(super) const MESH: u16 = 2377;
 pub(super) const FRAMES: u16 = 2378;
 
@@ -164,7 +165,7 @@ impl Container {
         within(&self.network, work)
     }
 
-    /// A command that runs in the network of the container, with this file as `/etc/resolv.conf`.
+    /// A command that runs in the network of the container, with the file `resolver` as `/etc/resolv.conf`.
     pub(super) fn command(&self, resolver: &Path, program: &Path) -> Command {
         let mut command = Command::new("nsenter");
         command

@@ -10,7 +10,7 @@ use super::host::{Host, within};
 /// The addresses of the host and of the other machine on their link.
 pub(super) const HOST: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 pub(super) const OTHER: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 2);
-/// Another address of the machine, which the cluster does not know.
+/// A second address of the other machine. The cluster does not know this address.
 pub(super) const UNKNOWN: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 3);
 
 pub(super) struct Machine(String);

@@ -9,7 +9,7 @@ use super::servers::{Behaviour, Upstream};
 
 const SERVER: (&str, u16) = ("127.0.0.11", 53);
 
-/// A DNS query for an address.
+/// A DNS query for the IPv4 address of `name`. `number` is the first byte of the query id.
 fn question(number: u8, name: &str) -> Vec<u8> {
     let mut message = vec![number, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
@@ -82,7 +82,8 @@ fn one_container_does_not_take_the_answers_of_others() {
         (socket, (0..200).map(connect).collect::<Vec<_>>())
     });
     assert_eq!((ask(&modest, "example.test").0, ask(&greedy, "web").0), (0, 0));
-    // The queries above the limit have failed at once, and the remaining queries fail too.
+    // The queries above the limit have failed at once. The remaining queries fail too, because the upstream server
+    // is silent.
     let (socket, connections) = open;
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut answer = [0; 1500];

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use super::host::{Host, MANY, is_able};
 use super::servers::{Behaviour, Upstream};
 
-/// The directory with the sources of programs that resolve the name in their argument and print one address per
-/// line.
+/// The directory with the source code of the test programs. Each program resolves the name that it gets as its
+/// argument, and prints one address per line.
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/one_host");
 
 /// A program that resolves a name.

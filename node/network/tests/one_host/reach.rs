@@ -28,8 +28,8 @@ fn client() -> UdpSocket {
     UdpSocket::bind((ANY, 0)).unwrap()
 }
 
-/// Whether a datagram arrives. If it does not arrive, the sender must get an error. `client` is a socket in the
-/// sender's network namespace.
+/// Sends a datagram with the byte `number` from `client` to the address `to`. Returns true if `server` receives
+/// it, and false if `client` gets the error "host unreachable". Panics in any other case.
 fn arrives(client: &UdpSocket, to: (Ipv4Addr, u16), server: &UdpSocket, number: u8) -> bool {
     client.connect(to).unwrap();
     let began = Instant::now();
@@ -83,7 +83,8 @@ fn only_nodes_reach_the_ports_of_nodes() {
     }
     let host = Host::new("n");
     let machine = Machine::beside(&host);
-    // The data plane has bound the port for frames on a different address, so the test can bind the port here.
+    // The test can bind the data plane's port `FRAMES` on `HOST`, because the data plane listens on a different
+    // address.
     let [mesh, frames] = host.within(|| [server(ANY, MESH), server(HOST, FRAMES)]);
     let [other_mesh, other_frames] = machine.within(|| [MESH, FRAMES].map(|it| server(ANY, it)));
     let container = host.container(&[]);
@@ -99,8 +100,11 @@ fn only_nodes_reach_the_ports_of_nodes() {
         let node = if address == OTHER { host.within(client) } else { machine.within(client) };
         // `NODE_ADDRESS` is local to each node, so another node cannot reach this host at that address.
         let is_shared = address != NODE_ADDRESS;
-        assert!(!is_shared || arrives(&node, to, server, number + 100), "a node to {to:?}");
+        assert!(
+            !is_shared || arrives(&node, to, server, number + 100),
+            "a node should reach {to:?}"
+        );
     }
-    // Other machines may use the same port for something else.
+    // The port is not blocked on an address that belongs to no node, because another program may use it there.
     assert!(arrives(&container.within(client), (UNKNOWN, MESH), &other_mesh, 200));
 }

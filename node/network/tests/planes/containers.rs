@@ -63,7 +63,7 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
 
     refuses_interface(&a, client);
 
-    // A published port of the other host. The task sees the address of the client.
+    // A client on one host connects to a published port of the other host. The task sees the client's address.
     let outside = |host: &Host, server: &str| {
         let output = on(&host.name, &program()).args(["ask", server]).output().unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
@@ -90,7 +90,8 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     let traffic = a.status().peers[&b.node];
     assert!(traffic.sent_bytes > 0 && traffic.received_bytes > 0 && traffic.refused_frames == 0);
 
-    // Another data plane takes over, with new keys, and corrects settings.
+    // A new data plane takes over with new keys. It also resets kernel settings that would break the network, such
+    // as `arp_ignore` below.
     a.client.ask(&Request::End, PATIENCE).unwrap();
     a.plane.wait().unwrap();
     let inside = a.inside();
@@ -117,7 +118,7 @@ fn an_interface_is_removed_with_or_without_the_data_plane() {
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let mut plan = Plan::new();
-    // Other tests run at the same time, and their tasks have the usual ids.
+    // Use unique task ids, because tests that run at the same time use the default ids of `Plan`.
     let unique = |number: u128| TaskId::from_raw(u128::from(std::process::id()) << 16 | number);
     (plan.tasks[0].0, plan.tasks[1].0) = (unique(1), unique(2));
     plan.set([&a, &b], &[]);

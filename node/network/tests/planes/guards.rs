@@ -1,4 +1,5 @@
-//! The rules that protect the host from containers and from neighbours.
+//! Tests the firewall rules that protect the host from containers and from neighbours, which are other machines on
+//! the host's network.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -53,7 +54,8 @@ fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_th
     closed.ports.clear();
     a.set(closed.clone());
     let server = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:80");
-    // The host's conntrack entry remembers the destination of this client's datagrams.
+    // The host's conntrack entry remembers where this client's datagrams went. They must still reach the new
+    // destination each time the port is published or unpublished.
     let to_program = |text: &str| {
         client.send_to(text.as_bytes(), "10.98.0.1:81").unwrap();
         receives(&program, text);

@@ -96,7 +96,8 @@ impl Host {
         status
     }
 
-    /// The name of the host's containers' network, which is also the name of the interface to that network.
+    /// The name of the network namespace that connects this host's containers. The host's interface to that
+    /// namespace has the same name.
     pub(crate) fn inside(&self) -> String {
         swarm_network::interface(&self.node.to_string())
     }
@@ -239,7 +240,7 @@ impl Plan {
         self.ended.insert(at);
     }
 
-    /// The topology for `host`. Service `web` has the tasks in `serving`.
+    /// The topology for `host`. `serving` lists the indexes of the tasks that belong to the service `web`.
     pub(crate) fn topology(&self, host: &Host, other: &Host, serving: &[usize]) -> Topology {
         let is_first = host.address.octets()[3] == 1;
         let (mut tasks, mut remote) = (BTreeMap::new(), BTreeMap::new());

@@ -24,7 +24,8 @@ use crate::sockets::{Place, ip, receives};
 pub(crate) const SHOP: u8 = 77;
 const OTHER: u8 = 78;
 pub(crate) const PLAIN: u8 = 79;
-/// The virtual addresses of the service in `SHOP`, and of a balancer that forwards port 81 to the same tasks.
+/// The last bytes of two virtual addresses in `SHOP`. `WEB` is the service, and `BALANCER` is a balancer that
+/// forwards port 81 to the service's tasks.
 const WEB: u8 = 200;
 const BALANCER: u8 = 201;
 
@@ -86,7 +87,8 @@ pub(crate) fn connect(from: &Place, to: Ipv6Addr, port: u16) -> io::Result<TcpSt
     from.run(|| TcpStream::connect_timeout(&(to, port).into(), PATIENCE))
 }
 
-/// Sends more data than fits into one packet of the kernel.
+/// Sends 300,000 bytes and checks that they arrive. That is more than fits into one packet, even with segmentation
+/// offload.
 #[track_caller]
 pub(crate) fn transfer(mut from: &TcpStream, mut to: &TcpStream) {
     let sent: Vec<u8> = (0..251).cycle().take(300_000).collect();
@@ -216,8 +218,8 @@ fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
     }
     // A task cannot use the address of a neighbour in its own network either.
     with_address(&near, a_task).send_to(b"a neighbour", (address(SHOP, 3), 54)).unwrap();
-    // Programs that run directly in the first host's containers' network bypass that host's rules. This simulates
-    // a compromised node.
+    // Simulate a compromised node: send from `router`, the network namespace that connects the first host's
+    // containers. Packets that start there bypass that host's rules.
     for from in [address(SHOP, 4), address(SHOP, WEB), address(OTHER, 1)] {
         ip(&a.inside(), &format!("address add {from}/128 dev lo nodad"));
         let socket = router.socket(&format!("[{from}]:0"));
@@ -232,7 +234,11 @@ fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
         let length = socket.recv(&mut text).unwrap_or_default();
         assert_eq!(String::from_utf8_lossy(&text[..length]), "");
     }
-    assert_eq!(b.status().peers[&a.node].refused_frames, 2, "nftables drops the third packet");
+    assert_eq!(
+        b.status().peers[&a.node].refused_frames,
+        2,
+        "the data plane refuses two packets of the compromised node, and nftables drops the third"
+    );
     assert_eq!(prints(&plain, "ip -6 address show scope global"), "");
     assert_eq!(prints(&router, "ip -6 address show scope link"), "");
     assert_eq!(prints(&host, &format!("ip -6 address show dev {}", a.inside())), "");
@@ -268,7 +274,8 @@ fn large_ipv6_packets_pass_a_path_with_an_mtu_of_1280() {
         assert!(received[..length] == sent, "{length} bytes instead of {}", sent.len());
     };
     for to in [address(SHOP, 3), address(SHOP, WEB)] {
-        // A packet of 1,280 bytes, and fragments of 1,420 bytes.
+        // With its headers, the first datagram is a packet of exactly 1,280 bytes. The container splits the second
+        // datagram into fragments of up to 1,420 bytes.
         arrives(&sender, to, 1232);
         arrives(&sender, to, 5000);
         sender.send_to(&[0; 1300], (to, 80)).unwrap();
@@ -343,7 +350,8 @@ fn a_running_container_gains_and_loses_ipv6_with_a_network() {
     assert_eq!(refusal(&near, 1), ErrorKind::ConnectionRefused);
     connect(&moving, address(OTHER, 1), 80).unwrap();
 
-    // A container also leaves a network if its interface cannot be changed.
+    // A container leaves a network even if its interface cannot be changed. Here the change fails because
+    // `other_pid` is a process of another container.
     join(own_pid, &[SHOP, PLAIN]).unwrap();
     connect(&near, address(SHOP, 1), 80).unwrap();
     join(other_pid, &[PLAIN]).unwrap_err();

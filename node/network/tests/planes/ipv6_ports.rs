@@ -16,7 +16,7 @@ use crate::ipv6::{
 use crate::outsider::Outsider;
 use crate::sockets::{Place, ip, receives};
 
-/// The first host, as the client outside sees it.
+/// The address at which the outside client reaches the first host.
 const DOOR: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0, 1);
 /// The outside client. Its address has the same last bytes as the address of the task on the second host.
 const CLIENT: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0x0a4d, 3);
@@ -97,7 +97,7 @@ fn a_port_leads_to_tasks_on_all_hosts_which_see_the_ipv6_client() {
     own.connect("[::1]:81").and_then(|()| own.send(b"?")).unwrap();
     assert_eq!(own.recv(&mut [0]).unwrap_err().kind(), ErrorKind::PermissionDenied);
 
-    // The connection continues when other data planes take over.
+    // The connection continues when the data planes of both hosts are restarted.
     for host in [&mut *a, &mut *b] {
         host.client.ask(&Request::End, PATIENCE).unwrap();
         host.plane.wait().unwrap();
@@ -153,7 +153,8 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
 
     let route = prints(&Place::named(&a.name), &format!("ip -6 route show dev {}", a.inside()));
     let behind: Ipv6Addr = route.split(' ').next().unwrap().parse().unwrap();
-    // Without this route, the host would refuse packets to tasks itself.
+    // Without this route, the host itself would refuse packets to tasks, and they would never reach the data
+    // plane.
     ip(&a.name, &format!("route add {} via {behind} dev {} onlink", address(SHOP, 2), a.inside()));
     let beyond = "fd00:99::2".parse().unwrap();
     for to in
@@ -175,7 +176,7 @@ fn ipv6_clients_reach_nothing_but_published_ports() {
             .send_to(from.to_string().as_bytes(), (DOOR, 81))
             .unwrap();
     }
-    // A task may send only replies to the outside.
+    // The only packets that a task may send to the outside are replies.
     server.send_to(b"unasked", (CLIENT, 80)).unwrap();
     asking.send_to(b"last", (DOOR, 81)).unwrap();
     server.send_to(b"reply", receives(&server, "last")).unwrap();
@@ -249,8 +250,9 @@ fn ipv6_forwarding_returns_after_a_reload_of_the_sysctls() {
     set([a, b], &[1]);
     let server = listen(&Place::container(a, task(SHOP, 2)));
     reaches(client, &server);
-    // The value is 0 already, so the kernel reports no change. The client retransmits its first packet until the
-    // periodic check has restored forwarding.
+    // Writing 0 turns off the forwarding of all interfaces. But the value is 0 already, so the kernel reports no
+    // change. The client retransmits its first packet until the data plane's periodic check has restored
+    // forwarding.
     let reload = "echo 0 >/proc/sys/net/ipv6/conf/all/forwarding";
     assert_eq!(prints(&Place::named(&a.name), reload), "");
     reaches(client, &server);

@@ -25,7 +25,8 @@ fn a_member_cannot_answer_for_the_outside_or_use_addresses_of_networks() {
     client.send_to(b"question", outside.local_addr().unwrap()).unwrap();
     let asker = receives(&outside, "question");
 
-    // The rules of the second host do not apply to the programs in its containers' network.
+    // The forged packets come from the network namespace that connects the containers of host `b`. The rules of
+    // `b` do not filter the packets of programs that run in that namespace.
     let forge = |address: &str, to: &str, text: &str| {
         ip(&b.inside(), &format!("address add {address}/32 dev lo"));
         let socket = Place::named(&b.inside()).socket(&format!("{address}:54"));

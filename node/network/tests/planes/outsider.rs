@@ -1,4 +1,4 @@
-//! A machine that only reaches one of the hosts.
+//! A simulated machine outside the cluster, which is connected to only one of the hosts.
 
 use std::io::Write as _;
 use std::net::UdpSocket;
@@ -31,7 +31,8 @@ impl Outsider {
         Place::named(&self.0).socket(&format!("{}:{port}", Self::ADDRESS))
     }
 
-    /// Starts a client. In the mode `ask-udp`, the client sends a request for each line of its input.
+    /// Starts a client of `server`. `how` is the mode: `ask` for TCP, or `ask-udp`. In the mode `ask-udp`, the
+    /// client sends a request for each line of its input.
     pub(crate) fn client(&self, how: &str, server: &str) -> Child {
         let mut client = on(&self.0, &program());
         client.args([how, server]).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -176,7 +176,7 @@ fn a_data_plane_ends_when_its_interface_is_removed() {
     let watch = a.client.watch(PATIENCE).unwrap();
     let inside = a.inside();
     run("ip", &["-n", &inside, "link", "del", "overlay"]);
-    (&watch).read_to_end(&mut Vec::new()).expect("the connection ends with the process");
+    (&watch).read_to_end(&mut Vec::new()).expect("the connection closes when the data plane exits");
     assert!(!a.plane.wait().unwrap().success());
     let why = std::fs::read_to_string(a.dir.join(swarm_network::FAILURE)).unwrap();
     assert!(why.contains("interface overlay"), "{why}");

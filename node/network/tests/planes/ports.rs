@@ -37,7 +37,7 @@ fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
             outsider.expect(how, "10.98.0.1:81", |answer| answer == expected);
         }
     }
-    // The client can reach only the published port 81. All other ports and addresses are closed.
+    // The outside client can reach only the published port 81. All other ports and addresses are closed.
     for closed in ["10.98.0.1:80", "10.98.0.1:8080", "10.77.0.2:80", "10.77.0.3:80"] {
         assert_eq!(outsider.asks("ask", closed), "", "{closed}");
     }
@@ -122,8 +122,8 @@ fn a_change_that_overfills_a_map_replaces_the_table() {
     a.serves(plan.tasks[1], "one");
     outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
 
-    // The buckets of this port alone fill the map's capacity. The map already has other elements, so the change
-    // overflows it.
+    // With `Balance::Client`, a port adds 1024 hash buckets to an nftables map. These buckets alone fill the map's
+    // capacity. The map already has other elements, so the change overflows it.
     let mut after = before.clone();
     let balance = Balance::Client;
     *after.ports.last_mut().unwrap() = PublishedPort { published: 82, balance, ..port };
@@ -172,14 +172,16 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
             if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
         };
         let table = a.inside();
-        // The data plane pauses its watch of the host's rules while it loads this many tasks.
+        // While the data plane loads this many tasks, it does not watch the host's rules for changes. It must
+        // resume watching afterwards, in order to notice the removal below.
         let mut large = plan.topology(&a, &b, &[1]);
         large.remote.extend((0..1500).map(|at| (Ipv4Addr::from(0x0a4f_0000 + at), b.node)));
         a.set(large);
         for what in ["flush ruleset", &format!("flush table ip {table}")] {
             nft(what).unwrap();
             outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
-            // Without the guard chain, the host would be a router.
+            // The guard chain must come back too. Without it, the host would also forward packets that are not for
+            // containers.
             eventually("the guard", || nft(&format!("list chain ip {table}-guard guard")));
         }
     }

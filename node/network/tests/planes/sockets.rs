@@ -1,4 +1,4 @@
-//! Sockets of the test in the networks of hosts and containers.
+//! Lets a test open sockets in the network namespaces of hosts and containers.
 //!
 //! To show that a datagram does not arrive, a test sends a second datagram after it. The second datagram must then
 //! be the first to arrive.

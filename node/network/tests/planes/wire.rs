@@ -11,7 +11,7 @@ const SECRET: &str = "the password of the database is swordfish";
 const HEADERS: usize = 32 + 28;
 
 /// Waits for the frame that carries a datagram with this text. The frame is recognized by its length, which
-/// differs from the length of path probes.
+/// differs from the length of the frames that probe the path between the hosts.
 fn capture(wire: &UdpSocket, text: &str) -> Vec<u8> {
     let mut frame = [0; 9000];
     loop {

@@ -22,8 +22,9 @@ pub(super) fn companions(launch: &Launch) -> Vec<(Beside, String)> {
     hooks.chain(sidecars).collect()
 }
 
-/// Completes the launch of a hook or sidecar from its image. `asked` is the task's launch before the defaults of
-/// the task's own image were applied. Returns the lease, which keeps the image on this node.
+/// Adds a hook or sidecar with its own image to the launch `made`, and applies the defaults of that image. A
+/// *launch* is the runtime's description of how to start a task. `asked` is the same launch before the defaults of
+/// the task's main image were applied. Returns the image's lease, which keeps the image on this node.
 ///
 /// # Errors
 /// When neither the service nor the image names a program.
@@ -64,8 +65,8 @@ pub(super) fn add_companion(
     Ok(lease)
 }
 
-/// Adds the companion `spec` of the container `task` to the launch `made`. Returns the lease of the companion's
-/// image.
+/// Adds a companion to the launch `made`. `spec` describes the companion, and `task` describes the task's main
+/// container. Returns the lease of the companion's image.
 ///
 /// # Errors
 /// When neither the service nor the image names a program.

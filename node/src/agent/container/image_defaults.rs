@@ -1,4 +1,4 @@
-//! Applies the image's defaults to settings that the service leaves unset. Pure.
+//! Applies the image's defaults to settings that the service leaves unset. This module does no I/O.
 
 use std::any::Any;
 use std::time::Duration;
@@ -57,8 +57,8 @@ pub(in crate::agent) fn complete(
         container.image = Some(digest.to_string());
         container.layers = layers;
         container.root = Some(root);
-        // The image's volumes get directories of their own, since the writable layer of a container is never
-        // synced.
+        // Each volume that the image declares gets a separate directory, because the writable layer of a container
+        // is never synced to disk.
         let own: Vec<_> = config.volumes.iter().filter(|path| is_free(path, container)).collect();
         let mount = |path: &String| Mount { target: path.clone(), source: Source::Own {} };
         container.mounts.extend(own.into_iter().map(mount));
@@ -96,7 +96,7 @@ pub(super) fn command(
 }
 
 /// The environment variables of the image and the service. The service's variables take precedence. An image
-/// cannot set the variable for the MAC address.
+/// cannot set `MAC_VARIABLE`, which chooses the container's MAC address.
 pub(super) fn environment(
     image: &ImageConfig,
     asked: Vec<(String, String)>,

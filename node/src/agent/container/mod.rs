@@ -23,7 +23,8 @@ pub(super) use self::isolation::isolation;
 pub(super) use self::volumes::FreshVolumes;
 pub use self::volumes::VolumeDisk;
 
-/// The inputs that a task's container needs in addition to the launch.
+/// The inputs that a task's container needs in addition to its [`Launch`], which is the runtime's description of
+/// how to start the task.
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) spec: ContainerSpec,
@@ -32,7 +33,7 @@ pub(super) struct Order {
 }
 
 impl Order {
-    /// Provides the task's images and volumes, and completes the task with the defaults of the images.
+    /// Provides the task's images and volumes, and applies the defaults of the images to `launch` and `probes`.
     ///
     /// # Errors
     /// The reason why the task cannot run, for users.
@@ -48,7 +49,8 @@ impl Order {
         Ok(ready)
     }
 
-    /// Completes a running task with the defaults of its image, which is already on this node.
+    /// Applies the defaults of the images to `launch` and `probes` for a task that is already running. Uses only
+    /// images that are already on this node.
     ///
     /// # Errors
     /// When the image on this node is incomplete.

@@ -39,8 +39,8 @@ pub(super) struct Health {
 }
 
 impl Health {
-    /// The initial state. `now` is the time of the first probe. If the daemon has restarted, the task has already
-    /// been running for a while at `now`.
+    /// The initial state. `now` is the time at which monitoring starts. If the daemon has restarted, the task has
+    /// already been running for a while at `now`.
     pub(super) fn new(probe: &Probe, now: Duration) -> Self {
         let start_period = Duration::from_millis(probe.start_period_ms);
         Self {
@@ -206,7 +206,8 @@ mod tests {
             let took = |millis: u64| Duration::from_millis(millis).min(interval);
             let answers = answers.into_iter().map(|(answer, millis)| (answer, took(millis)));
             let seen = run(&probe, from, answers.collect::<Vec<_>>());
-            // Only failures after this time count: after the start period, or after the newest success.
+            // Only failures after this time count. It is the end of the start period, or the start of monitoring
+            // if that is later. Each success sets it to the start of the successful probe.
             let mut counts_from = start_period.max(from);
             let mut failures = 0;
             let mut before = ProbeState::Starting;

@@ -1,6 +1,6 @@
 //! Monitors a running task: probes the task repeatedly, and posts the result to the status table.
-//!
-//! [`health`] interprets the answers, the runtime runs the probes, and the actor stops an unhealthy task.
+//! The runtime runs the probes, [`health`] interprets the answers, and `agent/task.rs` stops an unhealthy task. A
+//! task is *adopted* if an earlier daemon of this node started it.
 
 mod health;
 
@@ -24,12 +24,12 @@ use swarm_runtime::{Answer, Started, TaskRuntime};
 
 /// The interval at which the companions of a running task are checked.
 const COMPANION_PAUSE: Duration = Duration::from_secs(1);
-/// The interval at which the companions are checked until the task counts as running.
+/// The interval at which the companions are checked until all of them have started.
 const COMPANION_PAUSE_FIRST: Duration = Duration::from_millis(250);
-/// Additional time for a runtime to end a probe after its time limit.
+/// How long the runtime may take to end a probe that has exceeded its time limit.
 const SLACK: Duration = Duration::from_secs(5);
-/// Minimum time between two updates that only change the message, because each update changes the replicated
-/// state.
+/// Minimum time between two status updates that change only the message. The limit exists because each status
+/// update changes the replicated state.
 const MESSAGE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The probes of a task, with expanded templates.
@@ -281,7 +281,7 @@ impl Watcher {
         let status = self.status(seen);
         let is_passing = status.health.as_ref().is_none_or(|health| health.status.is_passing());
         if self.is_unasked(seen) && status.state == ObservedState::Running && is_passing {
-            // No probe has answered yet. The recorded status stays until the first answer.
+            // The readiness probe has not answered yet. The recorded status stays until the first answer.
             return;
         }
         if let Some((before, at)) = &seen.posted {

@@ -1,4 +1,7 @@
 //! Tasks with probes: when a task counts as running, what happens to an unhealthy task, and how a task is drained.
+//!
+//! A task is *drained* before it stops: it is reported as not ready, and gets its stop signal only after a delay.
+//! A task is *adopted* when a restarted daemon finds it still running and takes it over.
 
 use swarm_model::meta::Version;
 use swarm_model::probe::{Check, HealthState, Probe};
@@ -88,7 +91,7 @@ async fn a_task_that_never_becomes_healthy_fails_and_is_stopped() {
     assert_eq!(end.error, "unhealthy: the probe failed (3 times in a row)");
     assert_eq!(end.health.map(|health| health.status), Some(HealthState::Unhealthy));
     assert!((3000..6000).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
-    assert!(machine.runtime.running().is_empty(), "the task was not stopped");
+    assert!(machine.runtime.running().is_empty(), "the unhealthy task is stopped");
 }
 
 #[tokio::test(start_paused = true)]
@@ -214,7 +217,7 @@ async fn only_a_ready_task_is_drained_before_its_stop_signal() {
     let began = Instant::now();
     daemon.assign(vec![wanted(with("web", unready), DesiredState::Shutdown)]).await;
     daemon.until(1, SHUTDOWN).await;
-    assert!(began.elapsed() < Duration::from_secs(1), "a task without traffic was drained");
+    assert!(began.elapsed() < Duration::from_secs(1), "a task that is not ready stops at once");
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,7 +249,7 @@ async fn a_stop_does_not_wait_for_a_probe_nor_for_a_first_success() {
     daemon.until(1, SHUTDOWN).await;
     assert!(began.elapsed() < Duration::from_millis(100), "{:?}", began.elapsed());
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(machine.runtime.probes(id(1)), 1, "an ended task was probed");
+    assert_eq!(machine.runtime.probes(id(1)), 1, "an ended task is not probed");
 }
 
 #[tokio::test(start_paused = true)]
@@ -332,7 +335,7 @@ async fn an_adopted_task_keeps_the_time_since_which_it_runs() {
         } else {
             assert!(
                 adopted.since < before.since,
-                "without a record, `since` is the program's start"
+                "if the view lacks the task, `since` is the time at which the program started"
             );
         }
     }
@@ -362,7 +365,7 @@ async fn an_adopted_task_stays_ready_until_its_first_probe() {
     let daemon = started_again(&machine, both).await;
     let first = daemon.sees("adopted", |it| it.state == ObservedState::Running).await;
     assert!(first.is_ready(), "{first:?}");
-    // The first answer decides, regardless of the previous state.
+    // The result of the first probe decides whether the task is ready, regardless of its state before the restart.
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![with("web", ready_only)]).await;
@@ -397,5 +400,5 @@ async fn repeated_answers_cause_no_new_status() {
     daemon.board.take(10);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(machine.runtime.probes(id(1)) >= 60);
-    assert!(daemon.board.take(10).is_empty(), "the status was reported again");
+    assert!(daemon.board.take(10).is_empty(), "an unchanged status is not reported again");
 }

@@ -1,4 +1,5 @@
-//! Tasks with hooks: the statuses for the leader, and the effect of a stop or a new daemon.
+//! Tasks with hooks: the statuses that the agent reports, and what happens when the task is stopped or the daemon
+//! restarts.
 
 use swarm_model::lifecycle::{Hook, PRE_RUNS};
 

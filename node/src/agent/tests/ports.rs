@@ -39,7 +39,7 @@ async fn each_task_has_its_own_port_until_it_has_ended() {
     let fixed = port(443, second.number + 1);
     daemon.assign(vec![publishes(3, &[fixed], DesiredState::Running)]).await;
     let status = daemon.until(3, RUNNING).await.expect("the task runs");
-    assert!(status.ports.is_empty(), "the node chose a port");
+    assert!(status.ports.is_empty(), "the status lists only ports that the node chose");
     daemon.assign(vec![publishes(4, &free, DesiredState::Running)]).await;
     assert_eq!(told(&machine, &daemon, 4).await.number, second.number + 2);
     daemon.assign(vec![publishes(1, &free, DesiredState::Shutdown)]).await;
@@ -72,7 +72,7 @@ async fn a_task_keeps_its_port_unless_another_program_takes_it_during_a_reboot()
     assert_ne!(moved, first);
     daemon.stop().await;
     let daemon = machine.boot().await;
-    assert_eq!(told(&machine, &daemon, 1).await, moved, "the new port was not stored");
+    assert_eq!(told(&machine, &daemon, 1).await, moved, "the new port is stored");
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,10 +87,10 @@ async fn a_port_that_another_program_takes_before_the_start_is_replaced() {
     daemon.assign(vec![publishes(1, &free, DesiredState::Running)]).await;
     let second = told(&machine, &daemon, 1).await;
     assert_ne!(second, first);
-    assert_eq!(machine.starts(1), 1, "the task was started twice");
+    assert_eq!(machine.starts(1), 1, "the task is started only once");
     daemon.stop().await;
     let daemon = machine.boot().await;
-    assert_eq!(told(&machine, &daemon, 1).await, second, "the new port was not stored");
+    assert_eq!(told(&machine, &daemon, 1).await, second, "the new port is stored");
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,8 +110,8 @@ async fn a_port_that_another_program_takes_during_the_start_is_replaced_without_
         tokio::time::sleep(Duration::from_millis(1)).await;
     };
     assert_eq!(machine.starts(1), 2);
-    // The second choice is final. Without this limit, a program that exits for another reason could be restarted
-    // forever.
+    // The node replaces a task's port only once. Without this limit, a program that exits for another reason could
+    // be restarted forever.
     machine.runtime.occupy([first, status.ports[0].host()]);
     machine.runtime.crash(id(1), 1);
     let end = daemon.until(1, Some(ObservedState::Rejected)).await.expect("the task was assigned");

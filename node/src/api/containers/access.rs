@@ -55,8 +55,8 @@ pub(in crate::api) async fn output(params: Params, target: Target) -> Result<Res
     Ok(answer::lines(logs::in_time(all, query, now).map(Ok), &api.ending))
 }
 
-/// Attaches to the program of a standalone container. If no program is running, the session waits for the next
-/// one.
+/// Attaches to the program of a standalone container. If no program is running, the session waits until the
+/// program starts.
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data that follows the
 /// response.

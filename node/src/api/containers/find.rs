@@ -1,4 +1,4 @@
-//! The containers of one node in a view, and their states. Pure.
+//! Finds the containers of one node in a view, and derives their states. This module does no I/O.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use crate::api::types::{ContainerEntry, ContainerState};
 /// The exit code of a program that could not be started.
 pub(super) const NOT_STARTED: i32 = 128;
 
-/// A container.
+/// A standalone container, or the container of a service's task.
 #[derive(Debug, Clone)]
 pub(super) struct Container {
     pub(super) service: Arc<Service>,
-    /// Its tasks, the oldest first. A container that belongs to a service has exactly one task.
+    /// Its tasks, the oldest first. Only a standalone container can have several tasks.
     pub(super) tasks: Vec<Arc<Task>>,
 }
 

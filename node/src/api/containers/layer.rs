@@ -23,7 +23,8 @@ fn failed(error: Error) -> ApiError {
     }
 }
 
-/// Returns a blocking function that opens the files of a container and calls `work` with them.
+/// Returns a blocking function that opens the files of a container and passes them to its argument `work`. `verb`
+/// names the operation in the error for a container that is not standalone.
 fn with_files<T, W>(
     target: &Target,
     verb: &str,

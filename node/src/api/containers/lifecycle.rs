@@ -36,7 +36,8 @@ fn changed(is_changed: bool) -> Result<Response, ApiError> {
     Ok(answer::json(StatusCode::OK, &is_changed))
 }
 
-/// Starts a standalone container. With `restart`, the container of a service is replaced by a new task.
+/// Starts a standalone container. If the container belongs to a service and `restart` is set, a new task replaces
+/// the container.
 #[utoipa::path(post, path = "/v1/containers/{ref}/start", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("restart" = Option<bool>, Query, description = "if it runs, stop it first"),
@@ -62,7 +63,7 @@ pub(in crate::api) async fn start(
     let ports = if is_active { Ok(()) } else { target.check_ports().await };
     let refusal = match ports.and_then(|()| target.check_peers()) {
         Ok(()) => match Box::pin(target.launch(&write, stop)).await {
-            // The cluster refuses the start if a chosen address is in use.
+            // The cluster refuses the start if the container asks for an IP address that is in use.
             Err(error) if !is_active && error.status == StatusCode::BAD_REQUEST => {
                 Some(error.message.trim_start_matches("invalid service: Networks: ").to_owned())
             }

@@ -2,8 +2,9 @@
 //! containers and the containers of its tasks.
 //!
 //! A standalone container is a job (see [`swarm_model::standalone`]), so its spec is changed through
-//! `/v1/services`. `lifecycle` starts and stops containers, and `access` serves their output, input and files.
-//! `cgroups` pauses and limits containers, and `layer` reads their writable layers.
+//! `/v1/services`. The module `lifecycle` starts and stops containers, and `access` serves their output, input and
+//! files. The module `cgroups` pauses containers and limits their resources, and `layer` reads their writable
+//! layers.
 
 pub(super) mod access;
 pub(super) mod cgroups;

@@ -69,7 +69,7 @@ impl Target {
             Some(found) => self.found = found,
             None => self.is_gone = true,
         }
-        // If the history no longer has the events, callers rely on the view alone.
+        // If the node's event history no longer has the events, callers rely on the view alone.
         let mut events = self.api.backend.events(Some(before)).unwrap_or_default();
         events.retain(|event| {
             let own = self.found.service.id;

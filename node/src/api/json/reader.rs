@@ -1,7 +1,7 @@
 //! Turns a [`Tree`] into a typed value, and notes the fields that the type does not have.
 //!
-//! Each method calls as few methods of its visitor as possible, because only the visitor methods that are called
-//! get compiled for each type.
+//! Each `Deserializer` method calls as few methods of its visitor as possible. This keeps the code small, because
+//! every visitor method that is called is compiled once for each type.
 
 use std::vec::IntoIter;
 
@@ -164,7 +164,7 @@ struct Items<'a> {
 }
 
 impl Items<'_> {
-    /// Refuses a list that is longer than its tuple.
+    /// Refuses a list that has more items than the tuple that it is read into.
     fn end(self) -> Result<()> {
         match self.rest.len() {
             0 => Ok(()),

@@ -19,7 +19,7 @@ fn misspelt_fields_are_named_at_any_depth() {
     assert_eq!(one, "there is no field Priorty");
     let both = read(spec("Priorty", "Envs")).expect_err("misspelt").to_string();
     assert_eq!(both, "there are no fields Priorty, TaskTemplate.Runtime.Envs");
-    assert!(read(spec("Priority", "Env") + "x").is_err(), "more than one value");
+    assert!(read(spec("Priority", "Env") + "x").is_err(), "text after the value is refused");
     assert!(
         read("\u{feff}".to_owned() + &spec("Priority", "Env")).is_ok(),
         "a byte order mark is ignored"
@@ -44,7 +44,8 @@ fn an_array_in_place_of_an_object_is_refused_everywhere() {
         let refused = read(&text).expect_err(&text);
         assert!(refused.contains(expected), "{refused}");
     }
-    let nothing = strict::<crate::api::types::LeaveRequest>(b"[]").expect_err("no object");
+    let nothing =
+        strict::<crate::api::types::LeaveRequest>(b"[]").expect_err("an array is refused");
     assert!(nothing.to_string().contains("expected struct LeaveRequest"), "{nothing}");
 }
 
@@ -66,12 +67,14 @@ fn written_specs_are_read_back() {
 fn a_wrong_value_is_named_by_its_path() {
     let text = br#"{"Name": "web", "Mode": {"Global": {}}, "TaskTemplate":
         {"Runtime": {"Process": {"Command": ["/bin/web", 7]}}}}"#;
-    let wrong = strict::<ServiceSpec>(text).expect_err("a number").to_string();
+    let wrong =
+        strict::<ServiceSpec>(text).expect_err("a number in a command is refused").to_string();
     assert!(
         wrong.starts_with("TaskTemplate.Runtime.Command.1: invalid type: integer `7`"),
         "{wrong}"
     );
-    let twice = strict::<ServiceSpec>(br#"{"Name": "a", "Name": "b"}"#).expect_err("twice");
+    let twice = strict::<ServiceSpec>(br#"{"Name": "a", "Name": "b"}"#)
+        .expect_err("a duplicate field is refused");
     assert_eq!(twice.to_string(), "duplicate field `Name`");
 }
 

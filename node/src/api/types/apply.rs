@@ -75,7 +75,8 @@ fn of_kind<S: Declaration>(objects: &[ObjectSpec]) -> Vec<S> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ApplyAnswer {
-    /// The revision of the change. If nothing changed, the revision that the request was compared with.
+    /// The revision of the change. If nothing changed, this is the revision of the state that the request was
+    /// compared with.
     pub revision: Revision,
     /// All objects of the request, plus the objects that were removed.
     pub objects: Vec<AppliedObject>,
@@ -112,7 +113,7 @@ pub enum ObjectChange {
     Created,
     /// The object differed from the declaration.
     Updated,
-    /// The object belonged to the set, and is no longer declared.
+    /// The request lists the object in `Removed`, or no longer declares the object as part of its set or stack.
     Removed,
     /// The object already matched the declaration.
     Unchanged,

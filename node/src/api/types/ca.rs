@@ -10,13 +10,13 @@ use swarm_model::node::Reachability;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct CaStatus {
-    /// Its certificate, PEM.
+    /// Its certificate in PEM format.
     pub certificate: String,
     /// Number of times the CA has been replaced.
     pub number: u64,
     /// Whether certificates of the previous CA are still valid, because some reachable nodes use them.
     pub is_being_replaced: bool,
-    /// The nodes with certificates of earlier CAs, by host name.
+    /// The nodes with certificates of earlier CAs, sorted by host name.
     pub outdated: Vec<CaNode>,
 }
 

@@ -120,7 +120,7 @@ pub struct CommitRequest {
     /// The image's `Cmd`, `Env` and so on. If unset, they are taken from the container's image.
     #[schema(value_type = Option<Object>)]
     pub config: Option<serde_json::Value>,
-    /// Instructions of a Dockerfile that change these settings, like `ENV A=1`.
+    /// Dockerfile instructions that change the image's `Config`, like `ENV A=1`.
     pub changes: Vec<String>,
     /// Its author.
     pub author: Option<String>,

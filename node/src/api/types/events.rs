@@ -8,13 +8,13 @@ use utoipa::ToSchema;
 use swarm_model::meta::Revision;
 use swarm_model::units::Timestamp;
 
-/// One line of the stream.
+/// One line of the event stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum EventLine {
     /// An event.
     Event(EventEntry),
-    /// The position of the stream, if positions were requested.
+    /// The position of the stream, if the request has the parameter `positions=true`.
     #[serde(rename_all = "PascalCase")]
     Position {
         /// All matching events up to this revision were sent. Pass the revision as `since` to continue.
@@ -37,7 +37,7 @@ pub struct EventEntry {
     /// The kind of the object, such as `service`, `task`, `node`, `config`, `cluster` or `token`.
     #[serde(rename = "Type")]
     pub kind: String,
-    /// `create`, `update`, `remove`.
+    /// What happened to the object: `create`, `update` or `remove`.
     pub action: String,
     /// The object's id.
     #[serde(rename = "ID")]

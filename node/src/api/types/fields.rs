@@ -1,4 +1,4 @@
-//! The fields in the specs of named objects, as described by the OpenAPI document.
+//! The fields in the specs of named objects such as volumes and networks, as described by the OpenAPI document.
 
 use serde_json::Value;
 use swarm_model::kind::Kind;

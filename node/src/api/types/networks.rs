@@ -23,7 +23,8 @@ impl NetworkAddresses {
     /// The addresses of `network`; `None` for an object of another kind.
     pub(crate) fn of(view: &View, network: ObjectId) -> Option<Self> {
         let subnet = view.subnet(network)?;
-        // The addresses are sorted by holder: `Holder::Last` first, then services, then tasks.
+        // A network's addresses are sorted by holder. `Holder::Last` comes first: it is no real holder, but
+        // records the most recently assigned address. Services follow, then tasks.
         let all = view.addresses.range((network, Holder::Last)..);
         let all = all.skip_while(|(key, _)| **key == (network, Holder::Last));
         let services = all.map_while(|(key, address)| match *key {

@@ -1,4 +1,4 @@
-//! Requests for plans as JSON.
+//! The JSON of requests to `/v1/plan`, which simulates changes, and of the result of a rebalance.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,5 @@
-//! The progress of a service or of a node's drain as JSON.
+//! The JSON types for the progress of a service, of a node's drain, or of the replacement of the certificate
+//! authority (CA).
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -6,7 +7,8 @@ use utoipa::ToSchema;
 use swarm_model::id::TaskId;
 use swarm_model::units::Timestamp;
 
-/// The state of a service that is being changed, or of a node that is being drained.
+/// The state of a service that is being changed, of a node that is being drained, or of a CA that is being
+/// replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProgressState {
@@ -42,7 +44,7 @@ impl ProgressState {
     }
 }
 
-/// The progress of a service, of a node's drain, or of a new CA.
+/// The progress of a service, of a node's drain, or of the replacement of the CA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgressEntry {
@@ -54,12 +56,12 @@ pub struct ProgressEntry {
     pub code: String,
     /// The state in words.
     pub message: String,
-    /// Number of tasks that are as declared: they are running, have the new version, or have succeeded. For a
-    /// node, the number of tasks that are still on the node.
+    /// Number of tasks that have reached their goal. Depending on the operation, the goal is to run, to have the
+    /// new version, or to succeed. For a node, the number of tasks that are still on the node.
     pub ready_tasks: u32,
     /// Number of desired tasks; 0 for a node.
     pub desired_tasks: u32,
-    /// The reasons why tasks are not as declared.
+    /// The reasons why tasks have not reached their goal.
     pub reasons: Vec<ProgressReason>,
     /// The images that nodes are downloading for tasks.
     pub downloads: Vec<ProgressReason>,
@@ -67,7 +69,7 @@ pub struct ProgressEntry {
     pub next_at: Option<Timestamp>,
 }
 
-/// The reason why a task is not as declared.
+/// The reason why a task has not reached its goal, such as to run or to succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgressReason {

@@ -1,4 +1,4 @@
-//! Recoveries without a majority, and backups.
+//! The API's types for backups, and for the recovery of a cluster that has lost its majority.
 
 use serde::{Deserialize, Serialize};
 use swarm_model::config::Data;
@@ -35,11 +35,11 @@ pub struct RecoveryReport {
     /// This node, which would become the only voter.
     #[serde(rename = "NodeID")]
     pub node_id: NodeId,
-    /// The epoch that would end.
+    /// The cluster's current epoch. Each recovery begins a new epoch.
     pub epoch: u64,
     /// The newest revision that this node knows to be committed.
     pub revision: Revision,
-    /// Number of later records on this node, which a recovery would keep as committed.
+    /// Number of log records on this node after that revision. A recovery would treat them as committed.
     pub uncommitted: u64,
     /// The Raft term.
     pub term: Term,

@@ -13,11 +13,11 @@ pub struct TokenAnswer {
     pub token: String,
     /// The role of nodes that join with the token.
     pub role: Role,
-    /// Addresses of managers for joining.
+    /// Addresses of the managers through which a node can join.
     pub addresses: Vec<String>,
 }
 
-/// A request for a limited join token.
+/// A request for a join token with a limited lifetime or a limited number of uses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenRequest {

@@ -1,4 +1,7 @@
-//! The state of the path to another node: liveness, MTU, round-trip time and loss. Pure.
+//! The state of the path to another node: liveness, MTU, round-trip time and loss. This module does no I/O.
+//!
+//! A frame is an encrypted datagram between two nodes. Frames are counted per encryption key, so the counts start
+//! again when the key changes.
 
 mod silence;
 mod sizes;
@@ -14,7 +17,7 @@ use self::sizes::Sizes;
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Bounds of the timeout for an MTU probe.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
-/// Maximum number of unanswered probes.
+/// Maximum number of unanswered probes that are remembered.
 const PROBES_MAX: usize = 64;
 /// The loss counters are halved when they reach this number of frames, so that they reflect recent traffic.
 const FRAMES_MAX: u64 = 10_000;
@@ -43,7 +46,7 @@ pub(super) struct Probe {
 struct Awaited {
     probe: Probe,
     at: Instant,
-    /// The number of frames with the present key, including this probe.
+    /// The number of frames sent with the current key, including this probe.
     frames: u64,
 }
 
@@ -66,8 +69,9 @@ pub(super) struct Path {
     is_probe_requested: bool,
     round_trip: Option<Duration>,
     answered_at: Option<Instant>,
-    /// The counts from the latest answer, and their recent growth, from which the loss is computed.
+    /// The counts from the latest answer.
     counted: Counted,
+    /// How much the counts have grown recently. The loss is computed from this growth.
     recent: Counted,
 }
 
@@ -135,7 +139,7 @@ impl Path {
     }
 
     /// Checks the path. Returns the probes to send, and the time of the next check. If that time is `None`, the
-    /// next packet to the node triggers the check. `frames` is the number of frames with the present key.
+    /// next packet to the node triggers the check. `frames` is the number of frames sent with the current key.
     pub(super) fn check(
         &mut self,
         now: Instant,
@@ -150,8 +154,8 @@ impl Path {
             self.silence.end();
         }
         // Start the silence timer if anything was sent after the last received frame. Do not wait for further
-        // outgoing packets first: the senders are waiting for a reply too, so their next packet could take a
-        // second.
+        // outgoing packets first: the programs that sent the packets are waiting for a reply too, so they may send
+        // nothing for a second.
         if has_sent && traffic.sent != traffic.answered {
             self.silence.wait(now, round_trip);
         }
@@ -243,7 +247,7 @@ mod tests {
         path.answered(probes[0].id, 76, at(104));
         assert_eq!(path.loss(), Some(248));
 
-        // Without traffic, no probe is sent. After that, the node stops answering.
+        // Without traffic, no probe is sent. In the loop, this node then sends traffic that gets no answer.
         assert_eq!(path.check(at(200), Traffic::default(), 102), (Vec::new(), None));
         let mut time = 300;
         while !path.is_silent() {

@@ -1,6 +1,7 @@
 //! Path MTU discovery: finds the largest datagram that reaches another node. Pure.
 //!
-//! Many routers drop larger datagrams without an ICMP error, so the sizes are probed, as in RFC 8899.
+//! Many routers drop larger datagrams without an ICMP error, so the sizes are probed, as in RFC 8899. The *limit*
+//! is the largest size that is assumed to arrive.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ pub(in crate::plane) const LEAST: usize = 1200;
 const TRIES: u8 = 3;
 /// While large datagrams are being sent, a probe confirms the limit at this interval.
 const CONFIRMED_EVERY: Duration = Duration::from_secs(1);
-/// If this many probes of the limit's size get no answer in a row, the path may have changed, and the search
+/// If this many consecutive probes of the limit's size get no answer, the path may have changed, and the search
 /// starts again.
 const LOST_MAX: u8 = 4;
 /// Larger sizes are tried again after this time.
@@ -20,7 +21,8 @@ const SEARCHED_EVERY: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 enum State {
-    /// At `next`, all sizes above `best` are probed. If no tries are left, the search ends instead.
+    /// At `next`, all sizes above the largest acknowledged size are probed. If no tries are left, the search ends
+    /// instead.
     Searching { tries: u8, next: Instant },
     /// The limit is tested again at `next`. The last `lost` tests were not answered.
     Settled { next: Instant, lost: u8, search: Instant },

@@ -1,5 +1,7 @@
-//! Load balancing. A first map sends each address or port to a chain, and that chain chooses a task from a second
-//! map. The chain depends only on the number of tasks.
+//! Load balancing with nftables. A front end is a virtual address or a port that clients connect to. A first map
+//! sends each front end to a chain, and that chain chooses a task from a second map. Front ends of the same kind
+//! share a chain if they choose randomly among the same number of tasks, or if they all choose by the client's
+//! address.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;

@@ -1,4 +1,4 @@
-//! Blocks containers from the UDP ports that nodes use for the mesh and for frames.
+//! Blocks containers from the UDP ports that nodes use for the mesh and for the data plane's encrypted frames.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
@@ -11,13 +11,13 @@ use crate::topology::Closed;
 const PORTS: &str = "closed-ports";
 const PLACES: &str = "closed-places";
 
-/// Adds the blocking rules to the table of the host. `device` is the interface to the containers' network.
+/// Adds the blocking rules to the host's nftables table. `device` is the interface to the containers' network.
 pub(in crate::plane) fn close(host: &mut Firewall, closed: &Closed, device: u32) {
     let set = |key, elements: Vec<Vec<u8>>| {
         let elements: BTreeMap<_, _> = elements.into_iter().map(|it| (it, Value::None)).collect();
         Map { key, value: None, elements }
     };
-    // Each field has a register of its own.
+    // Each field of a set's key fills a 4-byte nftables register, so a port is padded with zeros.
     let port = |port: &u16| [&port.to_be_bytes()[..], &[0; 2]].concat();
     let place = |at: &SocketAddrV4| [bytes(*at.ip()), port(&at.port())].concat();
     host.maps.insert(PORTS.to_owned(), set(4, closed.own.iter().map(port).collect()));

@@ -1,4 +1,7 @@
-//! The rules of the containers' network: who may reach whom.
+//! The firewall rules of the containers' network namespace: who may reach whom.
+//!
+//! A client outside the cluster may connect to one node, the *entry node*, and be forwarded to a task on another
+//! node. Such packets arrive on the `ingress` interface.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -44,8 +47,8 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     Firewall { maps: maps.0, chains }
 }
 
-/// Hairpin NAT: when a task is balanced to itself, its source address is replaced, so that the reply also passes
-/// through this namespace.
+/// Hairpin NAT: when load balancing sends a task's connection to the same task, the source address is replaced, so
+/// that the reply also passes through this namespace.
 pub(super) fn hairpin() -> Vec<Expression> {
     vec![
         read(Field::Source, 0),
@@ -108,7 +111,7 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
         ]);
     }
     let known = rule(any(Field::State, KNOWN), [Expression::Accept]);
-    // Traffic from the outside through this node, which a published port has forwarded to a task.
+    // Accept outside traffic that came to a published port of this node and was forwarded to a task.
     let [from, is_host] = only(Field::InputInterface, interfaces.host);
     let inward = rule(any(Field::Status, REDIRECTED), [from, is_host, Expression::Accept]);
     // Only local tasks may reach the outside through this host. Tasks on other nodes use their own host.
@@ -174,8 +177,10 @@ pub(super) fn entered(interfaces: Interfaces) -> [Vec<Expression>; 2] {
 /// Routes replies back through the entry node of their connection.
 ///
 /// Each entry node has its own conntrack zone, for two reasons. A client may use the same source port for
-/// connections to two nodes, and a node must not take over another node's connections. A packet that arrives on
-/// the ingress device in the reply direction is forged.
+/// connections to two nodes, and a node must not take over another node's connections.
+///
+/// Replies only leave through the `ingress` interface. A reply that arrives on that interface is therefore forged,
+/// and is dropped.
 pub(super) fn returning(interfaces: Interfaces) -> [Chain; 3] {
     let entered = || only(Field::InputInterface, interfaces.ingress);
     let apart = rule(entered(), [read(Field::SourceMac, 0), Expression::Zone { at: 0 }]);
@@ -193,9 +198,9 @@ pub(super) fn returning(interfaces: Interfaces) -> [Chain; 3] {
     ]
 }
 
-/// Filters packets to this namespace itself. Only local containers may connect, and only for DNS. A packet from
-/// the host reaches this chain only if its published port has no tasks. Rejecting such a packet leaves no
-/// conntrack entry, so the next packet can reach a new task.
+/// Filters the packets that are addressed to this namespace itself. Only local containers may connect, and only
+/// for DNS. A packet from the host reaches this chain only if its published port has no tasks. Rejecting such a
+/// packet leaves no conntrack entry, so the next packet can reach a new task.
 fn entering(interfaces: Interfaces) -> Chain {
     let known = rule(any(Field::State, KNOWN), [Expression::Accept]);
     let refuse = |interface| {

@@ -1,8 +1,9 @@
 //! The IPv6 rules of the containers' network: containers reach other containers in the same network, and clients
 //! outside reach published ports.
 //!
-//! The maps have the same keys and values as the IPv4 maps, so they hold only the last four bytes of each address.
-//! A rule may therefore look up an address only if the address is known to have the cluster's prefix.
+//! Each IPv6 address in the cluster is the cluster's *prefix* followed by an IPv4 address. The nftables maps have
+//! the same keys and values as for IPv4, so they hold only the last four bytes of each address. A rule may
+//! therefore look up an address only if the address is known to have the cluster's prefix.
 
 use super::balance::balance;
 use super::inside::{entered, hairpin, local, returning, untranslated};
@@ -40,7 +41,8 @@ pub(in crate::plane) fn ipv6(
     let inside = [Field::SourcePrefix, Field::DestinationPrefix].map(|field| has(field, prefix));
     let hairpin = [inside.concat(), hairpin()].concat();
     chains.push(chain("leaving", Hook::PostroutingNat, vec![hairpin]));
-    // This namespace itself needs no IPv6 packets: neighbours are permanent, and DNS uses IPv4.
+    // The data plane's own network namespace needs no IPv6 packets: its neighbour entries are permanent, and DNS
+    // uses IPv4.
     chains.push(chain("entering", Hook::Input, refuse(&[], Reply::Prohibited).into()));
     Firewall { maps: maps.0, chains }
 }
@@ -78,7 +80,8 @@ pub(super) fn refuse(condition: &[Expression], reply: Reply) -> [Vec<Expression>
 fn unreachable(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
     let is_gone =
         vec![read(Field::Destination, 0), Expression::NotIn { set: "tasks".to_owned(), at: 0 }];
-    // A local task has no route of its own if it has not started yet, or has started without IPv6.
+    // The set `selves` has the local tasks. A local task has no route of its own if it has not started yet, or has
+    // started without IPv6. Packets to such a task are routed to the overlay interface.
     let is_local = Expression::In { set: "selves".to_owned(), at: 0 };
     let has_no_route = rule(
         only(Field::OutputInterface, interfaces.overlay),
@@ -109,8 +112,8 @@ fn published(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
     rules
 }
 
-/// Passes the packets of published ports, and those between the tasks of one network. The check also applies to
-/// established connections between tasks.
+/// Forwards the packets of published ports, and packets between tasks of the same network. Every packet between
+/// tasks is checked, even on an established connection.
 fn passing(topology: &Topology, prefix: Prefix, interfaces: Interfaces, maps: &mut Maps) -> Chain {
     let mut rules = unreachable(prefix, interfaces);
     rules.extend(untranslated(interfaces));

@@ -1,7 +1,8 @@
-//! The rules of nftables for a topology. Pure.
+//! Computes the nftables rules for a `Topology`, the description of the cluster's networks and containers that the
+//! data plane receives. Pure.
 //!
-//! When tasks start or end, only map elements change. Addresses and ports with the same *number* of tasks share
-//! one chain, and subnets with the same prefix length share one rule.
+//! When tasks start or end, only map elements change. Balanced addresses and ports share one chain if they lead to
+//! the same *number* of tasks. Subnets share one rule if they have the same prefix length.
 
 mod balance;
 mod blocked_ports;
@@ -51,7 +52,7 @@ pub(super) struct Interfaces {
 struct Maps(BTreeMap<String, Map>);
 
 impl Maps {
-    /// Adds an empty map. See [`Map`] for the lengths.
+    /// Adds an empty map. `key` and `value` are the lengths of its keys and values in bytes: see [`Map`].
     fn add(&mut self, name: &str, key: u32, value: Option<u32>) {
         self.0.insert(name.to_owned(), Map { key, value, elements: BTreeMap::new() });
     }
@@ -67,7 +68,8 @@ fn bytes(address: Ipv4Addr) -> Vec<u8> {
     address.octets().to_vec()
 }
 
-/// Encodes a port and its protocol as a map key. Each field has a register of its own.
+/// Encodes a port and its protocol as a map key. Each of the two is padded to 4 bytes, the size of an nftables
+/// register.
 fn port(protocol: Protocol, number: u16) -> Vec<u8> {
     let protocol = match protocol {
         Protocol::Tcp => TCP,
@@ -81,27 +83,28 @@ fn read(what: Field, at: u32) -> Expression {
     Expression::Read { what, at }
 }
 
-/// The beginning of a rule that matches packets whose field `what` has this value.
+/// The beginning of a rule that matches a packet if the given field equals `value`.
 fn only(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::Is { at: 0, value: value.to_ne_bytes().to_vec() }]
 }
 
-/// The beginning of a rule that matches packets whose field `what` does not have this value.
+/// The beginning of a rule that matches a packet if the given field differs from `value`.
 fn except(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::IsNot { at: 0, value: value.to_ne_bytes().to_vec() }]
 }
 
-/// The beginning of a rule that matches IPv6 packets whose address `what` has this prefix.
+/// The beginning of a rule that matches an IPv6 packet if the address in the given field starts with `prefix`.
 fn has(what: Field, prefix: Prefix) -> [Expression; 2] {
     [read(what, 0), Expression::Is { at: 0, value: prefix.octets().to_vec() }]
 }
 
-/// The beginning of a rule that matches IPv6 packets whose address `what` does not have this prefix.
+/// The beginning of a rule that matches an IPv6 packet if the address in the given field does not start with
+/// `prefix`.
 fn lacks(what: Field, prefix: Prefix) -> [Expression; 2] {
     [read(what, 0), Expression::IsNot { at: 0, value: prefix.octets().to_vec() }]
 }
 
-/// The beginning of a rule that matches packets whose field `what` has any of the bits in `states`.
+/// The beginning of a rule that matches a packet if the given field has any of the bits in `states`.
 fn any(what: Field, states: u32) -> [Expression; 3] {
     let mask = Ipv4Addr::from(states.to_ne_bytes());
     let some = Expression::IsNot { at: 0, value: vec![0; 4] };

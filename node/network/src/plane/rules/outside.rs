@@ -16,9 +16,9 @@ pub(in crate::plane) fn outside<'a>(
 ) -> Firewall {
     let mut maps = Maps::default();
     maps.add("published", 8, None);
-    // Ports that are bound to an address. A port bound to a loopback address applies only to the host's own
-    // packets. Without this restriction, neighbours of the host could reach the port, because NAT happens before
-    // the kernel drops incoming packets for loopback addresses.
+    // The next two sets hold the ports that are bound to an address. A port bound to a loopback address applies
+    // only to the host's own packets. Without this restriction, neighbours of the host could reach the port,
+    // because NAT happens before the kernel drops incoming packets for loopback addresses.
     maps.add("bound", 12, None);
     maps.add("bound-loopback", 12, None);
     for it in ports {
@@ -46,14 +46,15 @@ pub(in crate::plane) fn outside<'a>(
             Expression::Masquerade,
         ],
     );
-    // `route_localnet` is on so that replies can reach loopback clients. NAT restores the loopback address of such
-    // a reply only after this rule has run. A packet that already has a loopback address at this rule is therefore
-    // forged.
+    // Drop packets from containers that have a loopback address. The kernel would accept them, because the sysctl
+    // `route_localnet` is on so that replies can reach clients on a loopback address. Such replies are not
+    // dropped, because NAT restores their loopback address only after this rule has run. A packet that already has
+    // a loopback address here is therefore forged.
     let local = [Field::Source, Field::Destination].map(|address| {
         [&only(Field::InputInterface, device)[..], &loopback(address), &[Expression::Drop]].concat()
     });
-    // Neighbours of the host could send packets directly to `behind`, and so bypass the host's rules for published
-    // ports.
+    // Drop new connections to the containers' network unless NAT has redirected them. Otherwise neighbours of the
+    // host could send packets directly to `behind`, and so bypass the host's rules for published ports.
     let [status, is_redirected, _] = any(Field::Status, REDIRECTED);
     let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
     let direct = [

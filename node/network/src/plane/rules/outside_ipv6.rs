@@ -9,8 +9,9 @@ use super::{INVALID, LOCAL, Maps, NEW, REDIRECTED, any, chain, only, port, read,
 use crate::ipv6::Prefix;
 use crate::kernel::{Expression, Field, Firewall, Hook, Reply, Value};
 
-/// The rules of the host. Published ports are forwarded to the IPv6 form of `behind`. `behind` is the address of
-/// the containers' network on its link to the host, and `device` is the host's end of that link.
+/// The rules of the host. A link connects the host to the containers' network: `device` is the host's end, and
+/// `behind` is the IPv4 address of the other end. Published ports are forwarded to the IPv6 address that consists
+/// of `prefix` followed by `behind`.
 pub(in crate::plane) fn outside_ipv6(
     ports: impl Iterator<Item = (Protocol, u16)>,
     device: u32,
@@ -38,13 +39,13 @@ pub(in crate::plane) fn outside_ipv6(
     let drop = |interface, condition: &[Expression]| {
         [&only(interface, device)[..], condition, &[Expression::Drop]].concat()
     };
-    // Neighbours of the host could send packets directly to `behind`, and so bypass the host's rules for published
-    // ports.
+    // Drop packets for the link that were not redirected. Otherwise neighbours of the host could send packets
+    // directly to `behind`, and so bypass the host's rules for published ports.
     let [status, is_redirected, _] = any(Field::Status, REDIRECTED);
     let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
     let direct =
         [&unchanged, &any(Field::State, INVALID)].map(|it| drop(Field::OutputInterface, it));
-    // Containers only send replies. A rule in the containers' network enforces this, too.
+    // Containers may send only replies over the link. A rule in the containers' network enforces this, too.
     let unasked = drop(Field::InputInterface, &any(Field::State, NEW | INVALID));
     let chains = vec![
         chain("replies", Hook::PreroutingFilter, vec![unasked]),
@@ -56,8 +57,8 @@ pub(in crate::plane) fn outside_ipv6(
     Firewall { maps: maps.0, chains }
 }
 
-/// The part of a rule for packets that the kernel can forward: neither address is `::1`, and the source is not
-/// link-local.
+/// A condition that matches the packets that the kernel can forward: neither address is `::1`, and the source is
+/// not link-local.
 fn is_routable() -> Vec<Expression> {
     let is_not_zero = || Expression::IsNot { at: 0, value: vec![0; Prefix::BYTES] };
     rule(
