@@ -1,4 +1,4 @@
-//! Checks that the commands in the documents exist and have the options that are shown.
+//! Checks that the commands that the documentation shows exist, and have the options that are shown.
 
 use std::fs;
 use std::path::Path;

@@ -25,7 +25,7 @@ pub(crate) enum Exit {
     Unreachable,
     /// The timeout expired.
     TimedOut,
-    /// The user pressed Ctrl-C while the command waited for work that continues.
+    /// The user pressed Ctrl-C while the command was waiting. The work that it waited for continues.
     Interrupted,
     /// The program that ran in a task exited with this code.
     Program(u8),
@@ -111,7 +111,8 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Calls `action` once for each distinct reference, even after failures. Ctrl-C skips the remaining references.
+/// Calls `action` once for each distinct reference (the name or id of an object), even after failures. Ctrl-C
+/// skips the remaining references.
 ///
 /// # Errors
 /// The first failure, together with the messages of the other failures.

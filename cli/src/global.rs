@@ -62,7 +62,7 @@ impl Global {
     /// The address of the node that the command talks to.
     ///
     /// # Errors
-    /// When `--host` is invalid. Without `--host`, the same as for [`Self::data_dir`].
+    /// When `--host` is invalid. If `--host` is not given, the errors of [`Self::data_dir`].
     pub(crate) fn endpoint(&self) -> Result<Endpoint, Failure> {
         match self.host.as_deref() {
             Some(host) if !host.is_empty() => Endpoint::parse(host),

@@ -60,8 +60,8 @@ fn row(argument: &Arg) -> String {
     format!("| `{}` | {} |\n", cell(&name(argument)), cell(&help))
 }
 
-/// The section of `command` and its subcommands. A `swarm plan …` command has the same options as the command that
-/// it plans, so the page does not repeat them.
+/// Appends the sections for `command` and its subcommands to `text`. A `swarm plan …` command has the same options
+/// as the command that it plans, so the page does not repeat them.
 fn describe(command: &mut Command, path: &str, root: &Command, text: &mut String) {
     let usage = command.render_usage().to_string();
     let usage = cell(usage.trim_start_matches("Usage: ")).replace("\\|", "|");

@@ -110,8 +110,8 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
     root.build();
     let command = named(&mut root, words, &unknown);
     let usage = command.render_usage();
-    // Replace clap's usage line, which lists not only the given options but also every other option in the same
-    // groups.
+    // Replace clap's usage line, because it is too long: for each given option, it lists all options of that
+    // option's group.
     error.insert(ContextKind::Usage, ContextValue::StyledStr(usage));
     let place = command.get_bin_name().unwrap_or("swarm");
     let advice = match error.kind() {

@@ -12,7 +12,7 @@ const UNITS: [(&str, u64); 5] =
 /// The hint for an invalid text.
 const HINT: &str = "write it like 90s, 1m30s, 2h or 500ms";
 
-/// Parses a duration. `0` needs no unit, and each unit may have decimals (`1.5h`).
+/// Parses a duration. `0` needs no unit, and each number may have decimals (`1.5h`).
 ///
 /// # Errors
 /// The message says what is invalid and how to write a duration.
@@ -33,8 +33,8 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Whether `text` uses the unit `us` and is not zero. Fractions like `0.5ms` do not count: released versions read
-/// them as zero.
+/// Whether `text` uses the unit `us` and is not zero. Such a text is refused if it is shorter than 1 ms. Fractions
+/// like `0.5ms` are not refused, because released versions accept them as zero.
 fn has_microseconds(text: &str) -> bool {
     text.contains("us") && text.contains(|c: char| matches!(c, '1'..='9'))
 }

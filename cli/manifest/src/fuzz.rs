@@ -62,7 +62,8 @@ impl Host for Single<'_> {
     }
 }
 
-/// Translates a Compose file. The merged form of the file must translate to the same result.
+/// Translates a Compose file. Then writes the file out again with [`merged`], and checks that this text translates
+/// to the same services.
 fn compose(bytes: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(bytes) else { return false };
     let stack = "a".parse().expect("is a name");

@@ -1,5 +1,5 @@
-//! Files in which people declare services: JSON, YAML and TOML as trees with the line of each value, and Compose
-//! files.
+//! Reads the files in which people declare services. The parsers for JSON, YAML and TOML keep the line number of
+//! each value. The crate also translates Compose files.
 //!
 //! Reading a file needs no node. Files and variables come in through [`compose::Host`].
 

@@ -1,4 +1,4 @@
-//! The content of a file in any format, as a tree of values with their lines.
+//! The content of a file in any format, as a tree of values with their line numbers.
 
 /// Maximum depth of nested values.
 pub const DEPTH_MAX: usize = 64;
@@ -91,7 +91,8 @@ impl Node {
     pub fn line_of(&self, path: &str) -> usize {
         let (mut node, mut line) = (self, self.line);
         for name in path.split('.') {
-            // The search stops early if the path or the file omits the name of an enum variant.
+            // The field may be absent. It is also not found if only one of the path and the file names an enum
+            // variant at this level.
             let Some(field) = node.field(name) else { break };
             (node, line) = (&field.node, field.line);
         }

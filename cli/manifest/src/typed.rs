@@ -16,7 +16,7 @@ use swarm_model::similar;
 
 use crate::tree::{Fault, Field, Node, Value};
 
-/// Fields with this prefix are ignored. They are for notes and for YAML anchors.
+/// Fields of a struct that have this prefix are ignored. They are for notes and for YAML anchors.
 const FOR_PEOPLE: &str = "x-";
 /// Object types that a file may abbreviate to just a name.
 const BY_NAME: [&str; 4] = ["ConfigReference", "SecretReference", "NetworkReference", "VolumeSpec"];
@@ -26,7 +26,7 @@ const NAMES_MAX: usize = 16;
 /// Converts a value and everything in it.
 ///
 /// # Errors
-/// The line, the path of the field, and the reason.
+/// When a value does not fit its type. The error has the line, the path of the field, and the reason.
 pub fn read<T: DeserializeOwned>(node: &Node) -> Result<T, Fault> {
     T::deserialize(Reader(node)).map_err(|error| {
         let path: Vec<_> = error.path.into_iter().rev().collect();
@@ -317,7 +317,7 @@ impl<'a> Fields<'a> {
         Self { fields, known, at: 0 }
     }
 
-    /// Whether a struct treats the field as absent.
+    /// Whether the field counts as absent when the object is read as a struct.
     fn is_left_out(&self, field: &Field) -> bool {
         field.name.starts_with(FOR_PEOPLE) || field.node.value == Value::Nothing
     }

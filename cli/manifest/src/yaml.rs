@@ -34,7 +34,8 @@ pub fn parse(text: &str) -> Result<Node, Fault> {
     }
 }
 
-/// Parses a file with any number of documents. Values may have the tags of Compose files.
+/// Parses a file with any number of documents. Values may have the tags `!reset` and `!override`, which Compose
+/// files use.
 ///
 /// # Errors
 /// The first line that is not YAML.
@@ -98,7 +99,7 @@ struct Reader<'a> {
     anchors: BTreeMap<usize, Node>,
     /// The number of values that may still be read.
     left: usize,
-    /// Whether values may have the tags of Compose files.
+    /// Whether values may have the tags `!reset` and `!override`, which Compose files use.
     allows_marks: bool,
 }
 
@@ -153,7 +154,7 @@ impl<'a> Reader<'a> {
         Ok(node)
     }
 
-    /// The mark that a tag stands for.
+    /// The [`Mark`] for the tag `!reset` or `!override`, if these tags are allowed.
     fn mark(&self, tag: Option<&Tag>) -> Option<Mark> {
         match tag.filter(|tag| self.allows_marks && tag.handle == "!")?.suffix.as_str() {
             "reset" => Some(Mark::Reset),

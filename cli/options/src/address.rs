@@ -14,7 +14,7 @@ pub enum LocalHost {
     Interface(String),
 }
 
-/// `IP|IFACE[:PORT]`.
+/// An IP address or a network interface of this machine, with an optional port: `IP|IFACE[:PORT]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalAddress {
     /// The address or interface.

@@ -1,7 +1,7 @@
 //! Parses `--config NAME` and `--config source=NAME,target=FILE,uid=N,gid=N,mode=0444`, and the same for
 //! `--secret`.
 
-/// A config or secret that a service mounts as a file. The name is not resolved yet.
+/// A config or secret that a service mounts as a file. Its name has not been resolved to an id yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigMount {
     /// Name or id.
@@ -19,7 +19,7 @@ pub struct ConfigMount {
 /// The default permission bits: everyone may read the file.
 const DEFAULT_MODE: u32 = 0o444;
 
-/// Parses the value of an option for configs.
+/// Parses the value of `--config`, or of another option that names a config to mount.
 ///
 /// # Errors
 /// The message says which part is invalid.

@@ -162,7 +162,10 @@ fn encoding(bytes: &[u8]) -> bool {
 fn generic(text: &str) -> bool {
     let (need, offer) = (generic::need(text), generic::offer(text));
     let device = generic::device(text).is_ok();
-    assert!(need.is_err() || need == offer, "valid as a need but not as the same offer: {text}");
+    assert!(
+        need.is_err() || need == offer,
+        "`need` accepts the text, but `offer` gives another result: {text}"
+    );
     let path = generic::device_path(text);
     assert!(path.is_err() || text.contains('='), "a device without a path was accepted: {text}");
     device || offer.is_ok() || path.is_ok()

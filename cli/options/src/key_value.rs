@@ -19,7 +19,8 @@ pub fn label(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Parses `KEY=VALUE` of an engine label. `KEY=` removes the label.
+/// Parses `KEY=VALUE` of an engine label, a label that a node sets for itself with `--engine-label`. `KEY=`
+/// removes the label.
 ///
 /// # Errors
 /// When the key or the equal sign is missing, or the label is invalid.

@@ -173,8 +173,8 @@ impl Parts {
 const IMAGE: &str = "type=image: images cannot be mounted; a new volume gets the files that the service's \
                      own image has at the target";
 
-/// Accepts only the values that match swarm's fixed behaviour. swarm always includes the submounts of the source,
-/// with the same permissions as the mount itself.
+/// Checks `bind-recursive` or `bind-nonrecursive`. Accepts only the values that match the fixed behaviour: a bind
+/// mount always includes the submounts of the source, with the same permissions as the mount itself.
 fn recursive(key: &str, value: &str) -> Result<(), String> {
     let is_usual = match key {
         "bind-nonrecursive" => !flag(key, value)?,

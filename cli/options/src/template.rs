@@ -1,5 +1,5 @@
-//! The templates of `--format`, a subset of Go templates: `{{.A.B}}`, `{{json .A}}`, `{{.A | upper}}`, `{{index
-//! .A "key"}}`.
+//! The templates of `--format`, a subset of Go templates: `{{.A.B}}`, `{{json .A}}`, `{{.A | upper}}`,
+//! `{{index .A "key"}}`.
 //!
 //! There are no conditions and no loops. Use `--format json` and a JSON tool instead.
 

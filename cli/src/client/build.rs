@@ -38,7 +38,7 @@ impl Client {
     /// Sends the data that `produce` writes, and returns the lines of the response. There is no time limit.
     ///
     /// # Errors
-    /// The error of `produce`; otherwise the same as for [`Client::post`].
+    /// The error of `produce`, or one of the errors of [`Client::post`].
     pub(crate) async fn send_body(&self, path: &str, produce: Producer) -> Result<Lines, Failure> {
         let ((chunks, mut body), (fail, mut failed)) = (mpsc::channel(CHUNKS), oneshot::channel());
         let write = move || {

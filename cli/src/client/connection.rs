@@ -1,4 +1,4 @@
-//! A single request on its own connection.
+//! Sends a single request to the node's API, on a connection of its own.
 
 use std::io;
 use std::path::Path;
@@ -207,7 +207,7 @@ impl SendError {
     }
 }
 
-/// Whether a copy has taken over the identity of the node in `dir`.
+/// Whether another daemon, which runs on a copy of `dir`, has taken over the identity of the node in `dir`.
 fn is_superseded(dir: &Path) -> bool {
     quarantine::read(dir).ok().flatten().is_some_and(|it| it.is_superseded())
 }

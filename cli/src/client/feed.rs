@@ -1,4 +1,4 @@
-//! Sends all data from a source through a session.
+//! Uploads all data from a local source to the node, through an open `Session`.
 
 use bytes::Bytes;
 use swarm_runtime::chunk::{Chunk, ChunkWriter, DATA_MAX, Ended};

@@ -115,7 +115,7 @@ impl Client {
         let request =
             connection::Request::new(Method::POST, target(path, query), Some(key), Some(body));
         let reply = self.send(&request, deadline).await?;
-        // A dry run is answered even without a quorum.
+        // The response can be stale, because a dry run is answered even without a quorum.
         self.warn_if_stale(&reply.headers, query);
         decode(&reply.body)
     }

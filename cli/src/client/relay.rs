@@ -1,4 +1,5 @@
-//! Forwards requests to the node when this program acts as a server. The bodies are streamed.
+//! Forwards requests to the node when this program acts as a server, as in `swarm registry serve`. The bodies are
+//! streamed.
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode, header};

@@ -131,7 +131,7 @@ async fn a_change_that_a_stopping_daemon_did_not_answer_is_retried_after_its_res
         std::fs::remove_file(&socket).expect("the socket exists");
         first.write_all(STOPPING.as_bytes()).await.expect("the client reads");
         drop((first, listener));
-        // Long enough for a retry that finds no listener.
+        // Wait long enough that at least one retry finds no listener.
         sleep(RETRY_PAUSE * 3).await;
         let listener = UnixListener::bind(&socket).expect("the name is free");
         let (mut second, _) = listener.accept().await.expect("the client reconnects");

@@ -39,7 +39,8 @@ impl From<StreamError> for Failure {
     }
 }
 
-/// Parses one line. A stream that failed ends with an error body.
+/// Parses one line. If a stream fails, its last line is an `ErrorBody`, which is returned as
+/// `StreamError::Refused`.
 fn read<T: DeserializeOwned>(line: &[u8]) -> Result<T, StreamError> {
     json::from_slice(line).map_err(|error| match serde_json::from_slice::<ErrorBody>(line) {
         Ok(body) => StreamError::Refused(refusal::of_body(body)),

@@ -18,7 +18,7 @@ pub(crate) struct Completion {
 }
 
 impl Completion {
-    /// Writes the script for the command line `swarm` to stdout.
+    /// Writes the completion script to stdout. `swarm` is the definition of all commands and options.
     ///
     /// # Errors
     /// When stdout is closed.

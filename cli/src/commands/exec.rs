@@ -198,7 +198,7 @@ mod tests {
         let line = Line::try_parse_from(["exec", "-c", "proxy", "web.1", "sh", "-c", "id"]);
         let spec = line.expect("is valid").exec.spec().expect("is valid");
         assert_eq!((spec.container.as_deref(), spec.command.len()), (Some("proxy"), 3));
-        assert!(Line::try_parse_from(["exec", "web.1"]).is_err(), "a missing command was accepted");
+        assert!(Line::try_parse_from(["exec", "web.1"]).is_err(), "a command is required");
         let nameless = Line::try_parse_from(["exec", "-e", "=1", "web.1", "ls"]).expect("is valid");
         let refused = nameless.exec.spec().expect_err("a value without a name");
         assert_eq!(refused.exit, Exit::Usage);

@@ -26,8 +26,9 @@ pub(super) struct FakeNode {
 
 impl FakeNode {
     /// Starts a fake node that calls `answer` with the method and target of each request, like `GET /v1/info`. A
-    /// returned value that has a `Code` but no `State` is sent as an error. For a service's progress, the value
-    /// may be an array of lines. A field `Swarm-Stale` is sent as that header.
+    /// returned value that has a `Code` but no `State` is sent as an error. For a request to `/progress`, an array
+    /// is sent as one line for each item. If the value has a field `Swarm-Stale`, the field is removed and the
+    /// response gets the header `Swarm-Stale: true`.
     pub(super) fn new(answer: impl Fn(&str) -> Value + Send + 'static) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let endpoint = Endpoint::of_data_dir(dir.path());
@@ -114,7 +115,7 @@ pub(super) fn node() -> Value {
     node
 }
 
-/// The service `web` with 0 replicas and update number 7 in the given state.
+/// The service `web` with 0 replicas. Its update has the id 7 and the given kind, phase and reason.
 pub(super) fn service(kind: &str, phase: &str, reason: &str) -> Value {
     let template = json!({"Runtime": {"Process": {"Command": ["x"]}}});
     let at = "2026-01-01T00:00:00Z";

@@ -165,7 +165,7 @@ async fn carry(
                 Err(_reset) => return,
             };
             if writer.send(&chunk).await.is_err() || chunk == Chunk::InputEnd {
-                // Never return from here. The receiving direction decides when the connection has ended and
+                // Never return from here. The other direction, `down`, decides when the connection has ended and
                 // reports the result.
                 std::future::pending::<()>().await;
             }

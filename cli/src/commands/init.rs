@@ -66,7 +66,8 @@ impl Init {
     /// Creates the cluster, starts the node, and shows how other machines join.
     ///
     /// # Errors
-    /// The reason for the failure. A failed attempt leaves nothing behind.
+    /// When the cluster cannot be created or the node does not start. A failed attempt to create a cluster leaves
+    /// nothing behind.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
         if self.force_new_cluster {
             return self.force(data_dir).await;
@@ -102,7 +103,8 @@ impl Init {
 }
 
 impl Init {
-    /// Starts a new epoch of the cluster from the data of the stopped node.
+    /// Implements `--force-new-cluster`: restarts the cluster from the data of the stopped node, with that node as
+    /// the only manager.
     async fn force(self, data_dir: &Path) -> Result<(), Failure> {
         line(recover::text(&backend::examine(data_dir)?).trim_end())?;
         let report = backend::force(data_dir)?;

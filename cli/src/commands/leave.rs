@@ -76,8 +76,8 @@ impl Leave {
             Err(failure) => Some(failure),
         };
         progress.show("left the cluster: waiting for the daemon to exit");
-        // The daemon may start serving again instead of exiting, because it restarts within the same process when
-        // it learns that the cluster has excluded the node.
+        // The daemon may start serving again instead of exiting. This happens if it learns that the cluster has
+        // excluded the node, because it then restarts within the same process.
         let is_unsure = unsure.is_some();
         let serves_again = || is_unsure && socket.exists();
         let ended = interrupt::watch(has_ended(info.daemon_pid, serves_again), REST).await?;
@@ -127,7 +127,7 @@ async fn has_ended(pid: u32, serves_again: impl Fn() -> bool) -> bool {
     true
 }
 
-/// Whether the data directory of a node is empty, apart from `lost+found`, or missing.
+/// Whether the data directory of a node is missing or empty. `lost+found` is ignored.
 fn is_empty(data_dir: &Path) -> bool {
     std::fs::read_dir(data_dir).map_or_else(
         |error| error.kind() == std::io::ErrorKind::NotFound,
@@ -169,7 +169,7 @@ mod tests {
         assert!(is_zombie(&stat("swarm", "Z", 1)));
         assert!(
             !is_zombie(&stat("swarm", "Z", 3)),
-            "a process with live threads counts as a zombie"
+            "a process with live threads does not count as a zombie"
         );
         assert!(!is_zombie(&stat("a) Z b", "S", 1)));
         assert!(is_alive(std::process::id()));

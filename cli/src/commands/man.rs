@@ -1,6 +1,6 @@
 //! `swarm man`: the manual pages, generated from the text of `--help`.
 //!
-//! The command is hidden from the list, since it is mainly for packagers.
+//! The command is hidden from the list of commands in `--help`, since it is mainly for packagers.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,8 @@ pub(crate) struct Man {
 }
 
 impl Man {
-    /// Writes one page of the command line `swarm`, or all of them.
+    /// Writes the page of one command, or the pages of all commands. `swarm` is clap's definition of the whole
+    /// command line.
     ///
     /// # Errors
     /// When the command does not exist, or the pages cannot be written.

@@ -1,4 +1,5 @@
-//! The commands: a folder for each noun, a file for each verb. `shared` has the parts that several commands use.
+//! The commands: a folder for each noun, a file for each verb. The module `shared` has the parts that several
+//! commands use.
 
 pub(crate) mod apply;
 pub(crate) mod backup;

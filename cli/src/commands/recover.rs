@@ -72,8 +72,9 @@ impl Recover {
         };
         let before: Info = client.get("/v1/info", &[]).await?;
         let mut report = listen(&client, &before).await?;
-        // A daemon that has just started does not know when it last heard from the leader, so fall back on the
-        // time from the data directory.
+        // A daemon that has just started does not know when it last heard from the leader. The report then shows
+        // the time of the newest change instead. If the daemon gives no such time, use the one that was read from
+        // the data directory.
         report.newest_change = report.newest_change.or(held.and_then(|held| held.newest_change));
         self.show(&report)?;
         match (self.yes, self.program()) {
@@ -178,8 +179,9 @@ pub(crate) async fn start(data_dir: &Path) -> Result<Client, Failure> {
     launch::wait_until_serving(&mut daemon, data_dir).await
 }
 
-/// Waits until the survivor leads the next epoch. `before` is the node's information from before the recovery, and
-/// is used to detect a restart without a recovery.
+/// Waits until the surviving manager is the leader in a new epoch. Each recovery begins a new epoch. `before` is
+/// the node's information from before the recovery. It is used to detect that the daemon has restarted without
+/// recovering the cluster.
 pub(crate) async fn leads(
     client: &Client,
     report: &RecoveryReport,

@@ -54,7 +54,7 @@ mod tests {
     #[tokio::test]
     async fn a_directory_without_a_node_is_named() {
         let dir = tempfile::tempdir().expect("a directory");
-        let failure = Start {}.run(dir.path()).await.expect_err("is empty");
+        let failure = Start {}.run(dir.path()).await.expect_err("the directory has no node");
         assert_eq!(failure.exit, Exit::NotFound);
         assert!(failure.message.starts_with("there is no node in "), "{failure}");
     }

@@ -61,7 +61,7 @@ fn quorum(status: &ClusterStatus) -> String {
     let (reachable, voters) = (status.voters_reachable, status.voters);
     let state = match (status.quorum, reachable * 2 > voters) {
         (true, true) => "yes",
-        // Gossip may need longer than consensus to find a voter again.
+        // When a voter returns, Raft may reach it before gossip reports it as reachable.
         (true, false) => return format!("yes ({voters} voters; gossip reaches only {reachable})"),
         (false, true) => "no leader yet: only reads are answered",
         (false, false) => "LOST: only reads are answered",

@@ -1,4 +1,5 @@
-//! The interface between the commands and the code of the node: preparing, running and cleaning up.
+//! The functions through which commands call the code of the node: they prepare a data directory, run the daemon,
+//! and clean up.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -176,7 +177,8 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Fails if the daemon of a data directory is running. `then` completes the hint "stop it first, then …".
+/// Fails if the daemon of a data directory is running. The argument `then` is the end of the hint "stop it first,
+/// then …".
 async fn check_stopped(data_dir: &Path, then: &str) -> Result<(), Failure> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
     if client.get::<serde_json::Value>("/v1/ping", &[]).await.is_ok() {
@@ -235,7 +237,8 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
         }
     };
     if matches!(ended, Err(DaemonError::Open(OpenError::Superseded { .. }))) {
-        // Every further start would fail, until a user decides which process is the node.
+        // Another process has taken over this node's identity. Keep systemd from restarting the daemon, because
+        // every start would fail until a user decides which process is the node.
         systemd::give_up(data_dir);
     }
     ended.map(drop).map_err(|error| Failure::failed(chain(&error)))
@@ -261,7 +264,7 @@ pub(crate) async fn stop_for_now(data_dir: &Path) -> Result<(), Failure> {
     stop_tasks_and_data_plane(data_dir).await
 }
 
-/// The data plane ends last, because tasks may need their networks while they stop.
+/// Stops the tasks first and the data plane last, because tasks may need their networks while they stop.
 async fn stop_tasks_and_data_plane(data_dir: &Path) -> Result<(), Failure> {
     let stopped = match process_runtime(data_dir) {
         Ok(runtime) => runtime.shut_down().await.map_err(|error| failed(&error)),
@@ -284,7 +287,7 @@ fn failed(error: &dyn std::error::Error) -> Failure {
     Failure::failed(chain(error))
 }
 
-/// Clears the data directory of a node that never served.
+/// Clears the data directory of a new node whose daemon never served a request.
 pub(crate) fn discard(data_dir: &Path) {
     // The directory was empty or missing before, so everything in it can be deleted. Errors are ignored: the next
     // attempt to create a node reports any files that remain.

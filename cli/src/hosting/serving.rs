@@ -73,8 +73,8 @@ pub(crate) async fn in_foreground(
     result
 }
 
-/// The same as [`in_foreground`], but the directory is always kept, since other nodes may already be following
-/// this node.
+/// The same as [`in_foreground`], but the node's data directory is kept even if the node never served. Other nodes
+/// may already be following this node as their leader.
 ///
 /// # Errors
 /// The reason why the daemon stopped or the announcement failed.

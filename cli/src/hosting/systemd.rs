@@ -185,7 +185,7 @@ fn upgrade_name(data_dir: &Path) -> (String, PathBuf) {
     (name, path)
 }
 
-/// Makes systemd run `helper` until the upgrade of a data directory is complete.
+/// Makes systemd run the program `helper` until the upgrade of a data directory is complete.
 ///
 /// # Errors
 /// The message of systemctl.
@@ -223,7 +223,7 @@ pub(crate) fn restart(data_dir: &Path) -> Result<(), Failure> {
 /// enabled.
 pub(crate) fn give_up(data_dir: &Path) {
     if has_unit(data_dir) {
-        // After a failure, systemd restarts the daemon, and that daemon tries again.
+        // If this call fails, systemd restarts the daemon, and the new daemon tries again to stop the unit.
         let _stopped = systemctl(&["stop", "--no-block", &unit_name(data_dir)]);
     }
 }
@@ -241,8 +241,8 @@ pub(crate) fn install(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     started
 }
 
-/// Rewrites the unit of an existing node for this version and returns its name. The changes take effect the next
-/// time the daemon starts.
+/// Rewrites the unit of an existing node as this version of swarm generates it, and returns the unit's name. The
+/// changes take effect the next time the daemon starts.
 ///
 /// # Errors
 /// When the node has no unit, or systemctl fails.
@@ -290,13 +290,13 @@ fn write_unit(path: &Path, text: &str) -> Result<(), Failure> {
     systemctl(&["daemon-reload"])
 }
 
-/// Enables and starts a unit, so that it also starts after a power cut.
+/// Enables and starts a unit. The change is synced to disk, so that the unit also starts after a power cut.
 fn enable(name: &str) -> Result<(), Failure> {
     systemctl(&["enable", "--now", name])?;
     sync_units()
 }
 
-/// Makes the names of the unit files durable, and the links that enable the units.
+/// Syncs the directories that hold the unit files and the links that enable the units.
 fn sync_units() -> Result<(), Failure> {
     let units = Path::new(UNITS);
     let dirs = [units.join("multi-user.target.wants"), units.to_owned()];
@@ -306,7 +306,7 @@ fn sync_units() -> Result<(), Failure> {
     })
 }
 
-/// Whether the unit is active or being started.
+/// Whether the unit is active.
 pub(crate) fn is_active(data_dir: &Path) -> bool {
     systemctl(&["is-active", "--quiet", &unit_name(data_dir)]).is_ok()
 }

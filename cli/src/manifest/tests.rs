@@ -190,7 +190,7 @@ fn a_file_mode_without_its_leading_zero_is_refused() {
         )
     };
     refused(&file("644"), "yaml", &["line 9: Mode 644 would be a decimal number: write \"0644\""]);
-    // `inspect` shows the mode as 420.
+    // The decimal number 420 equals 0644, and is accepted because `inspect` shows the mode in that form.
     for mode in ["0644", "\"0644\"", "420"] {
         let declared = parsed(&file(mode), "yaml").expect(mode);
         assert_eq!(declared.services[0].task_template.runtime.program().configs[0].mode, 0o644);
@@ -229,7 +229,8 @@ fn files_of_configs_are_relative_to_the_manifest() {
     let missing = read(&dir.path().join("shop.yaml")).expect_err("config a has no content");
     assert!(missing.message.contains("shop.yaml, line 2: config a needs one of"), "{missing}");
     write("shop.yaml", b"Configs:\n- {Name: b, File: none}").expect("written");
-    let missing = read(&dir.path().join("shop.yaml")).expect_err("is not there");
+    let missing =
+        read(&dir.path().join("shop.yaml")).expect_err("the file of config b does not exist");
     assert!(missing.message.contains("line 2: config b: cannot read "), "{missing}");
 }
 

@@ -11,10 +11,11 @@ const OCTAL_MODES: [&str; 19] = [
     "750", "755", "770", "775", "777", "1777",
 ];
 
-/// Refuses the output of `service inspect`, or a part of that output, in place of a file with lists.
+/// Refuses a file that contains the output of `service inspect`, or a part of that output. A valid file is an
+/// object with lists such as `Services`.
 ///
 /// # Errors
-/// The message has a command that writes a valid file.
+/// When the file has such content. The message names a command that prints a valid file.
 pub(super) fn refuse_inspect_output(tree: &Node) -> Result<(), Fault> {
     let is_service = tree.field("Spec").is_some() || tree.field("TaskTemplate").is_some();
     if !is_service && !matches!(tree.value, Value::List(_)) {

@@ -1,7 +1,8 @@
 //! Escapes untrusted text for a terminal: labels, names, errors and output of tasks.
 //!
 //! Characters that move the cursor, change colours or reverse the direction of text are printed as escapes, like
-//! `\n` or `\u{1b}`. Callers decide whether their output is for users or for programs.
+//! `\n` or `\u{1b}`. This module does not know whether the output goes to a user or to a program, so the caller
+//! decides what to escape.
 
 /// The sequence that resets colours at the end of a line.
 const RESET: &str = "\u{1b}[0m";
@@ -38,8 +39,8 @@ pub(crate) fn lines(text: &str) -> String {
 pub(crate) fn json(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        // Control characters below 0x7f are kept. JSON strings cannot contain them, so they can only be line
-        // breaks between values.
+        // Control characters below 0x7f are kept. JSON strings cannot contain them unescaped, so any that appear
+        // here are line breaks between values.
         if c >= '\u{7f}' && is_active(c) {
             out.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {

@@ -88,7 +88,8 @@ fn shown(value: &Value) -> String {
     escape::one_line(&template::plain(value))
 }
 
-/// The text of a config, which is base64 in JSON; `None` for anything else, like binary data.
+/// Decodes the content of a config, which JSON has as base64 in the field `Data`. Returns `None` for any other
+/// field, and for content that is empty or binary.
 fn text_of(field: &str, value: &Value) -> Option<String> {
     let data = if field == "Data" { Data::deserialize(value).ok()? } else { return None };
     let text = std::str::from_utf8(data.as_slice()).ok().filter(|text| !text.is_empty())?;

@@ -13,7 +13,7 @@ use crate::exit::Failure;
 const SHORT_ID: usize = 12;
 /// Maximum length of errors and other long texts in tables, in characters.
 const SHORT_TEXT: usize = 70;
-/// Maximum length of commands in tables, in characters. Other columns need the space.
+/// Maximum length of commands in tables, in characters. It is short because other columns need the space.
 const SHORT_COMMAND: usize = 30;
 
 /// The options of all lists.
@@ -63,12 +63,12 @@ pub(crate) enum Cut {
     No,
 }
 
-/// One row of a list. Its JSON form is the input of formats and templates.
+/// One row of a list. Tables and `--format` templates take their values from the row's JSON form.
 pub(crate) trait Row: Serialize {
     /// The field that identifies the row, which `--quiet` prints.
     const KEY: &str = "ID";
 
-    /// The text for the table, if it differs from the value of the field.
+    /// The text that the default table shows for a field; `None` to show the field's JSON value.
     fn cell(&self, _field: &str) -> Option<String> {
         None
     }

@@ -65,7 +65,7 @@ impl Progress {
         }
     }
 
-    /// Removes the progress line and prints a final message, only on a terminal.
+    /// Removes the progress line and prints a final message. Does nothing without a terminal.
     pub(crate) fn finish(self, text: &str) {
         if let Some(bar) = &self.bar {
             bar.suspend(|| note(&escape::one_line(&format!("{}{text}", self.name))));

@@ -1,5 +1,5 @@
-//! Prepares environment variables and arguments for display. Secret values, which are recognised by their names,
-//! are hidden. Templates are shown as they were written.
+//! Prepares environment variables and arguments for display. A value is hidden if the name of its variable or
+//! option suggests a secret. Templates are shown in the syntax that users write, not in their stored form.
 //!
 //! JSON output keeps all values, because clients may send that output back in an update.
 
@@ -9,14 +9,14 @@ use swarm_model::template::written;
 pub(crate) const HIDDEN: &str = "********";
 /// Substrings that mark a name as having a secret value.
 const PARTS: [&str; 6] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "CREDENTIAL"];
-/// Suffixes of words that mark a name as having a secret value.
+/// A name also has a secret value if one of its words ends with one of these suffixes.
 const ENDS: [&str; 4] = ["KEY", "KEYS", "PASS", "PWD"];
 
 /// Suffixes of names whose value is the location of a secret rather than the secret itself.
 const PLACES: [&str; 3] = ["FILE", "PATH", "DIR"];
 
-/// Whether the value of the variable or option `name` is secret. [`ENDS`] only count at the end of a word, so
-/// `API_KEY` matches and `KEYBOARD` does not.
+/// Whether the value of the variable or option `name` is secret. The suffixes in [`ENDS`] count only at the end of
+/// a word, so `API_KEY` matches and `KEYBOARD` does not.
 fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     // The shell keeps its working directories in these variables.

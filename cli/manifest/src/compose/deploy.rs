@@ -1,4 +1,5 @@
-//! Translates `deploy` and its older equivalents: number of tasks, resources, placement, restarts and updates.
+//! Translates the `deploy` section of a Compose service, and the older keys with the same purpose: number of
+//! tasks, resources, placement, restarts and updates.
 
 use std::collections::BTreeMap;
 

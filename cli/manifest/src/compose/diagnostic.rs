@@ -81,7 +81,7 @@ pub struct Warning {
     pub others: BTreeSet<Place>,
     /// What is different, and why.
     pub reason: String,
-    /// The names that the warning covers, if there are several.
+    /// The names that are listed after the reason, such as those of unset variables. May be empty.
     pub names: BTreeSet<String>,
 }
 

@@ -37,8 +37,8 @@ impl Scope<'_> {
         all.into_iter().filter_map(expand).collect()
     }
 
-    /// The variables of an item of `env_file`. Its values may refer to the service's `own` variables and to those
-    /// of earlier items (`before`).
+    /// The variables of an item of `env_file`. Their values may refer to other variables: `own` holds those of the
+    /// service's `environment`, and `before` holds those of earlier items.
     fn variables_of(
         &self,
         item: &Item,

@@ -34,7 +34,8 @@ pub(super) struct Field {
 }
 
 impl Item {
-    /// Converts the parsed tree of a file. `replace` returns the new text of a scalar that contains variables.
+    /// Converts the parsed tree of a file. The callback `replace` returns the text of a scalar with its variables
+    /// expanded, or `None` if the scalar has no variables.
     pub(super) fn new(
         node: tree::Node,
         file: &Place,
@@ -67,17 +68,17 @@ impl Item {
         Self { place, value }
     }
 
-    /// A string at this position.
+    /// Creates a string value that is located at `place`.
     pub(super) fn written(place: &Place, text: impl Into<String>) -> Self {
         Self { place: place.clone(), value: Value::Text(text.into()) }
     }
 
-    /// An object at this position.
+    /// Creates an object that is located at `place`.
     pub(super) fn object(place: &Place, fields: Vec<Field>) -> Self {
         Self { place: place.clone(), value: Value::Fields(fields) }
     }
 
-    /// A mistake in this value.
+    /// Creates an error that points to this value's file and line.
     pub(super) fn fault(&self, reason: impl Into<String>) -> Fault {
         Fault::new(&self.place, reason)
     }

@@ -9,7 +9,7 @@ pub(super) enum Effect {
     Differs(&'static str),
     /// No effect, for this reason. The file works without the key.
     None(&'static str),
-    /// The file is refused, because ignoring the key would change its meaning.
+    /// The file is refused, because ignoring the key would change the file's meaning.
     Refused(&'static str),
 }
 

@@ -154,7 +154,7 @@ impl<'a> Loader<'a, '_> {
         Some(replaced.text)
     }
 
-    /// The tree of an item of `include`.
+    /// Loads the files that one entry of the `include` list names, and returns their merged tree.
     fn included(&mut self, entry: &Item, context: &Context<'a>) -> Option<Item> {
         let paths = match entry.field("path") {
             Some(paths) => paths.texts(),

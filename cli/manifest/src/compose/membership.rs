@@ -45,7 +45,7 @@ pub(super) fn joined(
     let mut names = vec![key.to_owned()];
     names.extend(service.text("container_name", notes));
     names.extend(service.text("hostname", notes));
-    // Invalid names are dropped: they could not be looked up in Docker either.
+    // Invalid names are dropped, because Docker could not resolve them either.
     let mut aliases: Vec<Name> = names.iter().filter_map(|name| name.parse().ok()).collect();
     aliases.extend(links.iter().cloned());
     let item = service.item("networks").filter(|_| mode.is_none());

@@ -21,7 +21,7 @@ enum Rule {
     /// The value is an object, or a scalar as a short form. The scalar stands for an object that has only the
     /// given key.
     Short(&'static str),
-    /// Like `Usual`, but a different driver discards the earlier options.
+    /// Like `Usual`, but if the two values name different log drivers, the earlier value is replaced.
     Logging,
 }
 
@@ -50,7 +50,7 @@ fn rule(path: &[&str]) -> Rule {
     }
 }
 
-/// Merges `over` into `base`. `path` is the key path of both values.
+/// Merges `over`, the value from the later file, into `base`. `path` is the key path of both values.
 ///
 /// # Errors
 /// When the types do not match, for example a list and an object.

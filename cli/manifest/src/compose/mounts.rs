@@ -13,7 +13,7 @@ use crate::docker::parse_propagation;
 use crate::docker::templates::expanded;
 use crate::quantity;
 
-/// Docker's socket, which many Compose files mount.
+/// The end of the path of Docker's socket, which many Compose files mount.
 const SOCKET: &str = "/docker.sock";
 /// The socket on which a node serves Docker's API.
 const OWN_SOCKET: &str = "/var/lib/swarm/docker.sock";
@@ -43,7 +43,8 @@ pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes
     mounts
 }
 
-/// Finishes a mount: handles templates in its source, and warns if it mounts Docker's socket.
+/// Finishes a bind mount: checks templates like `{{.Node.ID}}` in its source path, and warns if it mounts Docker's
+/// socket. Other mounts are returned unchanged.
 fn settled(mut mount: Mount, item: &Item, notes: &mut Notes) -> Result<Mount, Fault> {
     if let MountSource::Bind(bind) = &mut mount.source {
         if bind.path.ends_with(SOCKET) && bind.path != OWN_SOCKET {
@@ -67,8 +68,9 @@ fn volume(
 ) -> Result<MountSource, Fault> {
     match objects.volumes.get(name) {
         Some(Volume::Named(declared)) => {
-            // Copy the volume's labels to the mount, as Docker's client does. Otherwise the mount would differ
-            // when a stack that Docker's client created is redeployed, and the stack's tasks would be replaced.
+            // Copy the volume's labels to the mount, as Docker's client does. This matters when a stack from
+            // Docker's client is redeployed here: without the labels, the mount would differ, and the stack's
+            // tasks would be replaced.
             let mut labels = declared.spec.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
             labels.extend(options.labels);
             let name = declared.name.to_string();
@@ -123,7 +125,8 @@ fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fau
         notes.warn(&item.place, format!("the option {option} has no effect"));
     }
     let source = if is_path(first) {
-        // Docker Compose creates missing directories, but a socket cannot be created.
+        // As in Docker Compose, a missing source is created as a directory. A path that ends in `.sock` is the
+        // exception, because it names a socket.
         let create = !first.ends_with(".sock");
         MountSource::Bind(BindSource { path: first.to_owned(), read_only, propagation, create })
     } else {

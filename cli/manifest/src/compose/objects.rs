@@ -23,7 +23,8 @@ use super::variables::Variables;
 /// The network for services that do not name any network.
 pub(super) const DEFAULT: &str = "default";
 
-/// The prefix of a stack's names, and the source of its files and variables.
+/// The context for translating a stack: the stack's name, and the sources of its files and variables. The stack's
+/// name is the prefix of its objects' names.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
     pub(super) stack: &'a Name,
@@ -56,7 +57,7 @@ pub(super) enum Volume {
     Directory(String),
 }
 
-/// All objects by the names that the files give them.
+/// All objects of the stack. The keys are the names in the Compose files.
 #[derive(Debug, Default)]
 pub(super) struct Objects {
     pub(super) networks: BTreeMap<String, Network>,
@@ -106,7 +107,8 @@ impl Scope<'_> {
         Some((notes.kept(name.map_err(fault))?, is_external))
     }
 
-    /// The objects that `file` declares. Configs and secrets are read only if they are `used`.
+    /// The objects that `file` declares. `used` has the names of the configs and of the secrets that services use.
+    /// Other configs and secrets are skipped.
     pub(super) fn objects(
         &self,
         file: &Section<'_>,

@@ -1,7 +1,7 @@
 //! Unquoted numbers and bools in places where Compose files expect strings.
 //!
 //! Docker Compose first parses such a scalar and then converts the value to a string: `1.10` becomes `1.1`. This
-//! module does the same, so that a file keeps its meaning.
+//! module does the same, so that a file means the same here as in Docker Compose.
 
 use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};

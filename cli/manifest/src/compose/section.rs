@@ -13,7 +13,7 @@ use super::keys::{Effect, Key};
 use super::scalar;
 use crate::duration;
 
-/// The prefix of extension keys, which hold notes and YAML anchors.
+/// The prefix of extension keys, which hold the author's own data and YAML anchors.
 const FOR_PEOPLE: &str = "x-";
 
 /// An object of a file.
@@ -21,7 +21,7 @@ const FOR_PEOPLE: &str = "x-";
 pub(super) struct Section<'a> {
     fields: &'a [Field],
     place: &'a Place,
-    /// The declared object, like `service web`; empty at the top of a file.
+    /// The declared object that this section belongs to, like `service web`; empty at the top level of a file.
     owner: String,
     /// The key path from the declared object to this nested object, like `deploy.resources`. It is empty for the
     /// declared object itself.

@@ -163,7 +163,8 @@ impl Scope<'_> {
 }
 
 /// Whether the registry, repository, tag or digest of an image name is empty, like the tag of `app:${TAG}` if
-/// `TAG` is unset. The node checks the rest of the syntax, but cannot report a line number.
+/// `TAG` is unset. This mistake is caught here so that the error has a line number. The node checks the rest of
+/// the syntax, but does not know the line.
 fn has_empty_part(image: &str) -> bool {
     image
         .split(['/', '@'])

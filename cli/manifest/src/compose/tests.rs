@@ -35,8 +35,8 @@ fn memory(files: &[(&str, &str)]) -> Memory {
     Memory { files: files.collect(), variables }
 }
 
-/// Calls `read` with a request for those files in `/shop` whose names begin with `c`. The other files are only
-/// available through the host.
+/// Puts `files` into an in-memory folder `/shop`, and calls `read` with a request and a `Host` for them. The
+/// request lists only the Compose files, which are the files directly in `/shop` whose names begin with `c`.
 fn with<T>(
     files: &[(&str, &str)],
     profiles: &[&str],
@@ -78,7 +78,8 @@ fn refused(files: &[(&str, &str)], said: &[&str]) {
     assert!(said.iter().all(|part| error.contains(part)), "{error}");
 }
 
-/// Reads a service `web` with these keys. Checks the value at `path` in its spec, and the warnings.
+/// Translates a service `web` with `keys`, and checks that its spec has the value `want` at `path`. In `path`, `%`
+/// stands for the container and `@` for its program. Expects one warning for each text in `said`.
 fn check(keys: &str, path: &str, want: &Value, said: &[&str]) {
     let lines: String = keys.lines().map(|line| format!("\n    {line}")).collect();
     let text = format!("services:\n  web:\n    image: web:1{lines}\nvolumes: {{data: }}\n");
@@ -298,7 +299,7 @@ fn builds_have_complete_paths_and_their_secrets() {
     );
     assert_eq!(two.secrets["id"].as_ref().unwrap().as_slice(), b"k");
     assert!(two.secrets["lost"].as_ref().unwrap_err().contains("line 5: secret lost: declare it"));
-    assert!(stack.secrets.is_empty(), "a secret of a build would be stored in the cluster");
+    assert!(stack.secrets.is_empty(), "a secret of a build is not stored in the cluster");
 }
 
 #[test]

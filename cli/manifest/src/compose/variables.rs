@@ -1,6 +1,6 @@
 //! Variables in Compose files: `$NAME`, `${NAME}`, and the forms with operators: `${NAME:-default}`,
-//! `${NAME:?message}` and `${NAME:+other}`. If the colon is omitted, an empty variable counts as set. `$$` is a
-//! literal dollar sign.
+//! `${NAME:?message}` and `${NAME:+other}`. With the colon, an empty variable counts as unset. Without the colon,
+//! as in `${NAME-default}`, it counts as set. `$$` is a literal dollar sign.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use super::item::{Item, Value};
 
-/// Words that YAML, at least in older versions, parses as bools or null unless they are quoted.
+/// Words that need quotes, because some or all versions of YAML would otherwise parse them as a bool or null.
 const SPECIAL: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
 /// Punctuation that is safe in an unquoted string.
 const PLAIN: &str = "_./:=@%+-";

@@ -1,4 +1,5 @@
-//! Docker's short forms of mounts, and file modes. Options, Compose files and Docker's API share these parsers.
+//! Docker's short forms of mounts, and file modes. These parsers serve command line options, Compose files and
+//! Docker's API.
 
 use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
 use swarm_model::name::Name;

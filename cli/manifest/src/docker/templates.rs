@@ -6,8 +6,9 @@ use swarm_model::template;
 /// The prefixes of Docker's templates.
 const OBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
 
-/// Converts a text in which Docker Swarm would expand templates. If the text contains no such template, its braces
-/// reach the program unchanged.
+/// Converts the text of a setting in which Docker Swarm expands templates. If the text contains one of Docker's
+/// templates, it is checked and returned unchanged. Otherwise its braces are escaped, so that they reach the
+/// task's program as written.
 ///
 /// # Errors
 /// When a template uses a field that swarm does not have.

@@ -84,7 +84,8 @@ impl Change<'_> {
         self.complete(client, answer).await
     }
 
-    /// Repeats the request until the objects that stopping tasks still use have been removed.
+    /// Repeats the request until all removals are complete. An object cannot be removed while a stopping task
+    /// still uses it.
     async fn complete(&self, client: &Client, mut answer: ApplyAnswer) -> Result<(), Failure> {
         let progress = Progress::new(self.wait.quiet);
         let rest = "repeat the command to remove the other networks";

@@ -38,7 +38,7 @@ impl Sources {
     /// Reads the files.
     ///
     /// # Errors
-    /// When a file cannot be read or parsed; the message has the line.
+    /// When a file cannot be read or parsed; the message of a parse error names the line.
     pub(super) fn read(&self) -> Result<Content, Failure> {
         let mut texts = Vec::new();
         for path in self.filenames.iter().chain(&self.file) {

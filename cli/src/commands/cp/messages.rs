@@ -1,4 +1,4 @@
-//! The messages that the task's side of a copy sends.
+//! The warnings and errors that arrive from the task's side during `swarm cp`.
 
 use swarm_runtime::chunk::Ended;
 

@@ -1,4 +1,5 @@
-//! `swarm cp`: decides the direction and transfers the archive between both ends.
+//! `swarm cp`: decides the direction of the copy, and transfers the files as a tar archive between this machine
+//! and a task.
 
 mod local;
 mod messages;

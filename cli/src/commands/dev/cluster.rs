@@ -129,7 +129,7 @@ impl DevCluster {
         Ok(Client::new(Endpoint::of_data_dir(&first.data_dir)))
     }
 
-    /// The address of the last node.
+    /// The API socket of the last node.
     ///
     /// # Errors
     /// When no node was started.
@@ -163,7 +163,7 @@ impl DevCluster {
     /// A table of the nodes with their directories and daemons.
     ///
     /// # Errors
-    /// When no node answers.
+    /// When one of the nodes does not answer.
     pub(super) async fn table(&self, client: &Client) -> Result<String, Failure> {
         let entries: Vec<NodeEntry> = client.get("/v1/nodes", &[]).await?;
         let mut rows = Vec::new();
@@ -214,7 +214,7 @@ impl DevCluster {
             }
         }
         if let Some(failure) = failed {
-            // The run directories are kept, because they identify the tasks that could not be stopped.
+            // Keep the directory, because its files identify the tasks that could not be stopped.
             let left = self.dir.keep();
             let message = format!("some tasks may still run, see {}: {failure}", left.display());
             return Err(Failure::failed(message));

@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(
             fs::read_dir(scratch.path()).expect("is there").count(),
             1,
-            "files other than the archive were left behind"
+            "only the archive is left"
         );
     }
 }

@@ -106,7 +106,8 @@ mod tests {
             assert_eq!(node.run(&format!("image {line}")).await, Ok(()), "{line}");
             assert_eq!(node.changes(), [request], "{line}");
         }
-        let missing = node.run("image load -i /no/such/file").await.expect_err("is not there");
+        let missing =
+            node.run("image load -i /no/such/file").await.expect_err("the file does not exist");
         assert!(missing.message.contains("cannot read /no/such/file"), "{missing}");
         assert!(node.changes().is_empty());
     }

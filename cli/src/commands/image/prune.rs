@@ -29,7 +29,7 @@ impl Prune {
     /// Removes the images and shows them.
     ///
     /// # Errors
-    /// Disk errors.
+    /// When the node does not answer or reports an error, such as a disk error.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let query: &[_] = if self.all { &[("all", "true")] } else { &[] };
         let gone: ImagesRemoved =

@@ -11,7 +11,8 @@ use crate::client::{Client, Query, Source};
 use crate::exit::{Exit, Failure};
 use crate::output::progress::Progress;
 
-/// Pulls or pushes the image `name`, depending on the API path `path`, and waits until the transfer is done.
+/// Pulls or pushes the image `name`, and waits until the transfer is done. `path` is the API's path for a pull or
+/// for a push.
 pub(super) async fn registry(
     client: &Client,
     path: &str,

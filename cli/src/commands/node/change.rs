@@ -22,8 +22,9 @@ pub(super) struct Change {
     pub(super) changed: bool,
 }
 
-/// Changes a node and prints the warnings. Fails with a conflict if the node changes meanwhile. Sets `guard` to
-/// the new revision.
+/// Changes a node and prints the warnings. Fails with a conflict if another change to the node comes first. If
+/// `guard` holds a revision from `--if-revision`, advances it to the revision of this change, so that the
+/// command's next change is not refused.
 pub(super) async fn change(
     client: &Client,
     reference: &str,

@@ -26,7 +26,7 @@ pub(crate) struct Rm {
 }
 
 impl Rm {
-    /// Removes the nodes and prints each reference.
+    /// Removes the nodes, and prints the id or host name of each as the user gave it.
     ///
     /// # Errors
     /// The first failure. The other nodes are still removed.

@@ -49,7 +49,7 @@ pub(crate) struct NodeChanges {
 }
 
 impl Update {
-    /// Changes the node and prints the reference.
+    /// Changes the node and prints its id.
     ///
     /// # Errors
     /// When the node is not found, was changed meanwhile, or is the last manager.

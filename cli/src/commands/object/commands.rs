@@ -1,4 +1,4 @@
-//! `swarm config`, `swarm secret`, and the commands of every other kind in the model's table of kinds.
+//! `swarm config`, `swarm secret`, and the commands for the remaining kinds of named objects (`Kind::NAMED`).
 //!
 //! In the help texts, KIND stands for the name of the kind. Volumes have their own commands, and networks have one
 //! additional command.

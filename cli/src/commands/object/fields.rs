@@ -1,7 +1,7 @@
 //! The options of `create` and `update` that differ between the kinds of named objects.
 //!
-//! The options are derived from the type of the spec: `--days-to-keep` sets the field `DaysToKeep`. The content is
-//! read from a file.
+//! The options are derived from the type of the spec: `--days-to-keep` sets the field `DaysToKeep`. The content of
+//! a config or secret is read from a file.
 
 use std::io::Read as _;
 
@@ -81,8 +81,8 @@ impl Fields {
         }))
     }
 
-    /// Whether no content, template driver or field was given. `--ipv6` is not checked, because only `create` has
-    /// it.
+    /// Whether the user gave no content, no template driver and no field. `--ipv6` is not checked, because only
+    /// `create` has it.
     pub(super) fn is_empty(&self) -> bool {
         self.file.is_none() && self.template_driver.is_none() && self.values.is_empty()
     }

@@ -60,7 +60,7 @@ impl Row for PathRow {
             "ReceivedBytes" => Some(Bytes(path.received_bytes).to_string()),
             _ => return None,
         };
-        // A silent node has no current round-trip time.
+        // The round-trip time of a node that does not answer is outdated, so it is not shown.
         let is_old = path.state == PathState::Silent && field == "RoundTripUs";
         Some(text.filter(|_| !is_old).unwrap_or_else(|| "-".to_owned()))
     }

@@ -59,7 +59,7 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// Stores a new version of the object and prints the reference.
+    /// Stores a new version of the object and prints the name or id that the user gave.
     ///
     /// # Errors
     /// When the file cannot be read, or another user changed the object meanwhile.

@@ -1,5 +1,5 @@
-//! Builds the command that applies a plan: the same arguments, minus `plan` and the plan-only options, plus the
-//! revision.
+//! Builds the command that applies a plan: the arguments of `swarm plan`, without the word `plan` and the
+//! plan-only options, and with `--if-revision`.
 //!
 //! The arguments are handled as text, so this module does not need to know the options of the planned command.
 

@@ -1,7 +1,8 @@
 //! `swarm plan`: uses the scheduler to show what a change would do, and prints the command that applies the
 //! change.
 //!
-//! A plan takes the options of the planned command and changes nothing.
+//! `swarm plan` takes the same options as the command that it previews, but changes nothing. In this module, a
+//! plan is such a preview, not the result of one `reconcile`.
 
 mod apply;
 mod show;

@@ -205,7 +205,11 @@ swarm it";
         let mut other = forecast;
         other.services[0].named = false;
         let said = "the change would not complete: a task of web would wait";
-        assert_eq!(verdict(&other), said, "an update that was already paused must not be reported");
+        assert_eq!(
+            verdict(&other),
+            said,
+            "a paused update is reported only if the change names its service"
+        );
     }
 
     #[test]

@@ -145,8 +145,8 @@ fn row(node: &NodeVerdict) -> Vec<String> {
     row
 }
 
-/// A node's value for a preference. Depending on the kind of preference, the value is the node's number of tasks,
-/// its utilisation, or a score.
+/// A node's value for a preference. Depending on the kind of preference, the value is a number of tasks, the
+/// node's utilisation, or a score.
 fn preference_text(score: &PreferenceScore) -> String {
     match &score.preference {
         Preference::Spread(_) => {

@@ -47,7 +47,7 @@ pub(super) struct Lists {
     #[arg(long = "sidecar", value_name = "NAME=COMMAND", value_parser = sidecar)]
     #[arg(help_heading = "Hooks")]
     sidecars: Vec<Sidecar>,
-    /// Publish a port on every node; the program listens on the target; may be repeated
+    /// Publish a port on every node; the program listens on port TARGET; may be repeated
     #[arg(
         short = 'p',
         long = "publish",
@@ -243,7 +243,8 @@ impl Removed {
 }
 
 impl Lists {
-    /// Adds the items to `spec`, except for the configs and secrets in `files`, which have to be looked up first.
+    /// Adds the items to `spec`. The configs and secrets in `files` are left to the caller, which has to look them
+    /// up first.
     ///
     /// # Errors
     /// When a file of `--env-file` cannot be read, or an option conflicts with the others.

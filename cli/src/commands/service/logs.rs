@@ -124,7 +124,8 @@ impl LogOptions {
             let mut entries = open(client, references, &now).await?;
             while let Some(entry) = entries.next().await.transpose()? {
                 match entry.error {
-                    // With `--follow`, the error is skipped here, because the second request reports it again.
+                    // With `--follow`, the error is skipped here, because the request for new lines below reports
+                    // it again.
                     Some(_) if self.follow => {}
                     Some(_) => self.show(&entry)?,
                     None => last.push(entry),

@@ -96,8 +96,9 @@ impl From<ServiceEntry> for ServiceRow {
     }
 }
 
-/// The ports of a service. Ports that the nodes chose are grouped by target, and consecutive numbers are shown as
-/// a range. A port that is bound to specific addresses is shown once for each address.
+/// The texts for the published `ports` of a service. If a port has no fixed number, each node chooses one, and
+/// `chosen` has these choices. They are grouped by target port, and consecutive numbers are shown as a range. A
+/// port that is bound to specific addresses is shown once for each address.
 fn published(ports: &[Port], chosen: &[Port], options: &StandaloneOptions) -> Vec<String> {
     let text = |port: &Port| {
         let fixed = |number: u16| ports.iter().any(|it| it.published == number);
@@ -130,7 +131,8 @@ fn published(ports: &[Port], chosen: &[Port], options: &StandaloneOptions) -> Ve
     ports.iter().flat_map(at_addresses).collect()
 }
 
-/// The text that describes a job's newest run. It is shown after the number of succeeded tasks.
+/// The texts that describe a job's newest run and the time until its `next` run. They are shown after the number
+/// of succeeded tasks.
 fn state_of_job(run: Option<&RunEntry>, next: Option<Timestamp>) -> impl Iterator<Item = String> {
     let next = next.map(|at| {
         let span = duration::in_words(at.since(now())).to_lowercase();
@@ -145,7 +147,7 @@ fn state_of_job(run: Option<&RunEntry>, next: Option<Timestamp>) -> impl Iterato
 }
 
 impl Ls {
-    /// Lists the services by name.
+    /// Lists the services, sorted by name.
     ///
     /// # Errors
     /// When no node answers or a filter is unknown.

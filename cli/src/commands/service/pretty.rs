@@ -1,4 +1,5 @@
-//! The service in `inspect --pretty`: short enough for one screen, without default values and repeated fields.
+//! Shortens a service for `inspect --pretty`, so that it fits on one screen. Default values and repeated fields
+//! are left out.
 
 use std::sync::OnceLock;
 
@@ -24,7 +25,8 @@ pub(super) fn brief(service: &mut Value) {
     }
 }
 
-/// A service with both runtimes and both probes, in which only the required fields are set.
+/// The default values of a service spec, as JSON. They come from specs in which only the required fields are set.
+/// The result covers both runtimes (process and container) and both probes (health and readiness).
 fn defaults() -> &'static Value {
     static DEFAULTS: OnceLock<Value> = OnceLock::new();
     DEFAULTS.get_or_init(|| {
@@ -51,8 +53,8 @@ fn subtract(value: &mut Value, other: &Value) {
         if value.is_null() {
             return false;
         }
-        // A service's `Mode` is an object and is always shown. An endpoint's `Mode` is a string and is not exempt
-        // from removal.
+        // A service's `Mode` is an object and is always shown. An endpoint's `Mode` is a string, and is removed if
+        // it has its default value.
         let is_empty = *value == json!([]) || field == "Mode" && value.is_string();
         if SHOWN.contains(&field.as_str()) && !is_empty {
             return true;
@@ -86,7 +88,7 @@ mod tests {
 
     #[test]
     fn an_outline_has_the_given_settings_and_no_defaults() {
-        assert!(defaults().is_object(), "the minimal service spec is invalid");
+        assert!(defaults().is_object(), "the minimal service spec must be valid");
         let mut service = fake_node::service("Update", "Completed", "");
         let spec: ServiceSpec = serde_json::from_value(service["Spec"].clone()).expect("a spec");
         service["Spec"] = serde_json::to_value(spec).expect("is json");
@@ -98,7 +100,7 @@ mod tests {
                     Update Config:\n    Parallelism: 3\n";
         let text = outline(&service);
         assert!(text.contains(want), "{text}");
-        assert!(text.lines().count() < 40, "the outline does not fit on one screen: {text}");
+        assert!(text.lines().count() < 40, "the outline must fit on one screen: {text}");
     }
 
     #[test]

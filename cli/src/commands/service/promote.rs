@@ -1,4 +1,4 @@
-//! `swarm service promote`: completes the update of a canary.
+//! `swarm service promote`: continues an update that has changed only its canary so far.
 
 use clap::Args;
 use swarm_node::api::types::Written;

@@ -29,7 +29,7 @@ pub(crate) struct RmOptions {
 }
 
 impl Rm {
-    /// Removes the services and prints each reference.
+    /// Removes the services and prints each name or id as it was given.
     ///
     /// # Errors
     /// The first failure. The other services are still removed.

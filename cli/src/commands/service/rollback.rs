@@ -40,7 +40,7 @@ pub(crate) struct RollbackOptions {
 }
 
 impl Rollback {
-    /// Rolls the service back, prints the reference, and waits until the version runs.
+    /// Rolls the service back, prints the name or id that the user gave, and waits until the version runs.
     ///
     /// # Errors
     /// When the version does not exist, the node refuses, or the version does not run.

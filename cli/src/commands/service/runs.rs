@@ -118,7 +118,7 @@ pub(crate) struct StartRun {
 }
 
 impl StartRun {
-    /// Starts a run, prints the reference, and waits until the run is complete.
+    /// Starts a run, prints the job's name or id as the user gave it, and waits until the run is complete.
     ///
     /// # Errors
     /// When the job does not exist, another run is active, or the run fails.
@@ -152,7 +152,7 @@ pub(crate) struct StopRun {
 }
 
 impl StopRun {
-    /// Stops the run and prints the reference.
+    /// Stops the run, and prints the job's name or id as the user gave it.
     ///
     /// # Errors
     /// When the run does not exist.
@@ -165,7 +165,7 @@ impl StopRun {
     }
 }
 
-/// The progress of a job's newest run, if it is active or did not succeed.
+/// The progress of a job's newest run, unless that run is complete or was skipped.
 pub(super) fn run_line(entry: &ServiceEntry) -> Option<String> {
     let done = ["complete", "skipped"];
     let run = entry.run_status.as_ref().filter(|run| !done.contains(&run.state.as_str()))?;

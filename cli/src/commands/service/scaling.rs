@@ -37,7 +37,7 @@ pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
 
 /// Reapplies a user's change to a service that was autoscaled in the meantime. `old` is the spec that the user
 /// read, `spec` is the user's changed version, and `new` is the service's current spec. Returns `None` if `old`
-/// and `new` differ by anything other than an autoscaling step.
+/// and `new` are equal, or if they differ by anything other than an autoscaling step.
 pub(super) fn rebase(
     old: &ServiceSpec,
     new: &ServiceSpec,
@@ -129,11 +129,15 @@ mod tests {
         changed.mode = spec(4).mode;
         assert_eq!(rebase(&spec(2), &spec(7), &changed), Some(changed.clone()));
         assert_eq!(rebase(&spec(2), &spec(2), &changed), None);
-        assert_eq!(rebase(&spec(2), &changed, &changed), None, "more than the scale changed");
+        assert_eq!(
+            rebase(&spec(2), &changed, &changed),
+            None,
+            "the specs differ in more than the number of replicas"
+        );
     }
 
-    /// A fake node on which autoscaling changes the service `web` `steps` times before an update succeeds. If
-    /// `label` is set, another user also changes a label.
+    /// A fake node on which autoscaling keeps changing the service `web`. `steps` is the number of these changes
+    /// before an update succeeds. If `label` is set, another user also changes a label.
     fn busy_node(steps: u32, label: Option<&'static str>) -> FakeNode {
         let looks = AtomicU32::new(0);
         FakeNode::new(move |request| {

@@ -49,8 +49,8 @@ fn priority(text: &str) -> Result<Priority, String> {
 }
 
 impl SpecOptions {
-    /// Applies the options and `lists` to `spec`. The number of replicas is not applied here, because each command
-    /// checks it by its own rules.
+    /// Applies these options and `lists` to `spec`. `lists` holds the options that add items to lists. The number
+    /// of replicas is not applied here, because each command checks it by its own rules.
     ///
     /// # Errors
     /// When an option does not fit the service or the other options.

@@ -94,7 +94,7 @@ fn arguments(text: &str) -> Result<Arguments, String> {
 }
 
 impl Update {
-    /// Changes the service, prints the reference, and waits until the change is complete.
+    /// Changes the service, prints its name, and waits until the change is complete.
     ///
     /// # Errors
     /// When an option is invalid, the node refuses, or the timeout expires.
@@ -187,7 +187,8 @@ pub(super) fn set_replicas(spec: &mut ServiceSpec, number: u32) -> Result<(), Fa
 }
 
 /// Writes the new spec of `entry`, prints the name, and waits for the change to complete. Fails if another user
-/// changed the service in the meantime. Sets the guard to the new revision even if the wait fails.
+/// changed the service in the meantime. Advances `guard` (`--if-revision`) to the new revision even if the wait
+/// fails.
 ///
 /// # Errors
 /// When the node refuses, or the timeout expires.
@@ -235,8 +236,9 @@ fn was_steered(before: &Service, now: &Service) -> bool {
     state(before) != state(now)
 }
 
-/// Writes the new spec of `entry`. If only the service's update or autoscaling has advanced in the meantime, the
-/// change is reapplied to the new state instead of failing with a conflict.
+/// Writes the new spec of `entry`. If the service has changed in the meantime only because an update made progress
+/// or because of autoscaling, the change is applied again to the new state. Any other concurrent change causes a
+/// conflict.
 async fn post(
     client: &Client,
     entry: &ServiceEntry,
@@ -320,7 +322,7 @@ mod tests {
         assert!(help("create").contains("[default: SIGTERM]"));
         let help = help("update");
         assert_eq!(help.matches("[default: ").count(), 1, "{help}");
-        assert!(help.contains("[default: 1s]"), "the default of --monitor is missing: {help}");
+        assert!(help.contains("[default: 1s]"), "the default of --monitor must be shown: {help}");
     }
 
     #[test]
@@ -349,7 +351,11 @@ mod tests {
         let spec = changed(&asked).expect("is valid");
         let generic = &spec.task_template.resources.reservations.generic;
         assert_eq!((generic["device/camera"], generic["device/gpu"]), (2, 1));
-        assert_eq!(changed(&["--device-class-rm", "camera"]), Ok(old()), "only causes a warning");
+        assert_eq!(
+            changed(&["--device-class-rm", "camera"]),
+            Ok(old()),
+            "an absent class is no error"
+        );
         let both = ["--device-class-add", "gpu", "--device-class-rm", "gpu"];
         let spec = changed(&both).expect("is valid");
         assert_eq!(spec.task_template.resources.reservations.generic["device/gpu"], 1);
@@ -562,7 +568,11 @@ mod tests {
         assert_eq!(refused.exit, Exit::Usage);
         let anew = probed(&["--no-healthcheck", "--health-tcp", "8"], &other).expect("is valid");
         let probe = Probe::new(Check::Tcp { port: 8 });
-        assert_eq!(anew.task_template.health, Some(probe), "the old probe's settings were kept");
+        assert_eq!(
+            anew.task_template.health,
+            Some(probe),
+            "the old probe's settings must be dropped"
+        );
     }
 
     #[test]

@@ -37,7 +37,8 @@ pub(crate) struct WaitOptions {
 /// The update to wait for, if the change started one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Expect {
-    /// Only updates from this version on are relevant; `None` ignores all updates.
+    /// The command waits only for updates that began at this version or later. With `None`, it waits for no
+    /// update.
     since: Option<Version>,
     /// Whether the user requested a rollback, in which case a rollback counts as success.
     back: bool,
@@ -63,7 +64,7 @@ impl Expect {
     }
 }
 
-/// Waits until all wanted tasks have run for the monitor time. Ctrl-C ends only this command.
+/// Waits until all wanted tasks have run for the duration of `--monitor`. Ctrl-C ends only this command.
 ///
 /// # Errors
 /// When the timeout expires, the service cannot run any more, or the node does not answer.

@@ -78,7 +78,9 @@ async fn expectation(client: &Client, id: &str, update: Option<Version>) -> Expe
     update.map_or(Expect::RUNNING, Expect::update)
 }
 
-/// Waits for the services and returns their failures. A service whose own wait fails is removed from `updated`.
+/// Waits for the services and returns their failures. `updated` holds the indexes of the services whose updates
+/// stay in effect. A service is removed from that set if it fails itself, but not if only one of its dependencies
+/// fails.
 async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
     client: &Client,
     services: &[Awaited],

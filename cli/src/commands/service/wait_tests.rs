@@ -1,4 +1,5 @@
-//! Whole commands against a fake node that reports prepared progress.
+//! Tests of how commands wait for a service. Each test runs whole command lines against a fake node, which sends
+//! prepared progress reports.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -10,7 +11,8 @@ use crate::output;
 
 const UPDATE: &str = "service update --force --timeout 5s web";
 
-/// Runs a command whose progress is `lines`. Returns its result and its messages.
+/// Runs `command` against a node that sends `lines` as its progress reports. Returns the command's result and the
+/// messages that it printed.
 async fn watched(command: &str, lines: Vec<Value>) -> (Result<(), Failure>, Vec<String>) {
     let node = FakeNode::new(move |request| match request {
         _ if request.contains("/progress?") => json!(lines),

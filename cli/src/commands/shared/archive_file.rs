@@ -21,15 +21,15 @@ pub(crate) type Output<'a> = &'a mut (dyn AsyncWrite + Unpin + Send);
 /// Where the data for `--output FILE` is written until it is complete.
 #[derive(Debug)]
 enum Place {
-    /// Directly to `FILE`. This applies if `FILE` is a device, a pipe, or a file that another program has open,
-    /// such as `/dev/stdout`.
+    /// Directly to `FILE`. This applies if `FILE` is a device or a pipe, or if it names an open file descriptor,
+    /// as `/dev/stdout` does.
     Itself,
     /// To a temporary file next to this path. Once complete, the temporary file is renamed to this path.
     Beside(PathBuf),
 }
 
-/// Lets `fill` write an archive to `file`, or to stdout. If `fill` fails or is interrupted, an existing file is
-/// left unchanged.
+/// Calls `fill` to write an archive to `file`, or to stdout if `file` is `None`. If `fill` fails or is
+/// interrupted, an existing file is left unchanged, unless it is written directly (see [`Place::Itself`]).
 ///
 /// # Errors
 /// When `file` is a directory, stdout is a terminal, the disk is full, or `fill` fails.

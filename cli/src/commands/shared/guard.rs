@@ -30,7 +30,8 @@ impl Guard {
         self.if_revision.is_some()
     }
 
-    /// Advances the guard after this command has made a change: the next change expects the revision of `written`.
+    /// Advances the guard to the revision of `written`, a change that this command has made. The command's next
+    /// change is then not refused because of `written`.
     pub(crate) fn follow(&mut self, written: &Written) {
         self.if_revision.iter_mut().for_each(|seen| *seen = written.revision.to_string());
     }

@@ -11,7 +11,8 @@ use crate::output::list::filters_json;
 /// Maximum number of tasks named in the message.
 const NAMED: usize = 5;
 
-/// Opens a session of this kind with a task, or with the only task of a service.
+/// Opens a session with a task, or with the only task of a service. `kind` is the last part of the API path, such
+/// as `exec`.
 ///
 /// # Errors
 /// When the API refuses, no task or service has this name, or the service does not run exactly one task.
@@ -31,7 +32,8 @@ pub(crate) async fn open_session<B: Serialize + Sync>(
     }
 }
 
-/// The id of the only running task of a service. Fails with `unknown` if no service has this name either.
+/// The id of the only running task of a service. `unknown` is the error from looking up `name` as a task. That
+/// error is returned if no service has this name either.
 async fn of_service(client: &Client, name: &str, unknown: Failure) -> Result<String, Failure> {
     let filters = filters_json(&[("service".to_owned(), name.to_owned())]).unwrap_or_default();
     let tasks = client.get::<Vec<TaskEntry>>("/v1/tasks", &[("filters", &filters)]).await;
@@ -70,7 +72,7 @@ mod tests {
     use crate::commands::fake_node::{self, FakeNode};
 
     /// Runs `swarm exec web` for a service with these tasks. Each task is given as its slot, its state, and
-    /// whether it should be running. Returns the failure and the requested changes.
+    /// whether it should be running. Returns the failure, and the write requests that the node has received.
     async fn exec(tasks: &[(u32, &str, bool)]) -> (Failure, Vec<String>) {
         let task = |(slot, state, is_desired): &(u32, &str, bool)| {
             let mut task = fake_node::task(*slot, state);

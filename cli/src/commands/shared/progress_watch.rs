@@ -15,9 +15,10 @@ use crate::output::progress::Progress;
 
 /// Pause before the node is asked again after a lost connection.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How long the connection may stay lost, since the daemon may be restarting.
+/// How long to keep retrying after a lost connection, because the daemon may be restarting.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// The codes of reasons that can repeat without end, because the task is replaced each time.
+/// The node reports the reasons for a delay, each with a code. Reasons with these codes can repeat without end,
+/// because the task is replaced each time.
 const REPEATING: [&str; 3] = ["failed", "rejected", "restarts"];
 
 /// The state of a wait that did not end in time.
@@ -44,7 +45,8 @@ pub(crate) struct Watch {
     last: String,
     /// Whether a run of a job is active.
     is_job: bool,
-    /// Whether the user knows when the wait ends: it has a time limit, or a note has said that it has none.
+    /// Whether the user knows how long the wait can last. True if the wait has a time limit, or if the user has
+    /// been told that there is no limit.
     is_end_known: bool,
     /// When the connection was lost.
     silent_since: Option<Instant>,

@@ -18,8 +18,8 @@ pub(crate) fn stale_query(stale: bool) -> &'static [(&'static str, &'static str)
     if stale { &[("stale", "true")] } else { &[] }
 }
 
-/// Shows the objects that exist, then fails with the first read error. With `--pretty`, `brief` shortens each
-/// object before it is shown.
+/// Shows the objects that exist, then fails with the first read error. If the user passed `--pretty`, the function
+/// `brief` shortens each object before it is shown.
 ///
 /// # Errors
 /// When one of the objects cannot be read.

@@ -1,8 +1,8 @@
-//! Warnings for `--…-rm` options that name something that was not set.
+//! Warns if an option such as `--label-rm` removes a value that was not set.
 
 use std::fmt::Display;
 
-/// A warning for each value in `removed` that was not set. `kind` is the name of such a value.
+/// A warning for each value in `removed` that was not set. `kind` says what the values are, such as `label`.
 pub(crate) fn absent<T: Display>(
     kind: &str,
     removed: &[T],

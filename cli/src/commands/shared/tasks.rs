@@ -29,7 +29,7 @@ const COLUMNS: [Column; 7] = [
     ("Error", "ERROR", Cut::Text),
 ];
 
-/// The columns if a task has published ports.
+/// The columns that are used if any task in the list has published ports.
 const WITH_PORTS: [Column; 8] = {
     let [id, name, command, node, desired, current, error] = COLUMNS;
     [id, name, command, node, desired, current, ("Ports", "PORTS", Cut::No), error]
@@ -169,7 +169,7 @@ fn row(entry: TaskEntry, is_history: bool) -> TaskRow {
     }
 }
 
-/// The error, and what happens next.
+/// The text of the ERROR column: the task's error, and what happens next, such as a restart.
 fn error_text(entry: &TaskEntry) -> String {
     let status = &entry.task.status;
     let mut error = match &status.health {
@@ -179,7 +179,7 @@ fn error_text(entry: &TaskEntry) -> String {
         }
         Some(_) | None => exit_text(entry),
     };
-    // A failed post hook does not change the outcome, but is worth showing.
+    // A failed post hook does not change the task's final state, but is worth showing.
     if let Some(at) = status.message.find(POST_FAILED) {
         let joint = if error.is_empty() { "" } else { "; " };
         error.extend([joint, &status.message[at..]]);
@@ -222,8 +222,8 @@ fn detail_text(entry: &TaskEntry) -> Cow<'static, str> {
     text.into()
 }
 
-/// The exit code or signal of a failed task, unless an error message already contains it. Tasks that were stopped
-/// on purpose have not failed.
+/// Describes the exit code, signal or lack of memory that ended a failed task. It is used if the task has no error
+/// message. Empty for a task that was stopped on purpose, because such a task has not failed.
 fn exit_text(entry: &TaskEntry) -> String {
     if entry.task.status.state == ObservedState::Shutdown {
         return String::new();

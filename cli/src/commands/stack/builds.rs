@@ -24,7 +24,7 @@ pub(super) struct Builds {
 }
 
 impl Builds {
-    /// Builds the images, and makes `services` use exactly those images. A plan builds nothing.
+    /// Builds the images, and makes `services` use exactly those images. If `is_plan` is set, nothing is built.
     ///
     /// # Errors
     /// When a build fails. Images that were already built are kept.

@@ -62,7 +62,7 @@ pub(crate) struct DeployOptions {
 enum Resolve {
     Always,
     Changed,
-    /// The same as `changed`: all nodes have to run the same image.
+    /// Acts like `changed`. A tag must be looked up at least once, because all nodes have to run the same image.
     Never,
 }
 
@@ -77,7 +77,8 @@ impl Deploy {
 }
 
 impl DeployOptions {
-    /// Shows what the deployment would change. `again` builds the command that performs the deployment.
+    /// Shows what the deployment would change. `again` builds the command line that the user can run to perform
+    /// the deployment.
     ///
     /// # Errors
     /// When a file has mistakes, the change would be refused, or a task would not run.

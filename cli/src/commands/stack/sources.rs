@@ -1,4 +1,4 @@
-//! The Compose files of a stack, and the variables of this machine.
+//! Reads the Compose files of a stack, and substitutes this process's environment variables in them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ pub(super) struct Content {
     pub(super) externals: Vec<External>,
 }
 
-/// The machine of the user.
+/// Gives the Compose parser access to the user's files and environment variables.
 struct Machine;
 
 impl Host for Machine {

@@ -61,7 +61,8 @@ impl<'a> Rollout<'a> {
     ///
     /// # Errors
     /// When the upgrade of a node fails. The message names that node, the reason, and the nodes that were not
-    /// tried. A node that refused the new program or did not rejoin with it runs its old program.
+    /// tried. If the node refused the new program, or did not rejoin the cluster with it, the node runs its old
+    /// program.
     pub(super) async fn run(mut self) -> Result<(), Failure> {
         let nodes = self.nodes().await?;
         check_versions(&nodes)?;
@@ -85,7 +86,8 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    /// Fails if none of the programs can run on some node. This check is made before anything changes.
+    /// Fails if there is no program for the architecture of a ready node. This check is made before anything
+    /// changes.
     fn check_architectures(&self, nodes: &[NodeEntry]) -> Result<(), Failure> {
         let lacks = |node: &&NodeEntry| {
             Binary::choose(&self.binaries, &node.node.description.arch).is_none()

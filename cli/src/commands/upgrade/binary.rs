@@ -11,8 +11,8 @@ use swarm_node::remote::upgrade::digest;
 
 use crate::exit::Failure;
 
-/// The supported architectures: the machine number in ELF files, the name that nodes report, and the suffix of the
-/// release's files.
+/// The supported architectures. Each entry has the machine number in ELF files, the name that nodes report, and
+/// the suffix of the release's files.
 const ARCHITECTURES: [(u16, &str, &str); 3] =
     [(62, "x86_64", "x86_64"), (183, "aarch64", "arm64"), (40, "arm", "armv7")];
 

@@ -28,7 +28,7 @@ pub(crate) struct Rm {
 }
 
 impl Rm {
-    /// Removes the volumes and prints each reference.
+    /// Removes the volumes, and prints the name or id that was given for each.
     ///
     /// # Errors
     /// The first failure, like "not found" or "a service uses it". The other volumes are still removed.
@@ -37,7 +37,8 @@ impl Rm {
     }
 }
 
-/// Removes volumes and prints each reference. The nodes that delete data are named on standard error.
+/// Removes volumes, and prints the name or id that was given for each. The nodes that delete data are named on
+/// standard error.
 ///
 /// # Errors
 /// The first failure. The other volumes are still removed.

@@ -100,8 +100,8 @@ fn running(data_dir: &Path) -> Vec<Pid> {
     all
 }
 
-/// The daemons that a command like `init` or an upgrade started in the background, whether or not they serve
-/// requests.
+/// The daemons that were started in the background, by a command like `init` or by an upgrade. Includes daemons
+/// that do not serve requests.
 fn in_background(data_dir: &Path) -> Vec<Pid> {
     let processes = fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
     let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());

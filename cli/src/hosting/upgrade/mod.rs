@@ -1,9 +1,10 @@
 //! Replaces the program of this machine's node, and restores the old program if the node does not rejoin its
 //! cluster.
 //!
-//! `start` begins an upgrade, at the request of either a user or `remote`. `remote` receives the program from a
-//! manager. `probe` checks both programs, `programs` manages their files, `record` stores the progress, and
-//! `daemon` restarts the node. `trial` performs the steps in a separate process that outlives the command.
+//! The module `start` begins an upgrade. The request comes from a user, or from the module `remote`, which
+//! receives the new program from a manager. `probe` checks the old and the new program, `programs` manages their
+//! files, `record` stores the progress, and `daemon` restarts the node. `trial` performs the steps in a separate
+//! process that outlives the command.
 
 mod daemon;
 mod probe;

@@ -24,7 +24,7 @@ pub(crate) struct Record {
     pub(crate) from: String,
     /// The new version.
     pub(crate) to: String,
-    /// Time for the node to rejoin its cluster, in milliseconds.
+    /// Time limit for the node to rejoin its cluster, in milliseconds.
     pub(crate) within_ms: u64,
     /// The next step.
     pub(crate) step: Step,

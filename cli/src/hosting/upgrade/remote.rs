@@ -28,8 +28,8 @@ impl Upgrader for RemoteUpgrade {
             check_idle(&self.data_dir, "swarm")?;
             program(std::process::id(), &self.data_dir)
         };
-        // The file is stored beside the current program, since the data directory may be on a disk mounted with
-        // noexec.
+        // The received program is stored beside the current program, since the data directory may be on a disk
+        // mounted with noexec.
         let (program, _running) = program().map_err(|failure: Failure| failure.message)?;
         Ok(Programs::of(&program).received)
     }

@@ -27,8 +27,8 @@ pub(crate) struct Begun {
     pub(crate) to: String,
 }
 
-/// Checks that no upgrade is in progress. `invocation` is the command line that selects this node, and is used in
-/// the hint.
+/// Checks that no upgrade is in progress. `invocation` is the `swarm` command with the options that select this
+/// node. The error message uses it to suggest a command.
 ///
 /// # Errors
 /// A conflict that says how to complete an interrupted upgrade.

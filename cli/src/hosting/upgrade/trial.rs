@@ -52,7 +52,8 @@ pub(super) struct Request {
 ///
 /// # Errors
 /// When a file cannot be written, another upgrade is in progress, or the process cannot be started. A failure
-/// leaves the node's program unchanged. If only the start of the process failed, the upgrade stays recorded.
+/// leaves the node's program unchanged. If the process cannot be started, the record of the upgrade is removed
+/// again.
 pub(super) fn begin(asked: Request) -> Result<(), Failure> {
     let Some(lock) = Lock::take(&asked.data_dir)? else { return Err(busy()) };
     let files = Programs::of(&asked.program);
@@ -61,8 +62,8 @@ pub(super) fn begin(asked: Request) -> Result<(), Failure> {
         Failure::failed(format!("cannot copy the programs into {}: {error}", dir.display()))
     };
     files.prepare(&asked.next, &asked.running).map_err(failed)?;
-    // The program of this process performs the upgrade, since it is known to work on this machine. The daemon's
-    // program may be too old to perform upgrades.
+    // The upgrade's process runs the same program as the current process, because that program is known to work on
+    // this machine. The daemon's program is not used, because it may be too old to perform upgrades.
     let own = Path::new("/proc/self/exe");
     let (helper, copied) = match is_same(own, &asked.running) {
         true => (files.old.clone(), Ok(())),
@@ -135,7 +136,8 @@ pub(crate) fn resume(data_dir: &Path) {
 /// The recorded upgrade, if it is incomplete and no process performs it.
 fn interrupted(data_dir: &Path, unit_is_active: impl Fn(&Path) -> bool) -> Option<Record> {
     let record = Record::load(data_dir).ok().flatten()?;
-    // The unit is checked before the lock. A unit that has just started fails if it finds the lock taken.
+    // Check the systemd unit before taking the lock, because a unit that has just started fails if it finds the
+    // lock taken.
     if record.step.is_last() || unit_is_active(data_dir) {
         return None;
     }
@@ -168,8 +170,9 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
     let cleaned = match (&record.step, saved) {
         (Step::Done, _) => files.commit(),
         (_, Ok(())) => files.abandon(),
-        // The record could not be saved, so the rollback may be repeated later. A rollback installs `old`, so
-        // `old` must not be reset: it has to remain the program that is running now.
+        // The record could not be saved, so the rollback may be repeated later. A rollback installs `files.old`,
+        // so that file has to remain the program that is running now. `abandon` is skipped, because it would put
+        // an earlier program there.
         (_, Err(_)) => swarm_file::remove_if_exists(&files.helper),
     };
     if let Err(error) = cleaned {

@@ -15,7 +15,7 @@ use crate::output::{self, escape};
 
 /// The file names that are tried if the user names no Dockerfile.
 const NAMES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
-/// Number of last output lines that a quiet build shows if it fails.
+/// If a quiet build fails, it shows this many lines from the end of its output.
 const KEPT: usize = 50;
 
 /// A request to build an image: its options and the location of its files.
@@ -40,8 +40,8 @@ fn is_stdin(path: &Path) -> bool {
 }
 
 impl Request {
-    /// A build request for an unnamed image that contains only the files of `dir`. That image serves as a named
-    /// context.
+    /// A build request for an unnamed image that contains only the files of `dir`. Another build then uses that
+    /// image as an additional build context (`--build-context`).
     pub(super) fn of_files(dir: PathBuf, platform: Option<String>) -> Self {
         let text = Some("FROM scratch\nCOPY . /\n".to_owned());
         let options =

@@ -176,8 +176,8 @@ fn upload(repository: &str, id: &str, size: u64) -> Reply {
     )
 }
 
-/// The response to a request that stored content with the digest `found` under `path`. Fails if the client named a
-/// different digest in `named`.
+/// The response to a request that stored content with the digest `found` under `path`. Fails if the client gave a
+/// digest (`named`) that differs from `found`.
 fn created(path: &str, named: Option<Digest>, found: Digest) -> Result<Reply, Refusal> {
     if named.is_some_and(|named| named != found) {
         return Err(invalid("DIGEST_INVALID", format!("the content has the digest {found}")));
