@@ -97,14 +97,29 @@ mod tests {
     #[test]
     fn lost_and_invented_numbers_are_found() {
         let register = Register::new("r".to_owned());
-        assert!(register.check(None, register.acknowledged()).is_ok(), "maybe never created");
+        assert!(
+            register.check(None, register.acknowledged()).is_ok(),
+            "the register may not exist yet"
+        );
         register.acknowledge();
-        assert!(register.check(None, register.acknowledged()).is_err(), "lost");
+        assert!(
+            register.check(None, register.acknowledged()).is_err(),
+            "an acknowledged register must exist"
+        );
         register.trying(1);
         assert!(register.check(Some(0), register.acknowledged()).is_ok());
-        assert!(register.check(Some(1), register.acknowledged()).is_ok(), "not yet answered");
+        assert!(
+            register.check(Some(1), register.acknowledged()).is_ok(),
+            "an unanswered write may be visible"
+        );
         register.acknowledge();
-        assert!(register.check(Some(0), register.acknowledged()).is_err(), "went back");
-        assert!(register.check(Some(2), register.acknowledged()).is_err(), "never written");
+        assert!(
+            register.check(Some(0), register.acknowledged()).is_err(),
+            "the number must not go back"
+        );
+        assert!(
+            register.check(Some(2), register.acknowledged()).is_err(),
+            "the number 2 was never written"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Clients that write and read registers through all nodes while faults happen.
+//! Clients that write and read registers through all nodes while faults happen. A register is a config that holds
+//! an increasing number.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -79,7 +80,7 @@ impl Workload {
     /// Stops the load.
     ///
     /// # Errors
-    /// A violation that a client saw.
+    /// When a client saw a response that contradicts the earlier writes, or panicked.
     pub async fn stop(mut self) -> Result<Done> {
         self.stop.cancel();
         while let Some(ended) = self.clients.join_next().await {

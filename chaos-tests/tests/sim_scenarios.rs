@@ -24,7 +24,7 @@ fn fuzz(args: &[&str]) -> String {
 fn every_scripted_scenario_holds() {
     let list = fuzz(&["--list"]);
     let all: Vec<_> = scenarios::ALL.iter().map(|it| it.name).collect();
-    assert_eq!(list.lines().collect::<Vec<_>>(), all, "scenarios are missing");
+    assert_eq!(list.lines().collect::<Vec<_>>(), all, "`fuzz --list` lists every scenario");
     let seeds = seeds(1).to_string();
     let next = AtomicUsize::new(0);
     let work = || {

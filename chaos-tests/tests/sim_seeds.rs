@@ -6,7 +6,8 @@ use std::process::Command;
 
 /// Default number of seeds.
 const USUAL: u64 = 20;
-/// Minimum counts per seed, averaged over all seeds. With lower counts, the run would not be meaningful.
+/// Counters that the program `fuzz` prints, each with its minimum per seed, averaged over all seeds. With lower
+/// counts, the run would not be meaningful.
 const LEAST_PER_SEED: [(&str, u64); 5] = [
     ("load: writes acknowledged", 40),
     ("check: equal states", 100),
@@ -57,7 +58,8 @@ fn random_faults_break_no_invariant() {
     }
 }
 
-/// The second run has a different directory, a larger environment, different addresses and a different load.
+/// Runs each seed twice. The second run has a different directory, more environment variables and different memory
+/// addresses, and the load on the machine differs too.
 #[test]
 fn one_seed_gives_the_same_trace_in_every_environment() {
     let (held, text) = fuzz(&["--from", "1000", "--seeds", "5", "--twice"]);

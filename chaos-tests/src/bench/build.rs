@@ -20,7 +20,7 @@ const UNCHANGED: Duration = Duration::from_millis(200);
 const PARTS: usize = 9;
 const FILES: usize = 20;
 
-/// Adds the rows to the report.
+/// Runs each build `runs` times, and adds the median times to the report.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         report.note("build: skipped, builds need root");

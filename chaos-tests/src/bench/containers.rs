@@ -1,6 +1,6 @@
 //! Measures containers: the time from `create` until they run, the time of an update, and the CPU time and memory
-//! that each container needs besides its program. The limits are multiples of two baselines: the same runtime
-//! without a cluster, and `runc` if it is installed.
+//! that each container needs besides its program. Some limits are relative to a baseline. The baselines are the
+//! same runtime without a cluster, and `runc` if it is installed.
 
 use std::fs;
 use std::path::Path;
@@ -39,12 +39,12 @@ const HUNDRED: Duration = Duration::from_secs(3);
 const UPDATED: u32 = 50;
 /// Number of replicas that are updated at a time.
 const UPDATED_AT_ONCE: u32 = 10;
-/// Maximum time for the update, not counting the monitor time of its tasks.
+/// Maximum time for the update. The update does not wait to monitor its new tasks.
 const UPDATE: Duration = Duration::from_secs(3);
 /// Number of starts whose CPU time is measured together, because the kernel reports CPU time in steps of 10 ms.
 const STARTS: u32 = 40;
 const PROCESSOR: Duration = Duration::from_millis(15);
-/// Maximum CPU time, as a multiple of the CPU time of `runc`.
+/// A container may use at most the CPU time of `runc` divided by this number.
 const SHARE: u32 = 4;
 const MEMORY: u64 = 1 << 20;
 

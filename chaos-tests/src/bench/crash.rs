@@ -15,7 +15,7 @@ use crate::real::{Cluster, Stopwatch, encode, processes, spec};
 const TARGET: Duration = Duration::from_millis(150);
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Adds the row to the report. Each slot of the service crashes once.
+/// Creates a service, kills the task in each slot once, and adds a row with the measured times to the report.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     let mut client = cluster.client(0);

@@ -13,12 +13,13 @@ use super::report::{Report, Row};
 use super::samples::Samples;
 use crate::real::{Cluster, Stopwatch, spec, wait_until};
 
-/// Numbers of replicas and their maximum times. There is no target for ten replicas.
+/// The numbers of replicas to measure, each with the target time until all replicas run. Ten replicas have no
+/// target.
 const POINTS: [(u32, Option<Duration>); 3] =
     [(1, Some(Duration::from_millis(50))), (10, None), (100, Some(Duration::from_secs(2)))];
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Adds the rows.
+/// Measures each number of replicas `runs` times, and adds a row with each median to `report`.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     for (replicas, target) in POINTS {
@@ -62,7 +63,7 @@ pub(super) async fn of(cluster: &Cluster, number: usize, spec: &ServiceSpec) -> 
     let watch = Stopwatch::start();
     client.post::<Written>("/v1/services/create", spec).await?;
     let end = Instant::now() + PATIENCE;
-    // The node's copy of the state may not have the service yet.
+    // Errors are ignored, because the node's copy of the state may not have the service yet.
     while client.get::<ServiceEntry>(&target).await.ok().map(|it| it.service_status.running_tasks)
         != Some(replicas)
     {

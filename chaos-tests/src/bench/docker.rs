@@ -44,7 +44,7 @@ enum Load {
     Updating,
 }
 
-/// Adds the rows.
+/// Runs the measurements, and adds their rows to `report`.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     if !rustix::process::geteuid().is_root() || !Path::new(BUSYBOX).exists() {
         report.note(&format!("docker: skipped, it needs root and {BUSYBOX}"));
@@ -79,7 +79,7 @@ async fn import(client: &mut Client, archive: Vec<u8>) -> Result<String> {
     Ok(done["status"].as_str().with_context(|| format!("import: {done}"))?.to_owned())
 }
 
-/// The same measurement with Docker's engine; `None` if this machine has none.
+/// Measures [`creations`] with dockerd; `None` if dockerd is not installed.
 async fn of_dockerd(cluster: &Cluster, archive: Vec<u8>, runs: usize) -> Result<Option<Duration>> {
     let Some(engine) = Dockerd::start(&cluster.scratch().join("dockerd"))? else { return Ok(None) };
     let mut client = Client::new(&engine.socket, cluster.tasks().clone()).with_patience(PATIENCE);
@@ -87,7 +87,7 @@ async fn of_dockerd(cluster: &Cluster, archive: Vec<u8>, runs: usize) -> Result<
         .await?;
     let addresses = json!({ "ListenAddr": "127.0.0.1:2377", "AdvertiseAddr": "127.0.0.1:2377" });
     client.post::<Value>("/swarm/init", &addresses).await?;
-    // With a name instead of the id, each task would first try to pull the image.
+    // Refer to the image by its id. With a name, each task would first try to pull the image.
     let image = import(&mut client, archive).await?;
     creations(&mut client, &image, runs).await.map(Some)
 }

@@ -20,7 +20,8 @@ const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 const MEMBERS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The index of the first member's address in an address block. The lower indexes belong to the nodes.
+/// The index of the first member's address in a [`Block`] of IP addresses. The lower indexes are reserved for
+/// `swarm` nodes.
 const FIRST_ADDRESS: usize = 8;
 
 /// Three members. Dropping the value kills them.

@@ -16,7 +16,7 @@ const P99_TARGET: Duration = Duration::from_millis(1500);
 /// Long enough that no writer gives up during a measurement.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Adds the rows.
+/// Kills the leader repeatedly, and adds the median and the 99th percentile of the outages to `report`.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     let (mut healthy, mut outages) = (Samples::new(), Samples::new());

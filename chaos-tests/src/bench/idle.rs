@@ -18,7 +18,7 @@ const DISK_TARGET: u64 = 10 << 10;
 /// `USER_HZ`, which has this value on all Linux targets that Rust supports.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Adds the rows with the highest use among the three nodes.
+/// Adds a row for each resource to `report`. Each row shows the highest use among the three nodes.
 pub(super) async fn run(report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     sleep(SETTLE).await;

@@ -25,7 +25,7 @@ const RATIO: f64 = 1.3;
 /// Number of bytes per read.
 const PART: usize = 256 << 10;
 
-/// Adds the row to the report.
+/// Measures `runs` pulls, and adds a row with their median time to the report.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         report.note("pull: skipped, layers need root");

@@ -1,4 +1,5 @@
-//! The table of results: the figure, the baseline, their ratio, the target, and whether it was met.
+//! The table of results: each row has a measured figure, its baseline, their ratio, the target, and whether the
+//! target was met.
 
 use std::io::{self, Write};
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! The time of a rolling update, compared with the total time of its batches. A batch takes the time to start its
-//! tasks plus the monitor time.
+//! The time of a rolling update, compared with the total time of its batches. A batch is a group of tasks that are
+//! replaced together. The time of a batch is the time that its tasks need to start, plus the time for which the
+//! update monitors them.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ const MONITOR: Duration = Duration::from_secs(1);
 const MOST: u32 = 2;
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Adds the row.
+/// Measures `runs` updates, and adds the result to `report` as one row.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     let (mut starts, mut updates) = (Samples::new(), Samples::new());

@@ -14,7 +14,7 @@ use super::containers::used;
 const CALLS: &str = include_str!("../../../node/runtime/src/container/seccomp/syscalls.txt");
 
 /// The mean CPU time to start and end a container. For a fair comparison with swarm, the container has a system
-/// call filter. Its root is a plain directory, because `runc` mounts no layers.
+/// call filter. The container's root is the plain directory `layer`, because `runc` mounts no layers.
 pub(super) fn measure(bundle: &Path, layer: &Path, starts: u32) -> Result<Duration> {
     fs::create_dir_all(bundle)?;
     let spec = Command::new("runc").args(["spec", "-b"]).arg(bundle).status()?;

@@ -20,7 +20,7 @@ const SINGLE_MOST: Duration = Duration::from_millis(1);
 /// Number of measurements of each single change per run.
 const SINGLES: u32 = 20;
 
-/// Adds the rows.
+/// Runs the benchmarks and adds their results to `report`.
 pub(super) fn run(runs: usize, report: &mut Report) -> Result<()> {
     let watch = Stopwatch::start();
     for (nodes, tasks, least) in SIZES {

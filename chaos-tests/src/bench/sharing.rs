@@ -44,7 +44,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     }
     let megabytes = SIZE / 1_000_000;
     let others =
-        format!("pulls of {megabytes} MB by nodes 2 to {}, from the registry", cluster.len());
+        format!("bytes from the registry when nodes 2 to {} pull {megabytes} MB", cluster.len());
     let median = copies.median().as_secs_f64();
     let raw = format!("median {median:.2} s");
     report.add(Row { raw, ..row(&others, registry.take_sent(), 0) });
@@ -62,7 +62,8 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
         })
         .await?;
     }
-    let together = format!("the same by {} nodes at once, for a service", cluster.len());
+    let together =
+        format!("bytes from the registry when {} nodes pull at once for a service", cluster.len());
     report.add(row(&together, registry.take_sent(), once));
     Ok(())
 }

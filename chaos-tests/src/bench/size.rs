@@ -7,7 +7,7 @@ use crate::real;
 
 const TARGET: u64 = 28 << 20;
 
-/// Adds the row.
+/// Adds a row with the size of the binary to the report.
 pub(super) fn run(report: &mut Report) -> Result<()> {
     let binary = real::swarm()?;
     let size = std::fs::metadata(&binary)?.len();

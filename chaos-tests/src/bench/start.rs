@@ -29,7 +29,7 @@ impl Drop for Background<'_> {
     }
 }
 
-/// Adds the rows.
+/// Measures both durations `runs` times, and adds a row with each median to `report`.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     let (mut raw, mut init, mut join) = (Samples::new(), Samples::new(), Samples::new());
     for _ in 0..runs {
@@ -52,7 +52,7 @@ fn bare_start() -> Result<Duration> {
     Ok(watch.elapsed())
 }
 
-/// Creates a cluster of two nodes with the commands that users run.
+/// Creates a cluster of two nodes with the commands that users run. Returns the durations of `init` and `join`.
 async fn once() -> Result<(Duration, Duration)> {
     let scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
     let (a, b) = (scratch.path().join("a"), scratch.path().join("b"));

@@ -12,7 +12,7 @@ const TASKS: u32 = 150_000;
 /// Maximum number of bytes per task.
 const TARGET: u64 = 1024;
 
-/// Adds the row.
+/// Runs the benchmark, and adds its result to `report`.
 pub(super) fn run(report: &mut Report) -> Result<()> {
     let own = i32::try_from(std::process::id())?;
     let before = processes::usage(own)?.rss;

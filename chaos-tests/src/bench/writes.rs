@@ -59,7 +59,7 @@ impl Figures {
     }
 }
 
-/// Adds a row for each number of clients.
+/// Measures each number of clients in `CLIENTS`, and adds a row for each to the report.
 pub(super) async fn run(aim: Aim, runs: usize, report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     let etcd = if etcd::is_installed() {

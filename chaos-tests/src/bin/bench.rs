@@ -1,4 +1,5 @@
-//! `bench [NAMES…] [--runs N] [--markdown]`: measures the binary and prints the results with their targets.
+//! `bench [NAMES…] [--runs N] [--markdown]`: benchmarks the `swarm` binary, and prints each result next to its
+//! target value.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;

@@ -24,7 +24,7 @@ pub(super) const ALL: [Scenario; 3] = [
         number: 59,
         name: "quic-flood",
         injects: "10,000 QUIC Initial packets a second sent to the leader by a stranger, 30 s",
-        figure: "0 elections, ≤ 64 MiB more",
+        figure: "0 elections; the leader's memory grows by ≤ 64 MiB",
         needs: &[],
         run: Run::Real(|ask| Box::pin(quic_flood(ask))),
     },
@@ -32,7 +32,7 @@ pub(super) const ALL: [Scenario; 3] = [
         number: 63,
         name: "many-tasks",
         injects: "10,000 tasks created and deleted, 200 at a time",
-        figure: "all run, all gone; no leader change",
+        figure: "all tasks run and are then removed; no leader change",
         needs: &[],
         run: Run::Real(|ask| Box::pin(many_tasks(ask))),
     },
@@ -137,7 +137,7 @@ const PIDS: u64 = 50;
 const LOG_MIB: u64 = 30;
 /// Minimum output of the task that fills the disk.
 const LEAST_LOG_KIB: u64 = 256;
-/// Minimum CPU time of the task that uses the CPU, in hundredths of a second.
+/// A service counts as greedy if its programs have used at least this much CPU time, in hundredths of a second.
 const LEAST_TICKS: u64 = 50;
 
 /// The resources that the programs of a service have used.

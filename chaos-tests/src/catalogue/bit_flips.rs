@@ -1,5 +1,6 @@
 //! Flips one bit in each file of a stopped node. On its next start, the node must repair the file, continue
-//! without it, or refuse to start and name the file. No answer may be wrong.
+//! without it, or refuse to start and name the file. The node must never return wrong data without reporting the
+//! damage.
 
 use std::fs;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
@@ -32,7 +33,8 @@ const PASSED_OVER: [&str; 7] =
 /// Unpacked image layers. Damage to them is detected later, not when the node starts: see
 /// `node/images/src/scrub_tests.rs`.
 const UNPACKED: &str = "fs";
-/// The API paths that are compared, and the fields that must stay the same (all if empty).
+/// The API paths whose responses are compared, each with the fields that must stay the same. An empty list means
+/// all fields.
 const ASKED: [(&str, &[&str]); 7] = [
     ("cluster", &[]),
     ("configs", &[]),
@@ -119,7 +121,7 @@ async fn furnished() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// The answers of a node that must not change.
+/// The node's API responses, reduced to the fields that must not change.
 async fn answers(cluster: &Cluster) -> Result<Vec<Value>> {
     let mut client = cluster.client(0);
     let mut all = Vec::new();
@@ -173,8 +175,8 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
     Ok(Start::Whole { named: saved.code != 0 || told(cluster) })
 }
 
-/// Whether `text` names the file by its path. The path is required, since a word like `id` alone may mean
-/// anything.
+/// Whether `text` contains the file's name after a slash. The slash is required, since a word like `id` alone may
+/// mean anything.
 fn is_named(path: &Path, text: &str) -> bool {
     path.file_name().is_some_and(|name| text.contains(&format!("/{}", name.to_string_lossy())))
 }

@@ -97,7 +97,8 @@ async fn disk_full(ask: Ask) -> Result<Sheet> {
     let disk = |at: &std::path::Path| Disk::small(at, SMALL_MIB).map(Some);
     let cluster = Cluster::start_on(MANAGERS, 0, &[], disk).await?;
     let mut stage = Stage::with(&ask, cluster).await?;
-    // While all disks are full, no write is answered. Reads are answered until the leader steps down.
+    // Lower the minimum rate of operations that makes the run valid. While all disks are full, no write is
+    // answered, and reads are answered only until the leader steps down.
     stage.floor = 5.0;
     for who in ["a follower", "the leader", "all"] {
         let leader = stage.cluster.leader().await?;
@@ -108,7 +109,9 @@ async fn disk_full(ask: Ask) -> Result<Sheet> {
         };
         let mut fillers = Vec::new();
         for number in hit {
-            fillers.push(stage.cluster.disk(number).context("no disk of its own")?.fill()?);
+            fillers.push(
+                stage.cluster.disk(number).context("the node has no disk of its own")?.fill()?,
+            );
         }
         stage.sheet.injected(&format!("disk full: {who}"), 1);
         let from = stage.load.journal().now_us();

@@ -1,5 +1,6 @@
-//! The end of every run: stops the load, heals the cluster, and checks everything that must hold. The letters of
-//! the checks are those in docs/reliability.md.
+//! The end of every chaos run: stops the load, waits until the cluster has recovered, and checks the invariants.
+//! Each invariant has a letter, as listed in docs/reliability.md. A register is a config that holds a number,
+//! which the load reads and writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,8 +29,8 @@ const EXACT: Duration = Duration::from_secs(60);
 const RSS_MIB: u64 = 256;
 /// Maximum time for a node to answer a read at the end.
 const ANSWERS: Duration = Duration::from_secs(30);
-/// The first process number for the final reads in the history. Each node gets its own number, which is higher
-/// than the numbers of all clients.
+/// The history identifies each client by a process number. The final reads through node `n` use the number
+/// `READERS + n`, which is higher than the numbers of all clients of the load.
 const READERS: u32 = 1_000;
 
 impl Stage {
@@ -189,7 +190,7 @@ fn tell_load(sheet: &mut Sheet, done: &Done, changes: u64) {
     sheet.fact("history", done.path.display().to_string());
 }
 
-/// Checks the invariants D and L.
+/// Checks the invariants D (acknowledged writes are not lost) and L (the API is linearizable).
 fn histories(
     sheet: &mut Sheet,
     done: &Done,

@@ -16,7 +16,7 @@ use crate::sim::chance::Chance;
 const MANAGERS: usize = 3;
 /// Size of a layer that takes a while to pull, in random 64-bit words.
 const NOISE: usize = 500_000;
-/// The kinds of outages, which take turns.
+/// The kinds of outages. Each round of the scenario uses the next kind.
 const OUTAGES: [Outage; 3] = [Outage::Closed, Outage::Silent, Outage::Cut(1 << 20)];
 
 pub(super) const ALL: [Scenario; 2] = [

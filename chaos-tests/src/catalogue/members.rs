@@ -20,6 +20,8 @@ use crate::sim::chance::Chance;
 const MANAGERS: usize = 5;
 const WORKERS: usize = 2;
 
+/// The scenarios. `injects` describes the fault; "×3" means that it is injected three times. `figure` is the
+/// target that a scenario must reach. "The usual checks" are the checks that every scenario must pass.
 pub(super) const ALL: [Scenario; 7] = [
     Scenario {
         number: 14,
@@ -32,7 +34,7 @@ pub(super) const ALL: [Scenario; 7] = [
     Scenario {
         number: 41,
         name: "join-killed",
-        injects: "a joining manager killed at any moment of its join, then it joins again, ×30",
+        injects: "a manager is killed at any moment of its join and then joins again, ×30",
         figure: "a ready member ≤ 30 s, and no duplicate",
         needs: &[],
         run: Run::Real(|ask| Box::pin(join_killed(ask))),
@@ -65,7 +67,7 @@ pub(super) const ALL: [Scenario; 7] = [
         number: 45,
         name: "one-seven-one",
         // Five of the seven managers vote, since five voters is the default maximum.
-        injects: "1 manager becomes 7 (5 voters; 7 in `fuzz --scenario one-seven-one`), and 1 again",
+        injects: "1 manager grows to 7 and back to 1; 5 vote (all 7 in `fuzz --scenario one-seven-one`)",
         figure: "the usual checks at each size",
         needs: &[],
         run: Run::Real(|ask| Box::pin(one_seven_one(ask))),
@@ -124,7 +126,8 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         let addr = node.addr.to_string();
         let join = ["join", "--foreground", "--token", &token, "--listen-addr", &addr, &manager];
         node.spawn(&join)?;
-        // The first round measures a whole join. The kills of the other rounds are spread over 1.5 times as long.
+        // The first round measures how long a join takes. The other rounds kill the node after a delay, which
+        // grows from 0 to about 1.5 times that duration.
         if round == 0 {
             let watch = Stopwatch::start();
             node.serving().await?;
@@ -169,7 +172,7 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         std::fs::remove_dir_all(&gone.dir)?;
         stage.heals().await?;
     }
-    stage.sheet.fact("nodes left by killed joins and removed", ghosts.to_string());
+    stage.sheet.fact("leftover nodes of killed joins, removed afterwards", ghosts.to_string());
     stage.sheet.fact("killed before it served", format!("{amid} of {rounds}"));
     if amid * 3 < rounds {
         return Err(invalid("most joins were over before the kill"));
@@ -239,7 +242,7 @@ async fn promote_demote(ask: Ask) -> Result<Sheet> {
 async fn removed_while_cut(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
     let leader = stage.cluster.leader().await?;
-    // The last follower is removed, so that the numbers of the other nodes do not change.
+    // Remove the manager with the highest number that is not the leader.
     let number = if leader == MANAGERS - 1 { MANAGERS - 2 } else { MANAGERS - 1 };
     let id = stage.id(number).await?;
     let (one, rest) = stage.sides(&[number]);
@@ -294,7 +297,8 @@ async fn absent(cluster: &Cluster) -> Result<Vec<NodeId>> {
 /// Number and size of additional configs. They enlarge the snapshot, so that installing it takes a while.
 const BALLAST: usize = 12;
 const BALLAST_BYTES: usize = 500 * 1024;
-/// The log filter of the daemons, and the log messages that show that a snapshot is being sent or was installed.
+/// The log filter of the daemons, and two log messages. One shows that a snapshot is being sent, the other that a
+/// snapshot was installed.
 const LOGS: &str = "info,openraft=info";
 const SENT: &str = "-th snapshot sending";
 const INSTALLED: &str = "Done install complete snapshot";
@@ -317,7 +321,8 @@ async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
         let leader = stage.cluster.leader().await?;
         let number = (leader + 1) % 3;
         stage.kill(number)?;
-        // The next snapshot is due when the log has grown by the size of the previous snapshot.
+        // Write the large configs twice, because the next snapshot is only due when the log has grown by the size
+        // of the previous snapshot.
         for _ in 0..2 {
             ballast(&stage, "update").await?;
         }
@@ -330,7 +335,8 @@ async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
             let before = snapshots(&stage, number)?;
             stage.cluster.node(number).restart()?;
             if life == 0 {
-                // The leader may have begun an attempt while the node was down, and that attempt may succeed.
+                // Wait until either count changes. The leader may have begun to send a snapshot while the node was
+                // down, and then only the count of installed snapshots may change.
                 wait_until("a snapshot is sent to the restarted node", PATIENCE, async || {
                     snapshots(&stage, number).is_ok_and(|now| now != before).then_some(())
                 })
@@ -356,7 +362,7 @@ async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
     stage.finish().await
 }
 
-/// Creates or updates the additional configs.
+/// Creates or updates the large configs that enlarge the snapshot.
 async fn ballast(stage: &Stage, how: &str) -> Result<()> {
     let mut client = stage.cluster.client(stage.cluster.leader().await?);
     for number in 0..BALLAST {

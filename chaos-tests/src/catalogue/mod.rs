@@ -1,5 +1,6 @@
-//! The catalogue of faults on real clusters. Each scenario has a fault, a load, checks and a figure. Scenarios
-//! treat the binary as a black box. `docs/reliability.md` explains how to run them.
+//! The catalogue of faults on real clusters. Each scenario injects a fault into a cluster under load, runs checks,
+//! and compares a measured figure with a target. Scenarios treat the binary as a black box. `docs/reliability.md`
+//! explains how to run them.
 
 mod abuse;
 mod bit_flips;
@@ -41,7 +42,7 @@ use swarm_model::similar::by_similarity;
 pub enum Run {
     /// On a real cluster.
     Real(fn(Ask) -> LocalBoxFuture<'static, Result<Sheet>>),
-    /// Not by `chaos`: the listed tests cover the fault instead.
+    /// The program `chaos` does not run the scenario. The listed tests cover the fault instead.
     Elsewhere(&'static [Place]),
 }
 
@@ -140,7 +141,7 @@ mod tests {
             let entry = all.iter().find(|it| it.number == number);
             assert!(
                 entry.is_some_and(|it| !it.figure.is_empty()),
-                "{number} has no entry or figure"
+                "scenario {number} needs an entry with a figure"
             );
         }
         assert!(all.iter().all(|it| it.number <= ASKED));

@@ -24,7 +24,7 @@ pub(super) const ALL: [Scenario; 10] = [
     Scenario {
         number: 1,
         name: "leader-in-minority",
-        injects: "partition 2|3 of the managers with the leader in the minority, ×20",
+        injects: "managers split into 2 and 3, with the leader in the minority, ×20",
         figure: "another leader ≤ 5 s each time",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(leader_in_minority(ask))),
@@ -32,8 +32,8 @@ pub(super) const ALL: [Scenario; 10] = [
     Scenario {
         number: 2,
         name: "leader-in-majority",
-        injects: "partition 2|3 of the managers with the leader in the majority, ×20",
-        figure: "no leader change in 18 of 20",
+        injects: "managers split into 2 and 3, with the leader in the majority, ×20",
+        figure: "no leader change in ≥ 18 of 20 rounds",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(leader_in_majority(ask))),
     },
@@ -57,7 +57,7 @@ pub(super) const ALL: [Scenario; 10] = [
         number: 5,
         name: "bridge",
         injects: "two followers that cannot reach each other; all other links work",
-        figure: "≥ 90 % of the throughput before and after",
+        figure: "throughput stays at ≥ 90 % of the throughput without the fault",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(bridge(ask))),
     },
@@ -72,7 +72,7 @@ pub(super) const ALL: [Scenario; 10] = [
     Scenario {
         number: 7,
         name: "flapping",
-        injects: "a follower's links down every other second, 5 min",
+        injects: "a follower's links alternate between 1 s down and 1 s up, 5 min",
         figure: "≤ 1 leader change a minute",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(flapping(ask))),
@@ -81,7 +81,7 @@ pub(super) const ALL: [Scenario; 10] = [
         number: 8,
         name: "loss",
         injects: "5, 20 and 40 % of all packets lost, 60 s each",
-        figure: "99, 95, 50 % of the writes succeed; no node reported as down up to 20 %",
+        figure: "99, 95 and 50 % of the writes succeed; no node reported as down at ≤ 20 % loss",
         needs: &[Requirement::Nft],
         run: Run::Real(|ask| Box::pin(loss(ask))),
     },
@@ -193,7 +193,7 @@ async fn one_way(ask: Ask) -> Result<Sheet> {
         stage.sheet.say(format!("round {round}: {what}, term +{rise}"));
         worst = rise.max(worst);
     }
-    stage.sheet.no_more("terms caused by a one-way link, worst", worst, 2);
+    stage.sheet.no_more("rise of the term with a one-way link, worst", worst, 2);
     stage.finish().await
 }
 
@@ -296,8 +296,8 @@ async fn corruption(ask: Ask) -> Result<Sheet> {
 
 async fn loss(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
-    // The minimum operation rate is low: when two out of five packets are lost, most clients spend their time
-    // waiting.
+    // The run is valid even with few operations per second, because most clients spend their time waiting when 40
+    // % of the packets are lost.
     stage.floor = 5.0;
     for (percent, least) in [(5, 99.0), (20, 95.0), (40, 50.0)] {
         stage.watch.forget_downs();

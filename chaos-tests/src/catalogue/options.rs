@@ -1,4 +1,4 @@
-//! The options of a run: the number of rounds, the seed, and the directory for histories.
+//! The options of a chaos run: the number of rounds, the seed, and the directory for histories.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,11 +12,11 @@ pub struct Ask {
     pub name: String,
     /// The seed for all random choices.
     pub seed: u64,
-    /// Whether a few rounds are enough.
+    /// Whether this is a short run, with fewer rounds than a full run.
     pub short: bool,
     /// The number of rounds, if it differs from the default of the scenario.
     pub rounds: Option<usize>,
-    /// The directory for histories.
+    /// The directory for histories, the files that record the clients' operations.
     pub out: PathBuf,
 }
 
@@ -34,7 +34,7 @@ impl Ask {
         Duration::from_secs(asked.unwrap_or(if self.short { short } else { full }))
     }
 
-    /// The path of a history.
+    /// The path of a history file. `part` ends the file name, and distinguishes the histories of one run.
     ///
     /// # Errors
     /// When its directory cannot be created.

@@ -48,7 +48,7 @@ const DAMAGED_FILE: Place = Place::Test(DAMAGE, "damaged_file_is_named_or_has_no
 const CUT_ANYWHERE: Place =
     Place::Test(POWER, "power_cut_at_any_change_loses_no_acknowledged_data");
 
-/// An entry that other tests cover.
+/// An entry that other tests cover. `injects` describes the fault, and `figure` describes the expected result.
 const fn tested(
     number: u8,
     name: &'static str,
@@ -77,14 +77,14 @@ pub(super) const ALL: [Scenario; 32] = [
     tested(
         15,
         "lanes",
-        "only gossip cut, only Raft cut",
-        "tasks stay while one lane works",
+        "either gossip or Raft traffic is cut",
+        "tasks stay while the other kind of traffic gets through",
         &[Place::Simulated("gossip-lane-cut"), Place::Simulated("raft-lane-cut")],
     ),
     tested(
         23,
         "out-of-memory",
-        "killed while it writes a snapshot, as when memory runs out",
+        "a node is killed while it writes a snapshot, as when memory runs out",
         "starts again with its earlier data",
         &[Place::Simulated("killed-while-taking-a-snapshot")],
     ),
@@ -173,7 +173,7 @@ pub(super) const ALL: [Scenario; 32] = [
     tested(
         50,
         "force-new-cluster",
-        "two of three managers lost, the cluster recovered, both back",
+        "two of three managers are lost, and return after the cluster was recovered without them",
         "the old nodes are fenced",
         &[
             Place::Simulated("majority-lost-and-recovered"),
@@ -214,14 +214,14 @@ pub(super) const ALL: [Scenario; 32] = [
         57,
         "off-for-a-season",
         "all nodes are off until their certificates have expired",
-        "each returns automatically, except for the removed one",
+        "each node returns automatically, unless it was removed",
         &[Place::Test(ABSENCES, "nodes_that_were_off_for_100_days_come_back_except_a_removed_one")],
     ),
     tested(
         58,
         "ca-rotated",
         "the CA is replaced while a minority with the leader is cut off",
-        "the minority cannot replace it, and gets new certificates after the heal",
+        "the minority cannot replace the CA, and gets new certificates when the partition ends",
         &[
             Place::Simulated("ca-replaced-during-a-partition"),
             Place::Test(
@@ -270,7 +270,7 @@ pub(super) const ALL: [Scenario; 32] = [
         62,
         "status-flood",
         "a flood of statuses",
-        "limited to the rate; other nodes are not affected",
+        "the sender is slowed to the rate limit; other nodes are not affected",
         &[
             Place::Test(
                 SESSION,
@@ -345,7 +345,7 @@ pub(super) const ALL: [Scenario; 32] = [
     tested(
         72,
         "clocks-behind",
-        "all nodes start with clocks that are behind their certificates",
+        "all nodes start with clocks so far behind that their certificates are not valid yet",
         "all are ready",
         &[
             Place::Test(ABSENCES, "nodes_with_clocks_behind_the_newest_certificate_keep_running"),

@@ -65,8 +65,8 @@ fn none_failed(sheet: &mut Sheet, tally: &Tally) {
     sheet.figure("failed requests", tally.summary(), "none".to_owned(), is_met);
 }
 
-/// Opens connections from a task on each machine to each task of `web`. Also opens connections from outside to the
-/// published port of the first `entries` machines.
+/// Opens connections from a task on each machine to each task of the service `web`. Also opens connections from
+/// outside to the published port of the first `entries` machines.
 fn connections(shop: &Shop, entries: usize) -> Result<Vec<Connection>> {
     let mut connections = Vec::new();
     for machine in 0..MACHINES {
@@ -93,7 +93,7 @@ fn all_answer(connections: &mut [Connection]) -> Result<Duration> {
     Ok(began.elapsed())
 }
 
-/// Uses the connections and names for some time.
+/// Keeps sending requests on the connections, and resolving the name `tasks.web`, until `time` has passed.
 async fn keep_using(shop: &Shop, connections: &mut [Connection], time: Duration) -> Result<()> {
     let began = Stopwatch::start();
     while began.elapsed() < time {
@@ -128,8 +128,8 @@ async fn no_daemons(ask: Ask) -> Result<Sheet> {
     let mut connections = connections(&shop, MACHINES)?;
     let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;
     let clients = Clients::start(&ways.concat(), PAUSE, PATIENCE);
-    // The first node has no tasks of `web`. Once the other daemons are killed, gossip tells the first node that
-    // they are down.
+    // All tasks of `web` run on the two nodes whose daemons are killed first. The first node must keep using these
+    // tasks, even though gossip reports their nodes as down.
     for (what, machines) in [("no leader", &[1, 2][..]), ("no daemon", &[0])] {
         for machine in machines {
             shop.cluster.node(*machine).kill()?;

@@ -22,7 +22,7 @@ pub(super) const ALL: [Scenario; 3] = [
     Scenario {
         number: 29,
         name: "power-one",
-        injects: "the power of one random manager cut, ×50; 5 managers, ext4 on loop disks",
+        injects: "a power cut of the leader or a random manager, ×50; 5 managers, ext4 on loop disks",
         figure: "no acknowledged write lost, no term goes back",
         needs: NEEDS,
         run: Run::Real(|ask| Box::pin(power_one(ask))),
@@ -30,7 +30,7 @@ pub(super) const ALL: [Scenario; 3] = [
     Scenario {
         number: 30,
         name: "power-all",
-        injects: "the power of all nodes cut at once, ×25; 3 managers, ext4 on loop disks",
+        injects: "a power cut of all nodes at once, ×25; 3 managers, ext4 on loop disks",
         figure: "nothing acknowledged lost",
         needs: NEEDS,
         run: Run::Real(|ask| Box::pin(power_all(ask, 3, 25))),
@@ -38,7 +38,7 @@ pub(super) const ALL: [Scenario; 3] = [
     Scenario {
         number: 31,
         name: "power-single",
-        injects: "the power of a single-node cluster cut, ×50; ext4 on a loop disk",
+        injects: "a power cut of a single-node cluster, ×50; ext4 on a loop disk",
         figure: "nothing acknowledged lost",
         needs: NEEDS,
         run: Run::Real(|ask| Box::pin(power_all(ask, 1, 50))),
@@ -52,7 +52,7 @@ async fn cluster(managers: usize) -> Result<Cluster> {
 }
 
 /// Cuts the power of the nodes in `hit` under load, and restores it after the duration `dark`. Returns the number
-/// of nodes that lost their unsynced file. Zero means that the power cut did not work.
+/// of nodes that lost their unsynced file. That number shows whether the cuts work: see `were_cuts`.
 async fn cut(stage: &mut Stage, hit: &[usize], dark: Duration) -> Result<usize> {
     let file = |stage: &Stage, number: usize| stage.cluster.nodes()[number].dir.join(UNSYNCED);
     for number in hit {
@@ -91,7 +91,7 @@ async fn power_one(ask: Ask) -> Result<Sheet> {
     let (rounds, mut lost, mut outages) = (ask.rounds(50, 3), 0, Vec::new());
     for round in 0..rounds {
         sleep(chance.millis(100, 1_500)).await;
-        // Every other round hits the leader, and the remaining rounds hit a random node. Both roles need testing:
+        // Even rounds hit the leader, and odd rounds hit a random node. Both roles need testing:
         // the leader must sync before it answers clients, and followers must sync before they acknowledge entries.
         let leader = stage.cluster.leader().await?;
         let drawn = chance.between(0, 4) as usize;
@@ -111,7 +111,7 @@ async fn power_one(ask: Ask) -> Result<Sheet> {
 
 async fn power_all(ask: Ask, managers: usize, full: usize) -> Result<Sheet> {
     let mut stage = Stage::with(&ask, cluster(managers).await?).await?;
-    // The cluster is unavailable for more than half of the time.
+    // Require only 10 operations per second, because the cluster is unavailable for more than half of the time.
     stage.floor = 10.0;
     let mut chance = Chance::new(ask.seed, "power-all");
     let all: Vec<_> = (0..managers).collect();

@@ -19,7 +19,7 @@ pub enum Requirement {
     OwnNetwork,
     /// `strace` and the permission to use it.
     Strace,
-    /// ext4 on loop devices whose power can be cut, with the total size in MiB.
+    /// ext4 file systems on loop devices, for simulated power cuts. The value is their total size in MiB.
     PowerCuts(u64),
     /// Small file systems in memory.
     SmallDisks,
@@ -29,7 +29,7 @@ pub enum Requirement {
     FakeTime,
     /// Root, and busybox for the images.
     Containers,
-    /// Root, ip and TUN devices.
+    /// Root, the program `ip`, and TUN devices.
     Networks,
 }
 

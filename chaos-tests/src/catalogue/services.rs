@@ -77,7 +77,8 @@ async fn affinity() -> Result<Sheet> {
     Ok(sheet)
 }
 
-/// The network state of each machine and of its data plane: the sorted words in the output of each command.
+/// The network state of each machine and of its data plane. Runs each of `COMMANDS` in each of their network
+/// namespaces, and returns the sorted words of each output.
 async fn state(shop: &Shop) -> Result<BTreeMap<String, Vec<String>>> {
     const COMMANDS: [&str; 6] = [
         "ip -br link",
@@ -141,8 +142,9 @@ async fn leftovers(ask: Ask) -> Result<Sheet> {
     let mut differing = None;
     let clean = wait_until("nothing is left", PATIENCE, async || {
         let after = state(&shop).await.ok()?;
-        // Only new words count as leftovers. Words may disappear legitimately: the nftables chain for a particular
-        // number of tasks may have been removed in the meantime.
+        // Only new words count as leftovers. Words may disappear legitimately: there is one nftables chain for
+        // each number of tasks to balance among, and a chain of the initial state may have been removed in the
+        // meantime.
         let additional = |(what, mut words): (String, Vec<String>)| {
             for known in before.get(&what).into_iter().flatten() {
                 words.binary_search(known).map(|at| words.remove(at)).ok();

@@ -17,11 +17,11 @@ use crate::sim::chance::Chance;
 const MANAGERS: usize = 5;
 const WORKERS: usize = 2;
 const NODES: usize = MANAGERS + WORKERS;
-/// Time between two complete checks.
+/// The length of one part of the run. Each part ends with a complete check of the cluster.
 const PART: Duration = Duration::from_secs(150);
 const DISK_MIB: u64 = 256;
-/// Minimum number of operations per second for a part of the run to be meaningful. It is low because the cluster
-/// is unavailable half of the time.
+/// A part of the run is meaningful only if it reaches this many operations per second. The number is low because
+/// the cluster is unavailable half of the time.
 const FLOOR: f64 = 10.0;
 
 /// A fault.

@@ -66,11 +66,11 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Starts the load and the observer without the steady service, and without waiting for anything. Keys start
-    /// with `prefix`.
+    /// Starts the load and the observer, without waiting for anything. The service `steady` is not created. The
+    /// keys that the load reads and writes start with `prefix`.
     ///
     /// # Errors
-    /// When the file of the history cannot be created.
+    /// When the file that records the load's operations cannot be created.
     pub fn bare(ask: &Ask, cluster: Cluster, prefix: &str) -> Result<Self> {
         let load = Load::start(&cluster, Pressure::default(), prefix, &ask.history(prefix)?)?;
         let churn = Some(Churn::start(&cluster, &format!("churn-{prefix}")));
@@ -125,7 +125,7 @@ impl Stage {
         Ok(watch.elapsed())
     }
 
-    /// Keeps a network fault active for some time, then heals it.
+    /// Keeps the network fault `cut` active for `time`, then heals it. `what` names the fault in the report.
     ///
     /// # Errors
     /// When the fault affected no packet.
@@ -144,7 +144,7 @@ impl Stage {
     /// Waits until the cluster has recovered. Returns the time that this took.
     ///
     /// # Errors
-    /// When the cluster does not recover in time.
+    /// When the cluster does not recover in time, which violates invariant C of docs/reliability.md.
     pub async fn heals(&self) -> Result<Duration> {
         let watch = Stopwatch::start();
         self.cluster.settled().await.context("C: not recovered after the heal")?;

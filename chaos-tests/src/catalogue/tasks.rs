@@ -1,4 +1,6 @@
-//! Scenarios that check what happens to tasks and changes when daemons are killed.
+//! Scenarios that check what happens to tasks and changes when daemons are killed, restarted or cut off.
+//!
+//! A single letter in an error message, such as `R`, names an invariant. docs/reliability.md explains the letters.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -93,7 +95,7 @@ pub(super) fn pids(programs: &[Program]) -> BTreeSet<(i32, String)> {
 
 async fn udp_blocked(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
-    // Without a quorum, most operations are not answered.
+    // Require only 3 client operations per second, because most operations are not answered without a quorum.
     stage.floor = 3.0;
     let before = pids(&programs(&stage.cluster, STEADY)?);
     let cut = Partition::of(all_links(&stage.addrs()))?;
@@ -117,7 +119,7 @@ async fn udp_blocked(ask: Ask) -> Result<Sheet> {
 async fn killed_placing(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
     let mut chance = Chance::new(ask.seed, "killed-placing");
-    // The machine is busy with the new tasks, so the clients may complete only a few operations.
+    // Require only 10 client operations per second, because the machine is busy with the new tasks.
     stage.floor = 10.0;
     let mut amid = 0;
     for round in 0..ask.rounds(5, 1) {
@@ -151,8 +153,8 @@ async fn killed_placing(ask: Ask) -> Result<Sheet> {
 /// How much the delay before the kill changes from round to round.
 const STEP: Duration = Duration::from_micros(700);
 
-/// Client A writes a key while the leader is killed, client B overwrites it, and A retries its write. If A's first
-/// attempt was applied, B's value must remain.
+/// Client A updates a config while the leader is killed. Client B then overwrites the config, and A retries its
+/// update. If A's first attempt was applied, B's value must remain.
 async fn killed_replying(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
     let mut chance = Chance::new(ask.seed, "killed-replying");
@@ -310,7 +312,8 @@ async fn job_leaders(ask: Ask) -> Result<Sheet> {
     stage.finish().await
 }
 
-/// Maximum time for a daemon to stop. If a node is silent for two seconds, the cluster replaces the node's tasks.
+/// Maximum time for a daemon to stop. The limit is short because the cluster replaces a node's tasks if the node
+/// is silent for two seconds.
 const STOPS_WITHIN: Duration = Duration::from_secs(1);
 
 async fn rolling_restarts(ask: Ask) -> Result<Sheet> {

@@ -59,7 +59,7 @@ impl Shift {
         }
     }
 
-    /// Whether `stamp` is close to the time of the shifted clock at `now`.
+    /// Whether `stamp` is close to what the shifted clock shows when the real time is `now`.
     fn shows(self, stamp: Timestamp, now: Timestamp) -> bool {
         let (far, by) = match self {
             Self::Ahead(by) => (stamp.since(now), by),

@@ -1,5 +1,5 @@
-//! The result of a run. A run only passes if all faults were injected, the load was high enough, and all checks
-//! were made.
+//! The result of a chaos test run. A run only passes if its faults were injected, the load was high enough, and
+//! all checks were made.
 
 use std::fmt;
 

@@ -36,7 +36,7 @@ pub struct Watch {
 /// A leader, and when it was first seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Led {
-    /// The time since the start.
+    /// The time since the observer started.
     pub at: Duration,
     /// The term.
     pub term: Term,
@@ -89,7 +89,7 @@ impl Watch {
         lock(&self.seen)
     }
 
-    /// Time since the start.
+    /// Time since the observer started.
     pub fn now(&self) -> Duration {
         self.clock.elapsed()
     }

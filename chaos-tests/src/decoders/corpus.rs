@@ -1,7 +1,7 @@
 //! Inputs that once broke a decoder, one per line in hexadecimal, in `chaos-tests/corpus/found/`.
 //!
-//! A test replays the inputs in `<target>.hex`, and every fuzzing run also mutates these inputs. The line before
-//! each input describes the failure.
+//! Each decoder is a fuzzing target and has its inputs in `<target>.hex`. A test replays the inputs, and every
+//! fuzzing run also mutates these inputs. The line before each input describes the failure.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -38,7 +38,7 @@ pub fn names() -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Saves the input of a finding for the test. Returns the path of the file.
+/// Saves an input that broke a decoder, so that the test replays it. Returns the path of the file.
 ///
 /// # Errors
 /// When the file cannot be written.

@@ -1,4 +1,5 @@
-//! Mutates valid inputs at random from a seed: flips bits, cuts, repeats and joins parts, inserts extreme numbers.
+//! Mutates valid inputs with a seeded random generator. A mutation flips a bit, inserts an extreme number, or
+//! removes, repeats or joins parts of inputs.
 
 /// Numbers that are likely to cause errors.
 const EDGES: [u64; 12] = [
@@ -45,7 +46,7 @@ const TOKENS: [&[u8]; 24] = [
 /// Maximum length of an input.
 const LONGEST: usize = 1 << 16;
 
-/// SplitMix64 (Steele et al. 2014). It is fast, and its sequence never changes.
+/// SplitMix64 (Steele et al. 2014). It is fast, and a seed always gives the same sequence.
 #[derive(Debug, Clone)]
 pub(super) struct Random(u64);
 
@@ -61,7 +62,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`, which must not be 0.
+    /// A number below `end`, or 0 if `end` is 0.
     pub(super) fn below(&mut self, end: usize) -> usize {
         let end = u64::try_from(end.max(1)).unwrap_or(u64::MAX);
         usize::try_from(self.next() % end).unwrap_or(0)

@@ -1,4 +1,5 @@
-//! Runs the cases of one target on a small stack. Detects panics, and excessive use of memory and time.
+//! Fuzzes one decoder (the target) on a thread with a small stack. Each case feeds one input to the decoder.
+//! Detects panics, and excessive use of memory and time.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,13 +20,13 @@ const BASE: usize = 4 << 20;
 /// Additional memory that is allowed for each byte of input. An empty string in a sequence takes one byte of input
 /// but 24 bytes of memory, and the sequence grows by doubling.
 const FACTOR: usize = 128;
-/// Minimum length of inputs for measuring the memory per byte.
+/// Only inputs of at least this length count for [`Report::ratio`], the memory use per byte of input.
 const LONG: usize = 16 << 10;
 /// Maximum time of a case.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Maximum number of inputs that are mutated further.
+/// Maximum size of the pool: the inputs from which new inputs are made by mutation.
 const POOL: usize = 256;
-/// Maximum length of accepted inputs that are mutated further.
+/// An input that the decoder accepts is added to the pool only if it has at most this length.
 const POOLED: usize = 4096;
 
 /// An input that broke a target.
@@ -56,7 +57,7 @@ pub struct Report {
     pub slowest: Duration,
     /// The total duration.
     pub took: Duration,
-    /// Some inputs that were accepted and are not samples.
+    /// Some of the mutated inputs that the decoder accepted.
     pub kept: Vec<Vec<u8>>,
 }
 

@@ -81,7 +81,7 @@ fn apply(mut bytes: &[u8]) -> bool {
     assert_eq!(
         restored.snapshot().ok(),
         Some(snapshot),
-        "the snapshot of a restored state differs"
+        "a restored state has the same snapshot as the original state"
     );
     true
 }

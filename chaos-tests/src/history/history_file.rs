@@ -1,4 +1,5 @@
-//! Stores histories as files with JSON lines.
+//! Stores histories as files with JSON lines. A history lists the requests of clients with their times and
+//! responses.
 
 use std::io::{BufRead as _, BufReader, BufWriter, Write as _};
 use std::path::Path;

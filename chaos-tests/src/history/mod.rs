@@ -2,7 +2,8 @@
 //! responses are consistent with a single copy of the state.
 //!
 //! There are two independent checks. [`revisions`] trusts the revisions in the responses and takes O(n log n)
-//! time. [`wing_gong`] uses only times and values. Neither check depends on how the clients get their responses.
+//! time. [`wing_gong`] uses only times and values. Both checks read only the history, so it does not matter how
+//! the clients reached the cluster.
 
 mod history_file;
 mod operation;

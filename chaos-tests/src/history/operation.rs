@@ -27,7 +27,7 @@ pub struct Operation {
     pub process: u32,
     /// The kind of operation.
     pub f: F,
-    /// The register.
+    /// The name of the register: the stored value that the operation reads or writes.
     pub key: String,
     /// The value that was written or read; `None` if the register does not exist.
     pub value: Option<u64>,

@@ -1,4 +1,4 @@
-//! A record of a history.
+//! A record of a history. A history lists the requests of clients and the responses to these requests.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ pub enum Kind {
 pub enum F {
     /// Reads the value of a key.
     Read,
-    /// Sets the value of a key. No value is written to a key twice.
+    /// Sets the value of a key. The same value is never written to a key twice.
     Write,
 }
 
@@ -41,7 +41,7 @@ pub struct Record {
     pub kind: Kind,
     /// The kind of operation.
     pub f: F,
-    /// The register.
+    /// The key of the register, which is the variable that the operation reads or writes.
     pub key: String,
     /// The value that was written or read; `None` if the register does not exist.
     #[serde(rename = "val")]

@@ -1,6 +1,7 @@
-//! The check that uses revisions. When the answers are sorted by revision, they must match what a single copy of
-//! the state would have answered. That order must also agree with real time. The check takes O(n log n) time for
-//! all registers together.
+//! Checks a history by the revisions in its answers. A history lists the clients' reads and writes of registers
+//! (named values), with their times and answers. When the answers are sorted by revision, they must match what a
+//! single copy of the state would have answered. That order must also agree with real time. The check takes O(n
+//! log n) time for all registers together.
 //!
 //! The outcome of an unanswered write is taken from the log. Without a log, the outcome is inferred from the
 //! values that reads returned.
@@ -48,7 +49,7 @@ pub struct Checked {
     pub unplaced: usize,
     /// Number of unanswered writes that took effect according to the log.
     pub resolved: usize,
-    /// Number of unanswered writes that are missing from a complete log.
+    /// Number of unanswered writes that did not take effect: the log covers the whole history, and lacks them.
     pub refuted: usize,
 }
 

@@ -1,6 +1,6 @@
-//! The check without revisions: whether each register is linearizable according to times and values alone. It
-//! uses the search of Wing and Gong (1993) with Lowe's cache of visited states (2017). Registers are checked
-//! separately, since linearizability is local.
+//! Checks whether each register (one key of a history) is linearizable. The check looks only at the times and
+//! values of operations, not at revisions. It uses the search of Wing and Gong (1993) with Lowe's cache of visited
+//! states (2017). Registers are checked separately, since a history is linearizable if each of its registers is.
 
 mod calls;
 
@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use super::{F, History, Operation, Outcome};
 use calls::{Calls, Done};
 
-/// Maximum number of operations of a register for the search.
+/// A register with more operations than this is not searched.
 pub const OPERATIONS_MAX: usize = 1000;
 /// Number of steps after which the search for a register is abandoned.
 const STEPS_MAX: u64 = 5_000_000;

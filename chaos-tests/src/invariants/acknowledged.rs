@@ -1,4 +1,5 @@
-//! Invariant D: no acknowledged write is lost, and no register holds a value that was never written.
+//! Checks invariant D of docs/reliability.md: no acknowledged write is lost, and no register holds a value that
+//! was never written. A register is a config in which a test client stores increasing numbers.
 
 use std::time::Duration;
 

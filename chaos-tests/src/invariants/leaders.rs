@@ -1,4 +1,4 @@
-//! Invariant E: there is at most one leader per term.
+//! Invariant E of docs/reliability.md: there is at most one leader per term.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ impl OneLeaderATerm {
         look.info.leader.map_or(Ok(()), |leader| self.led(look.info.term, leader))
     }
 
-    /// The same as [`OneLeaderATerm::see`] for a term and its leader.
+    /// Compares `leader` with the known leader of `term`. Records `leader` if none is known yet.
     ///
     /// # Errors
     /// Names two leaders of the same term.

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub struct Look {
     /// The node's id, term and leader.
     pub info: Info,
-    /// The revision of `tasks`.
+    /// The revision at which the node read `tasks`.
     pub revision: Revision,
     /// All tasks according to the node.
     pub tasks: Vec<TaskEntry>,

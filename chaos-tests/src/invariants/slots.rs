@@ -76,7 +76,7 @@ fn find(cluster: &Cluster, sidecars: bool) -> Result<Vec<(String, Program)>> {
 /// Checks that no slot of the service has two programs.
 ///
 /// # Errors
-/// Names the two programs.
+/// When a slot has two programs. The error names both.
 pub fn at_most_one_task_a_slot(cluster: &Cluster, service: &str) -> Result<()> {
     let mut slots: BTreeMap<String, Program> = BTreeMap::new();
     for program in programs(cluster, service)? {

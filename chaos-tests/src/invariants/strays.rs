@@ -1,4 +1,5 @@
-//! Invariants I and R: the running programs of all services match the wanted tasks, with one per slot.
+//! Invariants I and R: the running programs of all services match the wanted tasks, and no slot has more than one
+//! program.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +11,8 @@ use swarm_node::api::types::{ServiceEntry, TaskEntry};
 use super::slots::every_program;
 use crate::real::{Cluster, encode, wait_until};
 
-/// Waits until all services have their wanted tasks and nothing else runs. Returns the number of tasks.
+/// Waits until all services have their wanted tasks and nothing else runs. Reads the services and tasks from the
+/// node with the number `witness`. Returns the number of tasks.
 ///
 /// # Errors
 /// When programs are still extra or missing after `within`. The message lists them.

@@ -1,5 +1,5 @@
-//! A client that continuously creates, scales, updates and removes services. The client keeps a few services, so
-//! that the final check can verify that acknowledged services still exist.
+//! A client that continuously creates, scales, updates and removes services. The client leaves a few services in
+//! place, so that the final check can verify that acknowledged services still exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,8 @@ pub struct Churned {
     pub removed: BTreeSet<String>,
     /// Services that may or may not exist.
     pub open: BTreeSet<String>,
-    /// The services in `open` whose creation was not acknowledged. They may still be created later.
+    /// The services in `open` whose creation was not acknowledged. The unanswered request may still create them
+    /// later.
     pub unborn: BTreeSet<String>,
     /// Services that were created and kept, with their possible specs: the last acknowledged spec, and the specs
     /// of unanswered requests.
@@ -62,7 +63,11 @@ impl Churn {
     /// When the client panicked.
     pub async fn stop(mut self) -> Result<Churned> {
         self.stop.cancel();
-        self.worker.join_next().await.context("no churn")?.context("the churn panicked")
+        self.worker
+            .join_next()
+            .await
+            .context("the churn client is not running")?
+            .context("the churn panicked")
     }
 }
 

@@ -1,4 +1,5 @@
-//! A client that alternately reads and writes registers, with one operation at a time.
+//! A client that alternately reads and writes registers, with one operation at a time. A register is a config that
+//! holds a number.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ const WRITES_EVERY: u64 = 2;
 /// when its own node is unavailable.
 const COMES_HOME_EVERY: u64 = 16;
 
-/// A client of the load. It has the sockets of all nodes, and prefers the node with the index `home`.
+/// One of the clients that generate the load. It has the sockets of all nodes, and prefers the node with the index
+/// `home`.
 pub(super) struct Worker {
     pub(super) number: usize,
     pub(super) home: usize,
@@ -110,7 +112,8 @@ impl Worker {
 async fn write(client: &mut Client, key: &str, value: u64) -> Result<End, std::io::Error> {
     let data = value.to_string();
     let Ok(spec) = spec::config(key, data.as_bytes()) else { return Ok(End::of(Kind::Fail)) };
-    // Another client may create the register in the meantime, so both requests are tried twice.
+    // Another client may create the register in the meantime, so the update and the creation are each tried up to
+    // twice.
     for target in [format!("/v1/configs/{key}/update"), "/v1/configs/create".to_owned()]
         .iter()
         .cycle()

@@ -59,7 +59,7 @@ impl Journal {
         self.lock().records.iter().map(|record| record.key.clone()).collect()
     }
 
-    /// The outcomes of the operations of this kind that ended between the two times.
+    /// The outcomes of the reads or writes, as `f` selects, that ended between `from_us` and `to_us`.
     pub fn ends(&self, f: F, from_us: u64, to_us: u64) -> Vec<Kind> {
         let inner = self.lock();
         let within = |it: &&Record| it.f == f && (from_us..to_us).contains(&it.t_us);

@@ -1,5 +1,6 @@
-//! Selects the register for the next operation. Only a few registers are in use at a time, so that clients
-//! conflict. Each is used for a limited number of operations.
+//! Selects the register for the next operation of a load test. A register is a config that clients read and write
+//! as a single value. Only a few registers are in use at a time, so that clients conflict. Each register is used
+//! for a limited number of operations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

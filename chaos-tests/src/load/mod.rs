@@ -1,4 +1,5 @@
-//! The load of a chaos run: clients that use registers and services through all nodes, and their history.
+//! The load of a chaos run: clients that use registers and services through all nodes. A register is a config that
+//! the clients read and write as a single value. The history records each request and response.
 //!
 //! The clients behave like real clients. If a node is not available, they use the next node. If an answer does not
 //! arrive, the outcome of the write remains unknown.
@@ -62,7 +63,8 @@ pub struct Done {
 }
 
 impl Load {
-    /// Starts clients on every node. Keys begin with `prefix`, and the history is written to `path`.
+    /// Starts clients on every node. The keys of the registers begin with `prefix`, and the history is written to
+    /// `path`.
     ///
     /// # Errors
     /// When the file of the history cannot be created.
@@ -117,7 +119,7 @@ impl Load {
 }
 
 impl Done {
-    /// The number of operations of this kind with this outcome.
+    /// The number of records whose operation is `f` and whose outcome is `kind`.
     pub fn count(&self, f: F, kind: Kind) -> usize {
         self.records.iter().filter(|record| record.f == f && record.kind == kind).count()
     }

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 
-/// Source directories of the binary.
+/// The directories and files from which the binary is built.
 const SOURCES: [&str; 8] = [
     "cli/manifest",
     "cli/options",

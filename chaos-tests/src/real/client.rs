@@ -84,7 +84,7 @@ impl Reply {
         }
     }
 
-    /// Whether the node could not reach the leader and answered from its own copy.
+    /// Whether the node could not reach the leader and answered from its own replica.
     pub fn is_stale(&self) -> bool {
         self.headers.get("swarm-stale").is_some_and(|value| value == "true")
     }

@@ -103,7 +103,8 @@ impl Cluster {
         ids
     }
 
-    /// Moves a stopped node to another address of the block, as a DHCP server might do. Returns the address.
+    /// Moves a stopped node to another address, as a DHCP server might do. `place` is the index of that address in
+    /// the cluster's block of loopback addresses. Returns the address.
     ///
     /// # Errors
     /// When the block has no such address, or the node has no settings.
@@ -126,8 +127,8 @@ impl Cluster {
         self.nodes.remove(number)
     }
 
-    /// Cuts the power of some nodes with loop disks. Their processes end at once, and their disks lose all data
-    /// that was not synced.
+    /// Cuts the power of some nodes, each of which must have its own loop disk. Their processes end at once, and
+    /// their disks lose all data that was not synced.
     ///
     /// # Errors
     /// When a process or a disk cannot be stopped.
@@ -161,7 +162,7 @@ impl Cluster {
     /// Adds a node without starting it.
     ///
     /// # Errors
-    /// When the block has no free address.
+    /// When the cluster's block of loopback addresses has no free address.
     pub fn add_place(&mut self) -> Result<&mut NodeProcess> {
         let number = self.nodes.len();
         let dir = self.scratch.path().join(format!("n{number}"));
@@ -178,7 +179,7 @@ impl Cluster {
         let addr = node.addr.to_string();
         let mut arguments = vec!["init", "--foreground", "--listen-addr", &addr];
         arguments.extend(["--advertise-addr", &addr]);
-        // The load sends changes to all nodes, including workers.
+        // Allow changes through workers, because the clients that generate load send changes to all nodes.
         if !options.contains(&"--worker-changes") {
             arguments.extend(["--worker-changes", "allow"]);
         }
@@ -262,7 +263,8 @@ impl Cluster {
         bail!("no running node has the id {id}")
     }
 
-    /// The number of the node that considers itself the leader, once a majority of all nodes agrees.
+    /// Waits until a node considers itself the leader and a majority of all nodes agrees. Returns the number of
+    /// that node.
     ///
     /// # Errors
     /// When there is no such leader in time.

@@ -90,7 +90,7 @@ impl Swarm {
 }
 
 impl Swarm {
-    /// Starts the command with pipes. Dropping the value kills it.
+    /// Starts the command with pipes. Dropping the returned `Child` kills the command.
     ///
     /// # Errors
     /// When the command cannot be started.

@@ -14,8 +14,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 /// single process makes all calls, so that the file systems stop within a millisecond of each other.
 const SHUTDOWN: &str = r#"for my $at (@ARGV) { open(my $fh, "<", $at) or die "$at: $!";
     my $flags = pack("L", 2); ioctl($fh, 0x8004587D, $flags) or die "$at: $!"; }"#;
-/// The directory for disk images if the machine has enough memory. The images need no real disk, since only the
-/// file systems on them are under test.
+/// The directory that holds the disk images, if the machine has enough memory. The images need no real disk, since
+/// only the file systems on them are under test.
 const MEMORY: &str = "/dev/shm";
 /// Minimum size of `MEMORY`. It is enough for the disks of every cluster in the tests.
 const MEMORY_MIB: u64 = 2048;

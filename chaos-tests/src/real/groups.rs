@@ -24,7 +24,7 @@ pub(super) fn remove_all(dir: &Path) {
     }
 }
 
-/// The cgroups that the launch record of a task names.
+/// The cgroups of a task, according to the file `launch` in the task's directory.
 fn groups(task: &Path) -> Vec<PathBuf> {
     let record = fs::read(task.join("launch")).unwrap_or_default();
     let record: Value = serde_json::from_slice(&record).unwrap_or_default();
@@ -35,7 +35,7 @@ fn groups(task: &Path) -> Vec<PathBuf> {
 
 /// Tries to remove a cgroup and its child groups. Returns whether the cgroup is gone.
 fn remove(group: &Path) -> bool {
-    // Sidecars and additional programs have child groups in the task's group.
+    // Sidecars and programs started by `exec` have child groups in the task's group.
     for part in fs::read_dir(group).into_iter().flatten().flatten() {
         if part.file_type().is_ok_and(|kind| kind.is_dir()) {
             let _busy = fs::remove_dir(part.path());

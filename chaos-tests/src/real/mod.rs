@@ -1,6 +1,6 @@
 //! Clusters of real daemons on this machine: the binary that users get, with real files and sockets.
 //!
-//! This module only uses the command line, the API and the processes of the product.
+//! This module controls the product only through its command line, its API and its processes.
 
 mod address;
 mod binary;

@@ -1,7 +1,7 @@
 //! Runs this program in its own network namespace, so that network faults affect nothing else and disappear when
 //! the program exits.
 //!
-//! The faults themselves are in `partition`.
+//! The module `partition` injects the faults.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -46,9 +46,9 @@ fn may_unshare() -> bool {
     tried.is_ok_and(|done| done.status.success())
 }
 
-/// Prepares the loopback interface. By default, it transports a batch of segments (UDP GSO) as one large packet,
-/// whereas real machines exchange the segments as separate packets. Rules that match packets by size or drop a
-/// percentage of packets would then affect whole batches.
+/// Brings the loopback interface up, and makes it send each UDP segment as a separate packet, as between real
+/// machines. By default, the interface sends a batch of segments (UDP GSO) as one large packet. Rules that match
+/// packets by size or drop a percentage of packets would then affect whole batches.
 fn prepare() -> Result<()> {
     let done = Command::new("ip")
         .args(["link", "set", "dev", "lo", "up", "gso_max_segs", "1"])

@@ -40,7 +40,7 @@ impl NodeProcess {
         Self { dir, addr, daemon: None, tasks, wrapper, environment }
     }
 
-    /// Starts `swarm ARGUMENTS --data-dir DIR` as the daemon of this node. The daemon logs to `DIR.log`.
+    /// Starts `swarm --data-dir DIR ARGUMENTS` as the daemon of this node. The daemon logs to `DIR.log`.
     ///
     /// # Errors
     /// When the daemon is already running or cannot be started.

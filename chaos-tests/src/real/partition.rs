@@ -1,4 +1,5 @@
-//! Blocks traffic between the addresses of a cluster with nft. Dropping a partition heals it.
+//! Blocks traffic between the addresses of a cluster with nft. The traffic flows again when the [`Partition`]
+//! value is dropped.
 //!
 //! The rules are in a separate table and only match packets between the given loopback addresses.
 
@@ -61,7 +62,7 @@ impl Partition {
         percent: u32,
     ) -> Result<Self> {
         // The offset is counted in bits from the start of the UDP header. The change affects bytes 32 to 35 of the
-        // datagram.
+        // UDP payload.
         let change = "udp length > 60 @th,320,32 set 0x5a5a5a5a counter";
         Self::with(links, &format!("numgen random mod 100 < {percent} {change}"))
     }

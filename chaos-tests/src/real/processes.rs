@@ -69,7 +69,7 @@ pub fn of_node(dir: &Path) -> Result<Vec<Process>> {
     for entry in fs::read_dir("/proc").context("read /proc")? {
         let name = entry?.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.parse::<i32>().ok()) else { continue };
-        // The process has exited in the meantime.
+        // Skip the process if it has exited in the meantime.
         let Some((state, parent)) = stat(pid) else { continue };
         if state == 'Z' || state == 'X' {
             continue;

@@ -45,7 +45,7 @@ struct State {
 
 /// The registry, which runs until this process exits. Its images are in the repository `app`. The repository
 /// `private` serves the same images to the user `me` with the password [`PASSWORD`]. The repository `lying`
-/// returns wrong bytes. No other repository exists.
+/// answers every request with a body that does not match the requested digest. No other repository exists.
 #[derive(Debug, Clone)]
 pub struct Registry {
     address: SocketAddr,
@@ -159,7 +159,7 @@ impl Registry {
         self.configured_image(architecture, layers, &json!({"Cmd": ["/bin/app"]}))
     }
 
-    /// The same as [`Self::image_of`], with these defaults for containers.
+    /// Like [`Self::image_of`], but `defaults` is the image's configuration for containers, such as `Cmd`.
     fn configured_image(
         &self,
         architecture: &str,
@@ -186,7 +186,8 @@ impl Registry {
         self.image_of(architecture(), &layers.into_iter().map(layer).collect::<Vec<_>>())
     }
 
-    /// Adds an image of one compressed layer, and returns its name.
+    /// Adds an image with the compressed layer `packed`, and returns its name. `archive` is the uncompressed
+    /// content of the layer.
     pub fn packed_image(&self, packed: Bytes, archive: &[u8]) -> String {
         self.image_of(architecture(), &[(self.add(packed), digest_of(archive))])
     }

@@ -1,4 +1,4 @@
-//! Machines on one site, each in a network namespace of its own.
+//! A site: simulated machines on one local network. Each machine is a network namespace.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};

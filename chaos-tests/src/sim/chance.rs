@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 pub struct Chance(StdRng);
 
 impl Chance {
-    /// The generator for `user` in the run with this seed.
+    /// The generator for one consumer in the run with this seed. `user` is the consumer's name.
     pub fn new(seed: u64, user: &str) -> Self {
         // The FNV-1a hash of the name.
         let named = user.bytes().fold(seed ^ 0xcbf2_9ce4_8422_2325, |hash, byte| {

@@ -2,8 +2,8 @@
 //! restarted.
 //!
 //! The nodes run the product's own code, including the code that assembles a node. Only the interfaces to the
-//! outside world are simulated. Identities and settings are stored in a real temporary directory, and tables are
-//! stored on the simulated disk.
+//! outside world are simulated. Identities and settings are stored in a real temporary directory. The tables of a
+//! node's store, such as its Raft log, vote and snapshots, are on the simulated disk.
 
 mod absence;
 mod copies;
@@ -78,8 +78,8 @@ pub struct Shape {
     pub workers: u32,
     /// Number of log entries between two snapshots.
     pub snapshot_interval: u64,
-    /// Maximum number of learners that the leader replicates to. The other nodes read the log from one of these
-    /// learners.
+    /// Maximum number of learners that the leader replicates to. Nodes that are neither voters nor learners fetch
+    /// the log from other replicas.
     pub max_learners: usize,
 }
 
@@ -510,7 +510,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Blocks one lane between a machine and some others in both directions. The other lanes still work.
+    /// Blocks one lane between a machine and some others in both directions. A lane carries one kind of traffic,
+    /// such as Raft or gossip. The other lanes still work.
     ///
     /// # Errors
     /// When a machine does not exist.

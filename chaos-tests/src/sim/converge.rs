@@ -1,4 +1,6 @@
 //! The requirements that a cluster must meet after all faults have ended, and the time limit of each requirement.
+//! The requirements are invariants, which are named by letters as in `docs/reliability.md` and
+//! `docs/design/simulation.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,7 +51,8 @@ pub async fn wait_until(
     }
 }
 
-/// Requires the healed cluster to meet the invariants C, Z, R, D and H within their time limits.
+/// Requires the healed cluster to meet the invariants C, Z, R and H within their time limits. Then checks
+/// invariant D: no acknowledged write is lost.
 ///
 /// # Errors
 /// The first requirement that is not met.
@@ -79,7 +82,7 @@ fn leading_view(cluster: &Cluster) -> Result<std::sync::Arc<View>, String> {
     Ok(cluster.node(number).map_err(|error| error.to_string())?.view())
 }
 
-/// Checks invariant C.
+/// Checks invariant C: there is one leader, and all nodes are reachable and have caught up.
 pub fn settled(cluster: &Cluster) -> Result<(), String> {
     let number = leader(cluster).ok_or("there is no leader")?;
     let node = cluster.node(number).map_err(|error| error.to_string())?;
@@ -136,7 +139,7 @@ fn really_running(
     Ok(running)
 }
 
-/// Checks invariant Z.
+/// Checks invariant Z: the tasks of removed services are gone.
 fn nothing_left_over(cluster: &Cluster) -> Result<(), String> {
     let view = leading_view(cluster)?;
     if let Some(service) = view.services.values().find(|service| service.removing) {
@@ -207,7 +210,7 @@ fn tasks_of(view: &View, service: ServiceId) -> String {
     view.tasks_of(service).map(task).collect()
 }
 
-/// Checks invariant H for a cluster at rest.
+/// Checks invariant H for a cluster at rest: all nodes have the same revision and the same state.
 fn same_everywhere(cluster: &Cluster) -> Result<(), String> {
     let view = leading_view(cluster)?;
     for (number, up) in cluster.world.up() {

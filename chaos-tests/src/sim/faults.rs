@@ -40,7 +40,7 @@ impl Faults {
     /// Injects faults for `span`.
     ///
     /// # Errors
-    /// The first violation, or a node that does not start again.
+    /// When an invariant is violated, or a node does not start again.
     pub async fn run(&mut self, cluster: &mut Cluster, span: Duration) -> anyhow::Result<()> {
         let end = Instant::now() + span;
         while Instant::now() < end {
@@ -234,7 +234,7 @@ impl Faults {
         cluster.world.note(&format!("n{number} hands over"));
         let core = node.core().clone();
         node.core().tasks.spawn("sim hand-over", async move {
-            // The result is ignored, since the observer notices whether the leader changes.
+            // The result is ignored, since the simulation watches for changes of the leader anyway.
             drop(core.consensus.transfer_leadership(|_| true).await);
         });
     }

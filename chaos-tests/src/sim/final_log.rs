@@ -1,7 +1,8 @@
-//! Reads the committed writes of a run from the log on the leader's disk.
+//! Reads the committed writes of a simulation run from the log on the leader's disk. Each write goes to a
+//! register: a config or service that holds a value in a label.
 //!
-//! The log begins after the newest snapshot. In half of the runs, the log reaches back to the start. The writes
-//! are checked by [`revisions`](crate::history::revisions).
+//! The log begins after the newest snapshot. Half of the runs take snapshots so rarely that the log reaches back
+//! to the start of the run. The writes are checked by [`revisions`](crate::history::revisions).
 
 use std::collections::{BTreeMap, BTreeSet};
 

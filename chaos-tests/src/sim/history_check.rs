@@ -1,5 +1,9 @@
-//! Invariants L and D: checks the whole history at the end of a run, both with and without revisions. The answers
-//! must match what a single copy of the state would have answered.
+//! Checks two invariants of docs/reliability.md at the end of a run: the API is linearizable (L), and acknowledged
+//! writes are not lost (D).
+//!
+//! The *history* lists the clients' reads and writes of *registers*, which are named values. The history is
+//! checked twice: once by the revisions in the answers, and once only by times and values. The answers must match
+//! what a single copy of the state would have answered.
 
 use anyhow::anyhow;
 use swarm_node::api::backend::Backend;

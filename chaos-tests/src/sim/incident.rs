@@ -12,7 +12,8 @@ use super::scenarios::histories::{kill_replaceable, majority_goes_back, take_dis
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Number of days after which every certificate has expired.
 const SEASON: i64 = 100;
-/// Longer than the interval at which running nodes check their certificates, in milliseconds.
+/// Milliseconds to wait for running nodes to renew their certificates. This is longer than the interval at which
+/// they check the certificates.
 const RENEWED_MS: u32 = 15_000;
 /// Maximum free space for a daemon that starts on a nearly full disk. The space may be too small for the daemon to
 /// start.
@@ -27,8 +28,8 @@ pub(super) enum Incident {
     DiskOfAClone,
     /// A machine gets an old copy of its disk.
     OldCopy,
-    /// A majority lacks committed records: one voter in that majority has an old copy of its disk, and the rest of
-    /// the majority was off.
+    /// A majority of the voters lacks committed records. One of these voters has an old copy of its disk, and the
+    /// others were off when the records were committed.
     MajorityGoesBack,
     /// Machines get other addresses.
     Moved,
@@ -66,7 +67,7 @@ impl Incident {
     /// clients' writes is caused before the clients start.
     ///
     /// # Errors
-    /// The violated check.
+    /// When a check fails.
     pub(super) async fn happen(self, run: &mut Run, clients: u32) -> anyhow::Result<()> {
         if self == Self::MajorityGoesBack {
             majority_goes_back(run).await?;

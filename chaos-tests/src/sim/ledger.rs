@@ -1,5 +1,6 @@
-//! Invariant D: the ledger of all acknowledged writes. A write that was acknowledged at a revision must be present
-//! in the state at that revision and at all later revisions.
+//! The ledger of all acknowledged writes. It checks that no such write is lost (invariant D in
+//! docs/design/simulation.md). A write that was acknowledged at a revision must be present in the state at that
+//! revision and at all later revisions.
 //!
 //! Each object has a single writer, which waits for an answer before its next write. An object therefore has only
 //! one correct value at a time. An object is not checked while it has an unanswered write.
@@ -12,7 +13,7 @@ use swarm_model::meta::Revision;
 use swarm_model::service::ServiceMode;
 use swarm_model::view::View;
 
-/// The label with the value of an object.
+/// The key of the label that holds an object's value, which is the number that was last written to the object.
 pub const VALUE: &str = "v";
 
 /// The state of an object after an acknowledged write.
@@ -106,8 +107,8 @@ impl Ledger {
         Page { entries: inner.entries.clone(), newest: inner.newest }
     }
 
-    /// Checks that `view` contains the acknowledged writes in `page`, except for objects that were written since
-    /// then. `view` must not be older than `page`. Returns the number of checked objects.
+    /// Checks that `view` contains the acknowledged writes in `page`, except for objects that were written after
+    /// `page` was taken. `view` must not be older than `page`. Returns the number of checked objects.
     ///
     /// # Errors
     /// Names the first object that differs.

@@ -29,7 +29,7 @@ struct Observer {
     agreement: Agreement,
     tasks: Tasks,
     slots: Slots,
-    /// The slots of all tasks that were ever seen.
+    /// The service and slot of each task that was ever seen.
     filled: BTreeMap<TaskId, Running>,
     views: BTreeMap<u32, Arc<View>>,
 }
@@ -77,7 +77,8 @@ impl Observer {
             if !status.voters.is_empty() && status.fault.is_none() {
                 self.progress.see(number, seen(&up, &status))?;
             }
-            // A replica that does not take part in consensus is ignored, regardless of its content.
+            // A replica is ignored if it accepts no records from the leader, or if it has records that a majority
+            // has lost.
             let counts = up.node.core().consensus.gate().lets_records_in();
             if counts && !world.is_overtaken(number, up.life) {
                 self.look_at_view(world, number, up.node.view())?;
@@ -149,8 +150,8 @@ fn seen(up: &Up, status: &Status) -> Seen {
     }
 }
 
-/// A hash of the nodes, services, tasks and objects in the view. It leaves out keys, which are truly random and
-/// differ between runs.
+/// A hash of the nodes, services, tasks and objects in the view. It leaves out cryptographic keys, which are truly
+/// random and differ between runs.
 fn digest(view: &View) -> u64 {
     let mut hash = Hash::default();
     let text = |hash: &mut Hash, item: &dyn std::fmt::Debug| {

@@ -24,7 +24,7 @@ use crate::history::Record;
 /// Time for clients to receive their last answers after all faults have ended.
 const LAST_ANSWERS: Duration = Duration::from_secs(60);
 
-/// Time until all members of a new cluster follow its leader.
+/// Time limit for all members of a new cluster to follow its leader.
 const STARTED_WITHIN: Duration = Duration::from_secs(10);
 
 /// The function that performs a scenario.
@@ -100,7 +100,8 @@ impl Run {
     }
 }
 
-/// Runs `seed` with a random cluster, load and faults. In half of the runs, an incident precedes the faults.
+/// Runs a simulation whose cluster, load and faults are chosen at random from `seed`. About half of the runs begin
+/// with an incident: a rare event that affects whole disks or the whole cluster.
 pub fn random(seed: u64) -> Report {
     let mut chance = Chance::new(seed, "shape");
     let shape = Shape {

@@ -1,5 +1,5 @@
 //! Scenarios with one fault each, injected at the worst moment. The faults come from the catalogue of faults that
-//! a cluster must survive. The seed varies the exact moment.
+//! a cluster must survive; `chaos list` prints that catalogue. The seed varies the exact moment.
 
 mod addresses;
 mod authorities;
@@ -69,7 +69,7 @@ const FIVE: Shape = shape(5, 0, 10_000);
 const FIVE_AND_ONE: Shape = shape(5, 1, 10_000);
 const COMPACTING: Shape = shape(3, 1, 100);
 const COMPACTING_FIVE: Shape = shape(5, 0, 100);
-/// A cluster with more workers than the leader replicates to.
+/// A cluster with so many workers that the leader sends its log to only some of them.
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
@@ -316,7 +316,7 @@ fn busy_follower(run: &Run) -> anyhow::Result<u32> {
     busy.context("no follower runs anything")
 }
 
-/// Scenario 24 of the catalogue.
+/// Scenario 24 of the catalogue: the leader loses power while it places 200 tasks.
 fn leader_killed_placing(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "large", 200).await?;
@@ -332,7 +332,7 @@ fn leader_killed_placing(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenario 1 of the catalogue.
+/// Scenario 1 of the catalogue: a partition leaves the leader in the minority.
 fn leader_in_the_minority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(6);
@@ -344,13 +344,16 @@ fn leader_in_the_minority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         new_leader(run, &majority, old, 5).await?;
         let acknowledged = run.ledger.acknowledged();
         sleep(Duration::from_secs(10)).await;
-        ensure!(run.ledger.acknowledged() > acknowledged + 5, "the majority took few writes");
+        ensure!(
+            run.ledger.acknowledged() > acknowledged + 5,
+            "the majority acknowledged too few writes"
+        );
         heal_and_settle(run).await
     }
     .boxed()
 }
 
-/// Scenario 2 of the catalogue.
+/// Scenario 2 of the catalogue: a partition leaves the leader in the majority. The leader must not change.
 fn leader_in_the_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -370,7 +373,7 @@ fn leader_in_the_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenarios 19 and 30 of the catalogue.
+/// Scenarios 19 and 30 of the catalogue: all machines lose power at once, and boot in random order.
 fn power_cut_of_all(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -432,7 +435,7 @@ fn daemon_restart_adopts(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let starts = run.cluster.runtime(number)?.events().into_iter();
         let starts = starts.filter(|event| event.what == MockEventKind::Started).count();
         let held = before.iter().filter(|(machine, _)| *machine == number).count();
-        ensure!(starts == held, "{starts} starts of {held} tasks");
+        ensure!(starts == held, "the machine has {held} tasks, but there were {starts} starts");
         run.settle().await
     }
     .boxed()
@@ -527,7 +530,7 @@ fn quorum_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenario 27 of the catalogue.
+/// Scenario 27 of the catalogue: a service is removed while one of its workers is down.
 fn removed_while_down(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let id = create(run, "web", 10).await?;
@@ -579,7 +582,7 @@ fn behind_a_snapshot(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenario 41 of the catalogue, in part.
+/// Scenario 41 of the catalogue, in part: after each join, the leader or the new node loses power.
 fn join_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(2);
@@ -607,7 +610,7 @@ fn join_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenario 4 of the catalogue.
+/// Scenario 4 of the catalogue: the link between the leader and another machine fails in one direction.
 fn one_way_links(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

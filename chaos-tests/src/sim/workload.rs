@@ -42,7 +42,7 @@ const HURRIED: u32 = 10;
 const HURRY_MS: (u32, u32) = (3, 60);
 /// Maximum time for a read.
 const READ: Duration = Duration::from_secs(5);
-/// Number of registers per read.
+/// Number of registers per read. A register is a config or service that holds a value in a label.
 const READ_AT_ONCE: u32 = 3;
 /// Time for a task to exit after its stop signal.
 const STOP_GRACE_MS: u64 = 2000;
@@ -97,7 +97,7 @@ pub fn service_spec(name: &str, replicas: u32, value: u64, program: u64) -> Serv
     let template = TaskTemplate {
         runtime: RuntimeSpec::Process(process),
         stop_grace_ms: STOP_GRACE_MS,
-        // Every other version has a health probe.
+        // Templates with an odd `program` have a health probe.
         health: (program % 2 == 1).then(|| {
             let probe = Probe::new(Check::Tcp { port: 80 });
             Probe { interval_ms: 1000, timeout_ms: 500, ..probe }
@@ -126,8 +126,8 @@ impl Client {
     pub fn new(world: World, ledger: Ledger, seed: u64, number: u32) -> Self {
         let name = format!("c{number}");
         let chance = Chance::new(seed, &format!("client {number}"));
-        // A read of several registers is recorded as one process per register, so each client needs a range of
-        // process numbers.
+        // In the recorded history of operations, a "process" has one operation at a time. A read of several
+        // registers therefore uses one process per register, and each client needs a range of process numbers.
         let process = number * (READ_AT_ONCE + 1);
         Self { name, process, world, ledger, chance, objects: Vec::new(), made: 0, writes: 0 }
     }
@@ -268,7 +268,8 @@ impl Client {
         }
     }
 
-    /// Invariant L: a read returns everything that was acknowledged before it began.
+    /// Reads, and checks invariant L (linearizability): a read returns everything that was acknowledged before the
+    /// read began.
     async fn read(&mut self) {
         let up = self.world.up();
         let Some((number, up)) = self.chance.pick(&up) else { return };

@@ -1,7 +1,8 @@
 //! The state that all parts of a simulation share: the running nodes, the broken links, the events, and the first
-//! violation.
+//! violation of an invariant.
 //!
-//! The driver changes this state. Clients and the observer read it.
+//! The code that runs the scenario changes this state. The simulated clients read it, and so does the *observer*,
+//! which checks the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,13 +29,15 @@ pub struct World {
 #[derive(Debug, Default)]
 struct Inner {
     machines: BTreeMap<u32, MachineState>,
-    /// The runtimes of removed machines. The runtimes are kept because their health reports remain valid.
+    /// The runtimes of removed machines. They are kept so that [`World::was_well`] still knows which of their
+    /// tasks were healthy.
     buried: Vec<MockRuntime>,
     cuts: BTreeSet<(u32, u32)>,
     replaced: BTreeSet<u32>,
-    /// Set after a majority has lost committed records, until the observer has been told.
+    /// Set when a majority has lost committed records. Cleared when the observer reads the flag.
     went_back: bool,
-    /// For each machine, the incarnation that still has committed records that a majority has lost.
+    /// The machines that kept committed records when a majority lost them. Each machine maps to the number of its
+    /// incarnation at that time.
     overtaken: BTreeMap<u32, u32>,
     violation: Option<String>,
     trace: Trace,
@@ -172,8 +175,8 @@ impl World {
         std::mem::take(&mut self.lock().replaced)
     }
 
-    /// Records that a majority has lost committed records, so earlier observations may no longer apply. The
-    /// current incarnations of `holders` still have these records.
+    /// Records that a majority has lost committed records, so earlier observations may no longer apply. `holders`
+    /// lists the machines whose current incarnations still have these records.
     pub(super) fn went_back(&self, holders: &[u32]) {
         let mut inner = self.lock();
         inner.went_back = true;
@@ -185,7 +188,8 @@ impl World {
         }
     }
 
-    /// Whether this incarnation has records that a majority has lost.
+    /// Whether an incarnation has records that a majority has lost. `number` identifies the machine, and `life` is
+    /// the number of the incarnation.
     pub(super) fn is_overtaken(&self, number: u32, life: u32) -> bool {
         self.lock().overtaken.get(&number) == Some(&life)
     }

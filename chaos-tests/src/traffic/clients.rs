@@ -104,8 +104,8 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// Starts a thread for each namespace and address in `ways`. A thread waits for `pause` between requests, and
-    /// a request fails after `patience`.
+    /// Starts a thread for each namespace and address in `ways`. `pause` is the time between two requests of a
+    /// thread, and `patience` is the timeout for connecting and for reading.
     pub(crate) fn start(
         ways: &[(Namespace, SocketAddr)],
         pause: Duration,

@@ -60,9 +60,9 @@ pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> 
     Ok((clients.stop()?, count))
 }
 
-/// Disconnects and kills the machine that runs half of the tasks, while clients send requests through the first
-/// machine. Returns the time from the kill to the last failed request. Before the function returns, the killed
-/// machine is restarted and gets its share of the tasks back.
+/// Disconnects and kills `machine`, which runs half of the tasks of `web`, while clients send requests through the
+/// first machine. Returns the time from the kill to the last failed request. Before the function returns, the
+/// killed machine is restarted and gets its share of the tasks back.
 pub(crate) async fn machine_dies(shop: &mut Shop, machine: usize) -> Result<Duration> {
     let ways = shop.ways(0)?;
     let clients = Clients::start(&[&ways[..]; 4].concat(), Duration::from_millis(10), TIMEOUT);

@@ -1,6 +1,7 @@
 //! Traffic through the networks of a real cluster, for scenarios and benchmarks.
 //!
-//! The tasks run this program ([`run_if_asked`]), and the clients are threads that enter network namespaces.
+//! The servers are tasks that run the test program itself; see [`run_if_asked`]. The clients are threads that
+//! enter network namespaces.
 
 mod clients;
 mod figures;

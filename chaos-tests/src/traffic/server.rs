@@ -14,11 +14,12 @@ use crate::real::Stopwatch;
 pub(crate) const ARGUMENT: &str = "network-task";
 /// The port that the server listens on.
 pub(super) const PORT: u16 = 8080;
-/// The requests. The server closes the connection after `LAST`, and keeps it open after `MORE`.
+/// The two requests, of one byte each. The server closes the connection after `LAST`, and keeps it open after
+/// `MORE`.
 pub(super) const LAST: u8 = b'.';
 pub(super) const MORE: u8 = b',';
 
-/// Runs the server if the arguments show that this program was started as a task. The first argument is the
+/// Runs the server if the arguments show that this program was started as a task. `arguments` must begin with the
 /// program's name.
 ///
 /// # Errors

@@ -1,5 +1,5 @@
-//! A test cluster of three managers, each on its own machine. The cluster has the network `shop` with one service
-//! in it, and there are clients both inside and outside that network.
+//! A test cluster of three managers, each on its own machine. The cluster has the network `shop` with the service
+//! `web` in it, and there are clients both inside and outside that network.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -37,7 +37,8 @@ pub(crate) struct Shop {
 }
 
 impl Shop {
-    /// Starts everything, and waits until all tasks of `web` answer on every route.
+    /// Starts everything, and waits until all tasks of `web` answer at the virtual address and the published port,
+    /// through every machine.
     pub(crate) async fn start() -> Result<Self> {
         let site = Site::build(MACHINES)?;
         let switch = site.network("switch");
@@ -110,7 +111,7 @@ impl Shop {
         Ok([inside, (self.outside.clone(), Self::published(machine))])
     }
 
-    /// Waits until each task of `web` has answered on every route.
+    /// Waits until each task of `web` has answered at both addresses of [`Shop::ways`], through every machine.
     pub(crate) async fn serves(&self) -> Result<()> {
         for machine in 0..MACHINES {
             let ways =

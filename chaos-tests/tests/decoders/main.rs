@@ -6,7 +6,7 @@ use swarm_chaos::decoders::{corpus, feed, run, targets};
 #[global_allocator]
 static METER: Meter = Meter;
 
-/// Number of cases for each target. They take a few seconds in total.
+/// Number of inputs for each target, which is one decoder under test. All inputs together take a few seconds.
 const CASES: u64 = 400;
 
 #[test]

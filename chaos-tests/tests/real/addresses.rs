@@ -84,7 +84,8 @@ async fn nodes_with_expired_certificates_find_managers_that_have_moved() -> Resu
         cluster.node(number).stop().await?;
     }
     // The clock of the third manager stood still, so that manager does not notice that its certificate has
-    // expired. It starts after the others have a leader, because they then send no beacons.
+    // expired. The test starts it only after the other managers have elected a leader. By then they have stopped
+    // sending beacons, the broadcasts that announce their new addresses.
     for (number, by) in [(0, "+100d"), (1, "+100d"), (2, "+0"), (3, "+100d")] {
         site.give(number, &format!("10.67.0.{}", number + 11))?;
         if number == 2 {

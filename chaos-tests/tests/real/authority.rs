@@ -88,7 +88,7 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused()
     let new = NodeId::from_raw(7);
     ensure!(
         is_let_in(&cluster, 0, &stolen, new).await?,
-        "the CA was refused before its replacement"
+        "a certificate of the old CA was refused before the CA was replaced"
     );
     ensure!(
         !is_let_in(&cluster, 0, &stolen, ids[1]).await?,
@@ -107,7 +107,7 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused()
     let refused = join(&cluster, late, &token, 0).await?;
     fails(&refused, 1, "has replaced its certificate authority since this token was made")?;
 
-    // The removed manager continues with the old CA, in an epoch of its own.
+    // The removed manager forces a new cluster, which keeps the old CA.
     cluster.node(removed).spawn(&["init", "--force-new-cluster", "--foreground"])?;
     cluster.node(removed).serving().await?;
     let token = cluster.token(Role::Worker).await?;

@@ -80,7 +80,8 @@ async fn a_build_stops_before_the_disk_is_full() -> Result<()> {
     site.progress("FROM base:1\nRUN >/works", &[]).await.map(drop)
 }
 
-/// Steps that try to reach the host directory `OUT`. They succeed, but stay confined to the build.
+/// Steps that try to reach a directory of the host; the test replaces `OUT` with its path. Each step exits
+/// successfully, but reaches only the files of the build.
 const CONTAINED: &str = "
 FROM base:1 AS links
 RUN busybox ln -s / /top && busybox ln -s OUT /out

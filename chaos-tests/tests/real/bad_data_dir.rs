@@ -53,7 +53,7 @@ async fn a_flipped_byte_in_the_log_is_found_and_its_file_named() -> Result<()> {
     let files = log_files(dir)?;
     let file = files.first().context("no log file")?;
     let mut bytes = fs::read(file)?;
-    // Flip a bit within the record of a config, not in an empty part of the file.
+    // Flip a bit within the log record that creates a config, not in an empty part of the file.
     let at = bytes.windows(64).position(|window| window == [b'x'; 64]).context("no record")?;
     bytes[at + 32] ^= 1;
     fs::write(file, bytes)?;

@@ -18,7 +18,7 @@ const TOO_MANY: usize = 501;
 #[tokio::test(flavor = "multi_thread")]
 async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
     if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
+        return skip("containers need root, and their image needs /bin/busybox");
     }
     let mut cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();
@@ -79,7 +79,7 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn images_that_cannot_be_used_are_refused_before_a_task_exists() -> Result<()> {
     if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
+        return skip("containers need root, and their image needs /bin/busybox");
     }
     let cluster = Cluster::start(1, 0).await?;
     let dir = cluster.nodes()[0].dir.clone();

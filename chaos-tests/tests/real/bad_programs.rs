@@ -25,7 +25,7 @@ async fn fate(program: &[&str], state: ObservedState, word: &str) -> Result<()> 
             let status = &it.task.status;
             status.state == state && format!("{} {}", status.message, status.error).contains(word)
         };
-        // The program is restarted with increasing delays.
+        // Also wait for a second task, which shows that the program is restarted.
         (tasks.iter().any(|it| told(&it)) && tasks.len() > 1).then_some(())
     })
     .await
@@ -115,7 +115,10 @@ async fn a_binary_for_another_machine_and_a_script_from_windows_are_rejected() -
         let file = file.to_string_lossy();
         let output = Swarm::at(&dir, &[&create[..], &["--", &file]].concat()).run().await?;
         fails(&output, 1, reason)?;
-        ensure!(!output.stderr.contains("every suitable node"), "a global task has one node");
+        ensure!(
+            !output.stderr.contains("every suitable node"),
+            "the error must not speak of several nodes, because a global task has only one"
+        );
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::images::can_run;
 use crate::support::{LONG, fails, skip};
 
-pub(crate) const NEEDS: &str = "builds need root, and their image /bin/busybox";
+pub(crate) const NEEDS: &str = "builds need root, and the test image needs /bin/busybox";
 
 /// The data directory of a cluster's first node, and a build context. The node has the image `base:1`.
 pub(crate) struct Site {

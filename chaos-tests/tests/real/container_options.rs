@@ -57,7 +57,7 @@ async fn import(cluster: &Cluster, name: &str, script: &str) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_options_of_a_service_reach_its_containers() -> Result<()> {
     if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
+        return skip("containers need root, and their image needs /bin/busybox");
     }
     let cluster = Cluster::start(1, 0).await?;
     import(&cluster, "main", "echo \"entered with $1\"; exec sleep 86400").await?;
@@ -66,7 +66,7 @@ async fn the_options_of_a_service_reach_its_containers() -> Result<()> {
     let sidecar = "--sidecar helper=/bin/app --sidecar-image helper=app:side";
     let program = "--tty --entrypoint /bin/app app:main word";
     run(&cluster, &format!("{CREATE} --name web {options} {sidecar} {program}")).await?.ok()?;
-    // Only a terminal ends lines with a carriage return.
+    // The carriage return shows that `--tty` took effect, because only a terminal adds one to each line.
     let logged = ["entered with word\r\n", "[helper] image side"];
     shows(&cluster, "service logs --raw web", &logged).await?;
     let processes = ["web.1:sleep 86400", "web.1:sleep 86401"];
@@ -85,7 +85,7 @@ async fn the_options_of_a_service_reach_its_containers() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() -> Result<()> {
     if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
+        return skip("containers need root, and their image needs /bin/busybox");
     }
     let cluster = Cluster::start(1, 0).await?;
     let registry = Registry::start()?;
@@ -111,7 +111,7 @@ async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() ->
 async fn a_container_is_limited_and_stopped_without_the_unified_mount() -> Result<()> {
     const UNIFIED: &str = "/sys/fs/cgroup/unified";
     if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
+        return skip("containers need root, and their image needs /bin/busybox");
     }
     let mut cluster = Cluster::empty()?;
     let node = cluster.add_place()?;

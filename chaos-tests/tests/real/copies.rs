@@ -55,12 +55,12 @@ async fn a_directory_is_copied_into_a_task_on_any_node_and_back() -> Result<()> 
         cp(&asked, format!("{name}:new/."), &back).run().await?.ok()?;
         assert_eq!(fs::read(back.join("inner/much"))?, fs::read(here.join("tree/inner/much"))?);
         assert_eq!(fs::read_link(back.join("link"))?, Path::new("inner/much"));
-        // Copies an archive from one task to another.
+        // Copies a file out of the task as an archive on stdout, and back into the task through stdin.
         let archive = cp(&asked, format!("{name}:new/one"), "-").run().await?.ok()?;
         cp(&asked, "-", format!("{name}:new/inner")).run_with(archive.as_bytes()).await?.ok()?;
         assert_eq!(fs::read_to_string(home.join("new/inner/one"))?, "1");
     }
-    // An archive that was already truncated at its source.
+    // An archive that is already truncated when `cp` reads it from stdin is refused.
     let archive = cp(&asked, "web.1:new/one", "-").run().await?.ok()?;
     for cut in [0, 600, 1024] {
         let said = cp(&asked, "-", "web.2:/").run_with(&archive.as_bytes()[..cut]).await?;

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// The program of the image: prints a line, and runs until it is stopped.
 const PROGRAM: &str = "echo ready $COLOUR; trap 'exit 0' TERM; while :; do busybox sleep 0.1; done";
 
-/// Older clients require the `version` key.
+/// The Compose file of a stack. It has a `version` key, because older clients require one.
 const SHOP: &str = "
 version: '3.8'
 services:
@@ -240,7 +240,10 @@ async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
     let (status, body, _) = send(Method::POST, &update(&web), &web["Spec"]).await?;
     ensure!(status == StatusCode::OK, "{body}");
     let (_, after, _) = send(Method::GET, "/v1.41/services/web", &Value::Null).await?;
-    ensure!(after["Spec"]["Mode"] == web["Spec"]["Mode"], "a read misses a write: {after}");
+    ensure!(
+        after["Spec"]["Mode"] == web["Spec"]["Mode"],
+        "a read does not show the preceding update: {after}"
+    );
     let (_, body, _) = send(Method::POST, &update(&web), &web["Spec"]).await?;
     let message = body["message"].as_str().unwrap_or_default();
     ensure!(message.contains("update out of sequence"), "{body}");

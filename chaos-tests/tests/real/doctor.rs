@@ -36,7 +36,10 @@ async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result
     let stopped = findings(&dir).await?;
     ensure!(of(&stopped, "port")?.found.contains("is free"), "{stopped:?}");
     ensure!(of(&stopped, "node")?.verdict == Verdict::Warn, "{stopped:?}");
-    ensure!(of(&stopped, "clocks").is_err(), "clocks were compared without a daemon: {stopped:?}");
+    ensure!(
+        of(&stopped, "clocks").is_err(),
+        "clocks must not be compared without a daemon: {stopped:?}"
+    );
 
     for name in ["boot.json", "epoch.json", "identity.pem", "ca.pem", "cluster-secret"] {
         let path = dir.join(name);

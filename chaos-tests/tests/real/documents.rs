@@ -350,7 +350,8 @@ async fn page_says(name: &str, expected: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Runs the commands of a page with separate addresses and directories, and returns their output.
+/// Runs the commands of a page and returns their output. The page's addresses and directories are replaced with
+/// ones that no other test uses.
 async fn run_page(name: &str) -> Result<String> {
     let scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../docs/{name}.md"));

@@ -16,7 +16,7 @@ async fn drain_worker(cluster: &Cluster) -> Result<()> {
     run(cluster, &format!("node update --availability drain {worker}")).await?.ok().map(drop)
 }
 
-/// The number of the node and the process id of each program of the service `web`.
+/// The running programs of the service `web`, each as its node's index and its process id.
 fn running(cluster: &Cluster) -> Result<Vec<(usize, i32)>> {
     Ok(programs(cluster, "web")?.into_iter().map(|it| (it.node, it.pid)).collect())
 }

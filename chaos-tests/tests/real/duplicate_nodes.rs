@@ -1,4 +1,4 @@
-//! Two processes of the same node: only the process that started later continues.
+//! Tests two daemons that run as the same node: only the process that started later continues.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, wait_until};
@@ -38,8 +38,8 @@ async fn a_leader_stops_if_a_later_process_of_its_node_appears() -> Result<()> {
     gives_way(&mut cluster, leader, load).await
 }
 
-/// The later process has an old copy of the disk, so it needs a new replica. Only a leader can provide that
-/// replica.
+/// The later process has an old copy of the disk, so it needs a new replica of the cluster's state. Only a leader
+/// can provide that replica, so the earlier process has to hand over its leadership.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
@@ -52,7 +52,7 @@ async fn a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica() ->
     cluster.node(1).restart()?;
     cluster.node(1).serving().await?;
     while cluster.leader().await? != 1 {
-        // Node 1 is the only possible successor of node 0.
+        // Node 2 stops first, so that node 0 can hand over the leadership only to node 1.
         for number in [2, 0] {
             cluster.node(number).stop().await?;
         }
@@ -65,14 +65,15 @@ async fn a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica() ->
     gives_way(&mut cluster, 1, load).await
 }
 
-/// Starts the copy on the last machine. The daemon that runs as node `earlier` must then exit.
+/// Starts a daemon on machine 3, which has a copy of the data directory of node `earlier`. The original daemon of
+/// that node must then exit.
 async fn gives_way(cluster: &mut Cluster, earlier: usize, load: Run) -> Result<()> {
     let dir = cluster.nodes()[earlier].dir.clone();
     cluster.move_node(3, 3)?;
     cluster.node(3).restart()?;
     cluster.node(3).serving().await?;
     let process = cluster.node(earlier);
-    // The later process may first have to start twice and get a new replica.
+    // This can take long, because the later process may first have to restart and get a new replica.
     wait_until("the earlier process ends", LONG, async || (!process.is_running()).then_some(()))
         .await?;
     let log = cluster.nodes()[earlier].log_end();

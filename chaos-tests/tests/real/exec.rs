@@ -1,4 +1,5 @@
-//! Programs that `exec` starts in a task: where they run, how they exit, and that they leave nothing behind.
+//! Tests the programs that `exec` starts in a task: where they run, how they exit, and that they leave nothing
+//! behind.
 
 use std::fs::File;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -30,8 +31,8 @@ const ROUNDS: u32 = 1000;
 const MARK: &str = "sleep 43211";
 const FAMILY: &str = "setsid sleep 43211 & echo begun; sleep 43211";
 
-/// A cluster with a task on each node (`web.1`, `web.2`, …), and the data directory of each task's node, in slot
-/// order.
+/// Starts a cluster with a task on each node (`web.1`, `web.2`, …). Also returns the data directory of each task's
+/// node, in slot order.
 async fn running(managers: usize, workers: usize) -> Result<(Cluster, Vec<PathBuf>)> {
     let cluster = Cluster::start(managers, workers).await?;
     let count = managers + workers;
@@ -78,7 +79,7 @@ async fn a_program_runs_in_a_task_on_any_node() -> Result<()> {
         // The program runs in the task's cgroup or in one of that cgroup's children.
         let same = groups.lines().zip(group.lines()).all(|(own, of_it)| of_it.starts_with(own));
         ensure!(same && group.lines().count() == groups.lines().count(), "{group}\n{groups}");
-        // More data than all buffers can hold, in both directions, followed by the end of the input.
+        // Send more data through `cat` and back than all buffers can hold, then close the input.
         let much = "swarm of bees ".repeat(100_000);
         let back = exec(&asked, &["-i"], &name, &["cat"]).run_with(much.as_bytes()).await?.ok()?;
         ensure!(back == much, "{} bytes came back", back.len());

@@ -18,7 +18,7 @@ const TOKEN: &str = "SWMTKN-1-...";
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_steps_in_the_readme_work() -> Result<()> {
     if !can_run() {
-        return skip("containers need root, and their image /bin/busybox");
+        return skip("containers need root, and their image needs /bin/busybox");
     }
     let mut cluster = Cluster::empty()?;
     let mut places = Vec::new();
@@ -27,7 +27,7 @@ async fn the_first_steps_in_the_readme_work() -> Result<()> {
         places.push((place.dir.clone(), place.addr));
     }
     let done = first_steps(&cluster, &places).await;
-    // The commands have started the daemons in the background.
+    // Kill the daemons, which the README's commands have started in the background.
     processes::kill_all(cluster.scratch())?;
     done
 }

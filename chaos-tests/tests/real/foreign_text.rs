@@ -16,7 +16,7 @@ const HOSTILE: &str = "\u{1b}]0;x\u{7}\nforged";
 /// A label whose key also sets the terminal's title. Keys cannot contain white space.
 const LABEL: &str = "\u{1b}]0;x\u{7}=\u{1b}]0;x\u{7}\nforged";
 
-/// Commands that show tables and outlines.
+/// Commands that print text for people to read, such as tables.
 const SHOWN: [&str; 22] = [
     "service ls",
     "service ps web bad",

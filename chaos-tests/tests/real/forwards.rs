@@ -37,7 +37,8 @@ async fn running(spec: ServiceSpec) -> Result<(Cluster, PathBuf)> {
     Ok((cluster, asked))
 }
 
-/// Starts `swarm forward` and returns its listening address.
+/// Starts `swarm forward` to the service or task `to`, on the node whose directory is `asked`. Returns the process
+/// and its listening address.
 async fn forward(asked: &Path, to: &str) -> Result<(Child, String)> {
     let mut child = Swarm::at(asked, &["forward", to, "0:7070"]).start()?;
     let mut line = String::new();
@@ -122,7 +123,7 @@ async fn a_stopping_task_gets_no_new_connection() -> Result<()> {
     })
     .await?;
     Swarm::at(&asked, &["service", "scale", "--detach", "echo=1"]).run().await?.ok()?;
-    let stopping = wait_until("the second task is to be stopped", SOON, async || {
+    let stopping = wait_until("the second task is told to stop", SOON, async || {
         let task: Task = cluster.client(0).get("/v1/tasks/echo.2").await.ok()?;
         (task.desired > DesiredState::Running).then_some(task)
     })

@@ -49,8 +49,8 @@ const SERVER: &str = r#"use IO::Socket::INET; $SIG{PIPE} = "IGNORE"; my ($at, $w
 /// Number of tests that use [`SERVER`].
 const SERVERS: u32 = 3;
 
-/// A port of 127.0.0.1 for the test with this number, which must be less than [`SERVERS`]. The port is below the
-/// kernel's ephemeral port range.
+/// A port of 127.0.0.1 for one test. `test` is the test's number, and must be less than [`SERVERS`]. The port is
+/// below the kernel's ephemeral port range.
 fn own_port(test: u32) -> Result<u16> {
     ensure!(test < SERVERS, "the test number is too high: increase SERVERS");
     Ok(u16::try_from(10_000 + std::process::id() % 5000 * SERVERS + test)?)

@@ -1,4 +1,5 @@
-//! Hooks and sidecars with real daemons, which may be killed meanwhile. A failed pre hook causes a rollback, and
+//! Tests of hooks and sidecars with real daemons. A pre hook runs before a task's program, and a post hook runs
+//! after it. Some tests kill the daemon while a hook or sidecar runs. A failed pre hook causes a rollback, and
 //! sidecars live as long as their task.
 
 use std::fs;

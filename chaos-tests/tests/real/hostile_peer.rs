@@ -1,6 +1,7 @@
-//! Invalid data from a member and from non-members. The node rejects the data and keeps running.
+//! Tests that a node rejects invalid data from a member and from non-members, and keeps running.
 //!
-//! The product's own transport refuses to send some invalid frames. The tests of swarm-net cover those frames.
+//! This test sends with the product's own transport, which refuses to send some invalid frames. The tests of
+//! swarm-net cover those frames.
 
 use std::net::UdpSocket;
 use std::sync::Arc;

@@ -49,7 +49,8 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     }
     fails(&run(0, &["image", "rm", "app:one"]).await?, 4, "is in use")?;
 
-    // No registry listens at this address, so the image is copied from the other node.
+    // No registry listens at this address, so the pull fails at first. Once node 0 has an image of that name, the
+    // pull copies the image from node 0.
     let name = "127.0.0.1:1/app:two";
     fails(&run(1, &["image", "pull", name]).await?, 5, "cannot be reached")?;
     run(0, &["image", "tag", "app:two", name]).await?.ok()?;

@@ -46,7 +46,7 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
         asked.ok()?.status.success().then_some(())
     })
     .await?;
-    // The delay is longer than the nodes need to learn that a task is stopping, even on a busy machine.
+    // The drain delay is longer than the nodes need to learn that a task is stopping, even on a busy machine.
     let create = "service create --name web --replicas 2 --publish 80:8080 --health-tcp 8080 --drain-delay 5s";
     run(&dir, &format!("{create} app:1 /bin/app")).await?;
     let networks = run(&dir, "network ls -q --filter name=ingress").await?;
@@ -58,8 +58,8 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
     fails(&refused, 4, "port 80/tcp is in use by service web")?;
     a_program_keeps_its_port(&dir, other).await?;
 
-    // The client is outside the site and has a direct link, `door`, to one machine at a time. No other machine has
-    // a route to the client.
+    // The client is outside the cluster's network and has a direct link, `door`, to one machine at a time. No
+    // other machine has a route to the client.
     for machine in 0..3 {
         let (own, client) = (site.network(&machine.to_string()), format!("client{machine}"));
         let _outside = Outside::build(&own, &site.network(&client))?;
@@ -100,7 +100,8 @@ async fn a_program_keeps_its_port(dir: &Path, mut program: Child) -> Result<()> 
     Ok(program.kill().await?)
 }
 
-/// Containers that only publish ports cannot reach each other.
+/// Containers cannot reach each other if they share only the `ingress` network, which serves their published
+/// ports.
 async fn neighbours_are_apart(dir: &Path) -> Result<()> {
     let address = run(dir, "exec web.2 busybox hostname -i").await?;
     let reach = ["exec", "web.1", "busybox", "nc", address.trim(), "8080"];
@@ -152,7 +153,7 @@ async fn ask(client: &str) -> Result<String> {
     told.await?
 }
 
-/// A machine outside the site, with a link to only one of the site's machines.
+/// A machine outside the cluster's network, with a link to only one of the cluster's machines.
 struct Outside(String);
 
 impl Outside {

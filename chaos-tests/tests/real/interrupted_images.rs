@@ -1,6 +1,6 @@
-//! Interrupts pulls, the unpacking of layers, and the start and removal of containers. The cause is a kill at any
-//! moment, a full disk, or a damaged file. The next attempt must succeed, and no incomplete data may be left
-//! behind.
+//! Interrupts pulls, the unpacking of layers, and the start and removal of containers. The work is interrupted by
+//! a kill at an arbitrary moment, by a full disk, or by a damaged file. The next attempt must succeed, and no
+//! incomplete data may be left behind.
 
 use std::fs;
 use std::io::Write as _;
@@ -22,7 +22,7 @@ const ROUNDS: u32 = 8;
 const LATER: Duration = Duration::from_millis(60);
 /// Size of a layer that takes a moment to pull and unpack, in bytes.
 const LAYER: usize = 6 << 20;
-/// Size of a layer that does not fit on the disk, in bytes, and size of that disk in MiB. The image store always
+/// Size of a layer in bytes. The layer does not fit on a disk of `SMALL` MiB, because the image store always
 /// leaves 256 MiB of the disk free.
 const LARGE: usize = 96 << 20;
 const SMALL: u64 = 320;
@@ -83,7 +83,7 @@ async fn a_kill_during_the_start_of_a_container_leaves_no_remains() -> Result<()
         let image = registry.image(vec![program.clone(), layer]);
         run(&["service", "create", "-d", "--name", &name, &image]).await?;
         sleep(LATER * round).await;
-        // In every other round, the supervisors of tasks are killed as well.
+        // Even rounds kill only the daemon. Odd rounds also kill the supervisors of tasks.
         let node = cluster.node(0);
         if round % 2 == 0 {
             node.kill()?

@@ -44,7 +44,7 @@ async fn an_interrupted_wait_fails_and_the_cluster_completes_the_work() -> Resul
         let service: ServiceEntry = client.get("/v1/services/web").await?;
         ensure!(service.service_status.desired_tasks == replicas, "{line}: {service:?}");
     }
-    // Services that follow the interrupted service on the command line are not changed.
+    // The command is interrupted while it waits for `web`, so it never changes `api`, which comes later.
     let output = interrupted(&cluster, "service scale web=4 api=2", "web.1: pending").await?;
     fails(&output, 1, "not changed: api")?;
 

@@ -14,7 +14,8 @@ use crate::support::fails;
 /// Maximum time to join during an election. The command itself gives up after 20 s.
 const JOINS_WITHIN: Duration = Duration::from_secs(20);
 
-/// Runs `swarm join` for a new node through the managers in `through`.
+/// Runs `swarm join` on the new node with the index `place`. `through` has the indexes of the managers that the
+/// node contacts.
 async fn join(cluster: &Cluster, place: usize, token: &str, through: &[usize]) -> Result<Output> {
     let nodes = cluster.nodes();
     let own = nodes[place].addr.to_string();
@@ -35,7 +36,8 @@ async fn limited(
     Ok(made.token)
 }
 
-/// Requires a refusal that contains `word`, and that the attempt leaves nothing behind.
+/// Tries to join through `follower`. Checks that the join is refused with a message that contains `word`, and that
+/// no data directory is left behind.
 async fn refused(
     cluster: &Cluster,
     place: usize,

@@ -106,7 +106,8 @@ async fn serves(dir: &Path, url: &str, page: &str) -> Result<()> {
     prints(dir, &format!("exec client.shop busybox wget -qO- http://{url}"), page).await
 }
 
-/// The records of running tasks are on disk, but they contain no variable that comes from a secret.
+/// Checks that the main container sees only its own variables and secrets. Also checks that no file in the node's
+/// directory `dir` contains the secret, although the node stores a record of each running task there.
 async fn secrets_stay_in_their_containers(dir: &Path) -> Result<()> {
     let env = run(dir, "exec web.shop.1 busybox env").await?;
     ensure!(env.contains("PASS=swordfish") && !env.contains("GREETING"), "{env}");

@@ -25,7 +25,8 @@ async fn a_daemon_waits_for_its_address() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
     let node = cluster.node(0);
     node.stop().await?;
-    // The namespace has an address, but not the node's: its loopback interface is down.
+    // The daemon restarts in a new network namespace. That namespace has an address, but it lacks the node's
+    // address, because the loopback interface is down.
     let script = "ip link add name v0 type veth && ip address add 192.0.2.1/32 dev v0 && \
                   ip link set dev v0 up && exec \"$@\"";
     node.wrap(["unshare", "--net", "sh", "-c", script, "sh"].map(str::to_owned).to_vec());

@@ -1,4 +1,4 @@
-//! The leader is killed or stopped under load.
+//! Tests in which the leader is killed or suspended under load.
 
 use std::time::Duration;
 

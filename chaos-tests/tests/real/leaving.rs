@@ -32,7 +32,8 @@ async fn leave(cluster: &mut Cluster, number: usize, options: &[&str]) -> Result
     Ok(())
 }
 
-/// A node leaves, and another node sees the departure at once. The machine then joins again as a new node.
+/// The node `number` leaves, and the node `witness` sees the departure at once. The machine then joins again as a
+/// new node.
 async fn leave_and_come_back(
     cluster: &mut Cluster,
     number: usize,
@@ -110,8 +111,8 @@ async fn all_leave_one_after_another_and_the_last_one_by_force() -> Result<()> {
     Ok(())
 }
 
-/// The leaving managers transfer the leadership to each other. The last manager cannot leave, and must accept
-/// tasks again.
+/// The leaving managers transfer the leadership to each other. The last manager cannot leave. Its attempt to leave
+/// may have drained it, so it must become active again.
 #[tokio::test(flavor = "multi_thread")]
 async fn if_all_managers_leave_at_once_one_of_them_stays() -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;

@@ -1,5 +1,5 @@
-//! A node with a damaged, lost or outdated replica recovers automatically. The only node of a cluster cannot
-//! recover, so it refuses to start.
+//! A node with a damaged, lost or outdated replica recovers automatically. In a single-node cluster, the node
+//! cannot recover, so it refuses to start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,8 @@ fn flip(dir: &Path, marker: u8) -> Result<PathBuf> {
     anyhow::bail!("no record contains the marker in {}", dir.display())
 }
 
-/// Waits until a node votes again and no node is in quarantine.
+/// Waits until the node with this `number` votes again and no node is in quarantine. A node is in quarantine while
+/// its replica cannot be trusted.
 async fn back(cluster: &Cluster, number: usize) -> Result<()> {
     let client = || cluster.client(number);
     wait_until("the node votes again", SOON, async || {
@@ -65,7 +66,7 @@ async fn a_node_recovers_from_a_flipped_byte_without_restarting_tasks() -> Resul
     let mut before = before;
     before.sort_unstable_by_key(|it| it.pid);
     after.sort_unstable_by_key(|it| it.pid);
-    assert_eq!(before, after, "tasks were restarted");
+    assert_eq!(before, after, "the same programs still run");
     load.verify(&cluster, &["web"]).await
 }
 

@@ -58,7 +58,7 @@ async fn worker_that_was_cut_off_ends_its_old_tasks_when_it_returns() -> Result<
     let all: Vec<_> = cluster.nodes().iter().map(|node| node.addr).collect();
     let cut = Partition::between(&all[..WORKER], &all[WORKER..])?;
     replaced(&cluster).await?;
-    ensure!(on_worker(&cluster)? > 0, "a node that is cut off ended its tasks");
+    ensure!(on_worker(&cluster)? > 0, "the worker stopped its tasks while it was cut off");
     ensure!(cut.hit()? > 0, "the partition dropped no packet");
     drop(cut);
     cluster.settled().await?;

@@ -48,8 +48,8 @@ async fn programs_of_the_host_are_in_networks(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// With `--endpoint-mode dnsrr`, the name of a service resolves to the addresses of its tasks. The tasks keep
-/// running.
+/// With `--endpoint-mode dnsrr`, the name of a service resolves to the addresses of its tasks. Switching to this
+/// mode does not replace the tasks.
 async fn names_can_have_all_addresses(dir: &Path) -> Result<()> {
     let tasks = run(dir, "service ps -q web").await?;
     run(dir, "service update --endpoint-mode dnsrr web").await?;
@@ -66,7 +66,7 @@ async fn names_can_have_all_addresses(dir: &Path) -> Result<()> {
 async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_network() -> Result<()> {
     if !can_run() || !Path::new("/dev/net/tun").exists() {
         return skip(
-            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
+            "networks of containers need root, /dev/net/tun, and /bin/busybox for the test's image",
         );
     }
     let mut cluster = Cluster::start(3, 0).await?;
@@ -155,8 +155,9 @@ async fn a_starting_daemon_replaces_keys_that_its_peer_no_longer_uses() -> Resul
     run(&cluster.nodes()[0].dir, "network create shop").await?;
     wait_until("the manager answers", SOON, async || path()?.round_trip_us).await?;
 
-    // The manager gets a ticket that the worker's data plane has not issued. A copy of the worker has the same
-    // effect.
+    // A data plane encrypts its frames with keys from a ticket that the receiver has issued. Give the manager a
+    // ticket that the worker's data plane has not issued. In practice, this happens if a clone of the worker has
+    // connected to the manager.
     cluster.node(1).kill()?;
     let silent = wait_until("the worker cannot read the manager's frames", SOON, async || {
         let offer = manager.ask(&Request::Offer(worker_id), SOON).ok()?;

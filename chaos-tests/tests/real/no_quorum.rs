@@ -51,7 +51,10 @@ async fn without_quorum_tasks_keep_running_reads_are_stale_and_writes_fail() -> 
     ensure!(dead == 2 && !shown.contains("Leader"), "node ls shows {shown}");
     let shown = Swarm::at(&dir, &["status"]).run().await?.ok()?;
     ensure!(shown.contains("1 ready, 0 down, 2 unknown"), "status shows {shown}");
-    ensure!(swarm_chaos::invariants::programs(&cluster, "web")?.len() == 3, "tasks ended");
+    ensure!(
+        swarm_chaos::invariants::programs(&cluster, "web")?.len() == 3,
+        "a task ended while there was no quorum"
+    );
 
     cluster.node(1).restart()?;
     cluster.node(2).restart()?;

@@ -27,7 +27,7 @@ async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
     let [create, restore] = &backup[..] else { anyhow::bail!("unexpected commands: {backup:?}") };
     run(&dirs[0], &here(create)).await?;
 
-    // Restore the default of a new cluster.
+    // The test cluster allows changes through workers, so first restore the default of a new cluster.
     run(&dirs[0], "swarm update --worker-changes refuse").await?;
     for command in commands(&security, "Permissions")? {
         run(&dirs[0], &command).await?;

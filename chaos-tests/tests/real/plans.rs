@@ -31,7 +31,7 @@ async fn make(words: &[String]) -> Result<Output> {
     Swarm::new(&words).run().await
 }
 
-/// The nodes of a service's wanted tasks, by task name.
+/// The node of each task of `service` whose desired state is `Running`, by task name.
 async fn places(cluster: &Cluster, service: &str) -> Result<BTreeMap<String, Option<NodeId>>> {
     let tasks: Vec<TaskEntry> = cluster.wanted_tasks(0, service).await?;
     let wanted = tasks.into_iter().filter(|entry| entry.task.desired == DesiredState::Running);
@@ -56,7 +56,7 @@ async fn a_command_does_what_its_plan_has_shown() -> Result<()> {
         ensure!(told.finished && told.is_well(), "{told:?}");
         ensure!(told.steps.iter().all(|step| step.kind == kind), "{line}: {told:?}");
         ensure!(!told.steps.is_empty() && told.left_out == 0, "{line}: {told:?}");
-        ensure!(places(&cluster, "web").await? == before, "the plan moved tasks");
+        ensure!(places(&cluster, "web").await? == before, "`swarm plan` must not move tasks");
         let mut expect = before;
         for step in &told.steps {
             expect.insert(step.name.clone(), step.to.as_ref().map(|place| place.id));

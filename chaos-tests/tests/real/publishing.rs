@@ -1,4 +1,5 @@
-//! Servers on published ports: updates and other services do not conflict with them.
+//! Tests servers that listen on published ports of their node: how tasks get and keep these ports, and what
+//! happens when a port is taken.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

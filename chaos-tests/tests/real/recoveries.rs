@@ -1,4 +1,6 @@
 //! Tests three cases: other nodes follow a recovery, two recoveries conflict, and a recovery or backup is refused.
+//!
+//! A recovery lets a surviving manager continue after most voters are lost, and begins the cluster's next epoch.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -60,7 +62,13 @@ async fn a_manager_that_still_runs_follows_the_survivor_without_restarting_tasks
         cluster.node(lost).restart()?;
     }
     for lost in [2, 3, 4] {
-        info_says(&cluster, lost, "a lost manager is fenced", left_out).await?;
+        info_says(
+            &cluster,
+            lost,
+            "a lost manager that returns is kept out of the cluster",
+            left_out,
+        )
+        .await?;
     }
     wait_until("all tasks run on the remaining nodes", LONG, async || {
         let now = programs(&cluster, "web").ok()?;
@@ -167,7 +175,10 @@ async fn a_stopped_manager_of_a_healthy_cluster_is_started_without_a_recovery() 
     let nobody = format!("unix://{}", cluster.scratch().join("nobody.sock").display());
     cluster.node(0).stop().await?;
     let elsewhere = Swarm::at(&dir, &["--host", &nobody, "recover", "--yes"]).run().await?;
-    ensure!(elsewhere.code == 5, "a node was recovered that --host did not name: {elsewhere:?}");
+    ensure!(
+        elsewhere.code == 5,
+        "--host named another node, but this one was recovered: {elsewhere:?}"
+    );
     fails(&Swarm::at(&dir, &["recover", "--yes"]).run().await?, 4, "has a quorum")?;
     cluster.client(1).post::<Written>("/v1/configs/create", &spec::config("c", b"1")?).await?;
     for number in 0..3 {

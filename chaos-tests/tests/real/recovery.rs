@@ -1,4 +1,5 @@
-//! A majority is lost forever: the survivor continues, a backup is restored, and the old nodes are fenced.
+//! A majority is lost forever: the survivor continues, a backup is restored, and the lost nodes are fenced. A
+//! fenced node is excluded from the cluster when it returns.
 
 use std::fs;
 
@@ -49,7 +50,7 @@ async fn a_survivor_continues_alone_without_restarting_tasks_and_fences_the_lost
     ensure!(said.contains("continues as epoch 2"), "recover said {said}");
     cluster.client(0).post::<Written>("/v1/configs/create", &spec::config("c", b"1")?).await?;
     wait_until(
-        "the worker follows, and the tasks of the lost managers run on other nodes",
+        "the worker joins the new epoch, and the tasks of the lost managers run on other nodes",
         LONG,
         async || {
             let now = programs(&cluster, "web").ok()?;
@@ -117,7 +118,7 @@ async fn a_restored_backup_replaces_the_cluster_and_fences_its_managers() -> Res
         said.contains("Their tasks may still run beside the replacements here").then_some(())
     })
     .await?;
-    wait_until("the worker follows and all tasks run", LONG, async || {
+    wait_until("the worker joins the new epoch and all tasks run", LONG, async || {
         let worker: Info = cluster.nodes()[1].info().await.ok()?;
         let now = programs(&cluster, "web").ok()?;
         (worker.epoch == 2 && worker.quarantine.is_none() && now.len() == 4).then_some(())

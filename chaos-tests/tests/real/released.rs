@@ -34,8 +34,9 @@ fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
     }
 }
 
-/// Runs one of the commands in `expect.json` on a node. Returns a list with the JSON value of each output line, or
-/// a string for `join-token`.
+/// Runs a command on a node. The release's file `expect.json` lists the commands and their expected outputs.
+/// `want` is the expected output, which names the objects to inspect. Returns a list with the JSON value of each
+/// output line, or a string for `join-token`.
 async fn answer(dir: &Path, command: &str, want: &Value) -> Result<Value> {
     let mut words: Vec<&str> = command.split(' ').collect();
     if words[0] == "join-token" {

@@ -8,8 +8,8 @@ use swarm_node::api::types::{Info, Written};
 
 use crate::support::{LONG, SOON};
 
-/// Stops a manager, runs `swarm node WORDS` for that manager on node 0, and starts the manager with `init
-/// --force-new-cluster`.
+/// Stops the manager `number`, and runs `swarm node <words> <manager's id>` on node 0. Then starts the manager
+/// with `init --force-new-cluster`.
 async fn found_its_own(cluster: &mut Cluster, number: usize, words: &[&str]) -> Result<()> {
     let id = cluster.nodes()[number].info().await?.node_id.to_string();
     cluster.node(number).stop().await?;
@@ -19,7 +19,8 @@ async fn found_its_own(cluster: &mut Cluster, number: usize, words: &[&str]) -> 
     cluster.node(number).serving().await
 }
 
-/// Waits until a node in epoch `epoch` reports the other cluster with these words.
+/// Waits until node `number` is in `epoch` and reports a rival cluster with a message that contains `words`. `init
+/// --force-new-cluster` begins a new epoch, so the original cluster has epoch 1 and the new cluster has epoch 2.
 async fn tells(cluster: &Cluster, number: usize, epoch: u64, words: &str) -> Result<()> {
     let mut last = String::new();
     wait_until("the node reports the other cluster", LONG, async || {

@@ -75,8 +75,8 @@ async fn a_daemon_that_restarts_slowly_keeps_its_tasks() -> Result<()> {
     cluster.converged(0, "web", SOON).await?;
     let before = task_ids(&cluster).await?;
     let leader = cluster.leader().await?;
-    // The leader is among the stopped nodes. The next leader must know that the previous leader was stopped rather
-    // than lost.
+    // Two nodes are stopped in turn, the leader first. The next leader must know that the previous leader was
+    // stopped rather than lost.
     for number in [leader, (leader + 1) % 3] {
         cluster.node(number).stop().await?;
         let off = Instant::now();

@@ -1,4 +1,4 @@
-//! Host programs in networks on nodes whose daemons do not run as root.
+//! Tests networks on nodes whose daemons do not run as root. The tasks are programs of the host, not containers.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -32,7 +32,8 @@ const CLIENT: &str = r#"use IO::Socket::INET;
     my $c = IO::Socket::INET->new(PeerAddr => $ENV{$ARGV[0]} // $ARGV[0], Timeout => 2) or die $!;
     print $c "hi"; $c->shutdown(1); print <$c>"#;
 
-/// Starts the next node without root, in the network namespace `network` if there is one.
+/// Starts the next node without root, in the network namespace `network` if there is one. `words` are the
+/// arguments of `swarm`. Returns the node's data directory.
 async fn start(cluster: &mut Cluster, network: Option<String>, words: &[&str]) -> Result<PathBuf> {
     let program = cluster.scratch().join("swarm");
     fs::set_permissions(cluster.scratch(), Permissions::from_mode(0o755))?;
@@ -69,7 +70,7 @@ async fn create(dir: &Path, options: &str, address: &str, port: &str) -> Result<
     Swarm::at(dir, &words).run().await?.ok().map(drop)
 }
 
-/// Sends `length` bytes and closes the sending side. Returns the slot that answers.
+/// Sends `length` bytes and closes the sending side. Returns the slot of the task that answers.
 async fn ask(at: SocketAddr, length: usize) -> Result<String> {
     let mut connection = TcpStream::connect(at).await?;
     connection.write_all(&vec![b'x'; length]).await?;
@@ -189,7 +190,8 @@ async fn nodes_with_and_without_root_reach_each_other() -> Result<()> {
     let asked = Swarm::at(&dir, &["exec", "api.1", "perl", "-e", CLIENT, own.trim()]).run().await?;
     ensure!(asked.stdout.is_empty(), "a loopback port of a task answers: {asked:?}");
 
-    // A restarted daemon recreates the proxy's stand-ins (see docs/design/proxy.md).
+    // A restarted daemon with root recreates its stand-ins: the network namespaces that represent the tasks of
+    // nodes without root (see docs/design/proxy.md).
     cluster.node(0).kill()?;
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;

@@ -1,5 +1,5 @@
-//! Tests three properties of secrets: only the task can see them, each version of a service has its own secrets,
-//! and a node that boots without other nodes still has its secrets.
+//! Tests three properties of secrets: only the task can see them, each version of a service keeps its own version
+//! of a secret, and a node that boots without other nodes still has its secrets.
 
 use std::fs;
 use std::path::Path;

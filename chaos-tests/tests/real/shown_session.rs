@@ -1,4 +1,4 @@
-//! Runs the terminal session that is shown on the page about updates. The output has to match the page, except for
+//! Runs the terminal session that is shown in `docs/updates.md`. The output has to match the page, except for
 //! names, times and numbers.
 
 use std::fs;
@@ -52,7 +52,7 @@ async fn the_session_with_a_bad_update_matches_the_page() -> Result<()> {
     };
     let shown = shown.replace("\n$ ", "\n");
     let shown = gist(shown.trim_start_matches("$ "));
-    ensure!(gist(&said) == shown, "the output is {said}\nand not {shown:#?}");
+    ensure!(gist(&said) == shown, "the output is {said}\nbut the page shows {shown:#?}");
     Ok(())
 }
 

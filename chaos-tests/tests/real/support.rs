@@ -21,7 +21,7 @@ pub(crate) const SOON: Duration = Duration::from_secs(30);
 /// Time for operations with hundreds of processes on two CPUs.
 pub(crate) const LONG: Duration = Duration::from_secs(90);
 
-/// An observed cluster under load.
+/// A load of reads and writes on a cluster, and an observer that checks the cluster's invariants meanwhile.
 pub(crate) struct Run {
     load: Workload,
     observer: Observer,

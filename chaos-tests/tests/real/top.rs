@@ -56,7 +56,7 @@ async fn the_processes_of_all_tasks_are_shown_with_their_resource_use() -> Resul
         Some(why) => entry.node_id != worker && why.contains("only managers"),
     };
     ensure!(all.len() == 3 && all.iter().all(told), "the worker answers {all:?}");
-    // The output names the node that does not answer, and still shows the other nodes.
+    // If a node does not answer, the output names that node's task, and still shows the tasks of the other nodes.
     let all: Vec<TopEntry> = cluster.client(0).get("/v1/top").await?;
     let other = cluster.nodes()[0].info().await?.node_id;
     let lost = all

@@ -39,7 +39,7 @@ impl Drop for Machine {
 }
 
 impl Machine {
-    /// A machine that has no node yet. `number` selects its address in the block.
+    /// A machine that has no node yet. `number` selects its address from `addresses`.
     pub(crate) fn new(addresses: Arc<Block>, number: usize) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         let (program, data_dir) = (home.path().join("swarm"), home.path().join("node"));
@@ -75,7 +75,8 @@ impl Machine {
         Ok(Output { code: output.status.code().unwrap_or(-1), stdout, stderr })
     }
 
-    /// Creates a new program, and returns its path. The program is `script`, or else a copy of the `swarm` binary.
+    /// Creates a new program, and returns its path. The program is `script` if one is given, and otherwise a copy
+    /// of the `swarm` binary.
     fn download(&self, script: Option<&str>) -> Result<String> {
         let path = self.home.path().join("download");
         match script {
@@ -140,7 +141,8 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
         "the supervisor is the old program"
     );
 
-    // The power fails while the node rejoins. The next start of the daemon completes the upgrade.
+    // Simulate a power failure while the node rejoins its cluster after an upgrade. The next start of the daemon
+    // completes the upgrade.
     processes::kill_all(&machine.data_dir)?;
     let record = json!({
         "program": machine.program, "helper": machine.home.path().join("swarm.old"),

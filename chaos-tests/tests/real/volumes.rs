@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt as _;
 use crate::images::can_run;
 use crate::support::{SOON, fails, skip};
 
-/// Waits until the output of a command contains `word`.
+/// Repeats the `swarm` command with the arguments `words` until it succeeds and its output contains `word`.
 async fn says(dir: &Path, words: &[&str], word: &str) -> Result<()> {
     let (mut last, what) = (None, format!("{words:?} says {word}"));
     let found = wait_until(&what, SOON, async || {
@@ -82,7 +82,7 @@ async fn data_survive_updates_crashes_and_reboots_until_their_volume_is_removed(
     Ok(())
 }
 
-/// The directories of volumes on a node, including unfinished ones.
+/// The directories of volumes on a node, including the directories of unfinished imports.
 fn volumes(dir: &Path) -> Result<Vec<String>> {
     let dir = dir.join("volumes");
     if !dir.exists() {

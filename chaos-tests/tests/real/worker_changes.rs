@@ -9,7 +9,7 @@ use crate::support::fails;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_changes_services_only_where_that_is_allowed() -> Result<()> {
-    // The node is started without options, so that the cluster has the default setting.
+    // The node is started without `--worker-changes`, so that the cluster has the default setting.
     let mut cluster = Cluster::empty()?;
     let node = cluster.add_place()?;
     let addr = node.addr.to_string();
@@ -27,7 +27,7 @@ async fn a_worker_changes_services_only_where_that_is_allowed() -> Result<()> {
     fails(&config, 1, &format!("({})", manager.addr))?;
     create(&manager.dir, "b").await?.ok()?;
     let listed = Swarm::at(&worker.dir, &["service", "ls"]).run().await?.ok()?;
-    ensure!(listed.contains(" b "), "a worker sees no services: {listed}");
+    ensure!(listed.contains(" b "), "a worker must list the services: {listed}");
     Swarm::at(&manager.dir, &["update", "--worker-changes", "allow"]).run().await?.ok()?;
     create(&worker.dir, "c").await?.ok()?;
     Ok(())

@@ -1,4 +1,5 @@
-//! Checks that a test runs each code block of the manual that calls one of the [`PROGRAMS`].
+//! Checks that the code blocks of the manual are tested. If a block calls one of the [`PROGRAMS`], a test must run
+//! it.
 //!
 //! `real/documents.rs` runs the blocks that are marked `console`. Any other block counts as tested if a test or a
 //! script in `.ci` names the block's page and heading. The rule does not check that the test runs every line of
@@ -9,7 +10,7 @@ use super::tree::{Text, files};
 
 /// The programs whose commands need a test.
 const PROGRAMS: [&str; 5] = ["swarm", "docker", "kubectl", "install", "apt"];
-/// The scripts that run blocks with `example` from `.ci/examples.sh`.
+/// The scripts that run code blocks. They use the shell function `example`, which `.ci/examples.sh` defines.
 const SCRIPTS: [&str; 4] = [".ci/examples", ".ci/compose", ".ci/kubectl", ".ci/systemd"];
 /// The directory of the tests with real daemons.
 const TESTS: &str = "chaos-tests/tests/real/";

@@ -87,7 +87,7 @@ impl Source {
 }
 
 /// Resolves `path` as it is used in `module`, and returns the module that defines the item. `None` if `path`
-/// refers to a module or to another crate.
+/// refers to a module instead of an item, or to an item of another crate.
 fn definition(all: &Crate, module: &[String], path: &[String], depth: usize) -> Option<Path> {
     let mut at = None;
     for (index, name) in path.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! Rules for the Cargo files: shared lints, versions in one place, and only the known dependencies between
-//! crates.
+//! Rules for the Cargo files: all crates use the workspace's lints, versions are set only in the root manifest,
+//! and every dependency is documented.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,8 @@ fn is_dependency(table: &str) -> bool {
     ["dependencies", "dev-dependencies", "build-dependencies"].contains(&table)
 }
 
-/// The dependencies between the production code of the members, as `folder → folder`.
+/// The dependencies between the workspace's members, as `folder → folder`. Dev-dependencies and build-dependencies
+/// are left out.
 fn edges() -> BTreeSet<String> {
     let crates: Vec<(String, String)> = members()
         .iter()
@@ -120,7 +121,10 @@ fn every_dependency_between_crates_is_explained() {
     let real = edges();
     let untold = real.difference(&told).map(|edge| format!("{edge} is not in {PAGE}"));
     let unreal = told.difference(&real).map(|edge| format!("{edge} is only in {PAGE}"));
-    expect_none("edges between crates", &untold.chain(unreal).collect::<Vec<_>>());
+    expect_none(
+        "dependencies between crates that differ from the documentation",
+        &untold.chain(unreal).collect::<Vec<_>>(),
+    );
 }
 
 #[test]

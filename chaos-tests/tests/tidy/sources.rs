@@ -5,7 +5,8 @@ use super::tree::{Text, files, has_word};
 
 /// Maximum number of lines in a production file. Aim for 150.
 const LINES_MAX: usize = 500;
-/// Maximum width of comments and strings. rustfmt limits the code.
+/// Maximum width of a line in a production file. The check is needed because rustfmt does not wrap comments and
+/// strings.
 const COLUMNS_MAX: usize = 115;
 
 /// Technologies with a single owner. Each entry has the words that indicate use of the technology, and the
@@ -22,8 +23,8 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),
     (&["axum::"], &["node/src/api/", "node/tests/"]),
     (&["libc::"], &["node/runtime/src/", "node/network/src/"]),
-    // The fuzzer replaces the system's randomness, and the decoder tests have an allocator that measures memory
-    // use. Other test programs may not use unsafe code.
+    // Only two test programs may use unsafe code. The fuzzer needs it to replace the system's randomness, and the
+    // decoder tests need it for an allocator that measures memory use.
     (
         &["unsafe {", "unsafe fn", "unsafe impl"],
         &[
@@ -50,7 +51,8 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     (&["tokio::spawn", "JoinSet::new"], &["net/src/task.rs"]),
 ];
 
-/// Technologies that tests, examples and benchmarks may use as well: printing, starting processes and spawning.
+/// Technologies that tests, examples and benchmarks may use as well: printing, starting processes and spawning
+/// async tasks.
 const FREE_IN_TESTS: [&str; 3] = ["println!", "std::process::Command", "tokio::spawn"];
 
 /// Directories without async, clocks, randomness, I/O and maps with random order.

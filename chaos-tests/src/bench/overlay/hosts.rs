@@ -36,7 +36,7 @@ pub(super) struct Host {
     name: String,
     node: NodeId,
     client: Client,
-    /// The host's data plane, followed by its task.
+    /// The host's processes: first the data plane, then the task.
     children: Vec<Child>,
 }
 
@@ -107,8 +107,8 @@ impl Host {
         }
     }
 
-    /// A topology with the tasks of both hosts, plus `count` services. Every one of these services has `each`
-    /// tasks on the other host.
+    /// A topology with the tasks of both hosts, plus `count` services. `each` is the number of tasks per service.
+    /// The tasks of these services are all on the host `other`.
     pub(super) fn topology(&self, other: &Self, count: u32, each: u32) -> Topology {
         let address = |number: u32| Ipv4Addr::from(u32::from_be_bytes([10, 77, 64, 0]) + number);
         let service = |number: u32| {

@@ -19,8 +19,8 @@ use crate::real::Stopwatch;
 use crate::traffic::{can_run, look_up, question};
 
 const WAYS: [Way; 3] = [Way::Veth, Way::Vxlan, Way::Overlay];
-/// Two limits on the CPU time that both hosts together use per gigabit. The first is in seconds, and the second is
-/// a multiple of the CPU time with plain veth.
+/// Two limits on the CPU time that both hosts together use per gigabit. `CPU` is in seconds, and `CPU_RATIO` is a
+/// multiple of the CPU time with plain veth.
 const CPU: f64 = 0.6;
 const CPU_RATIO: f64 = 6.0;
 /// Minimum speed of one connection, in gigabits per second.
@@ -110,7 +110,8 @@ fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()>
         let old = std::mem::replace(&mut tasks[0].address, new);
         let node = next.remote.remove(&old).context("the task has no node")?;
         next.remote.insert(new, node);
-        let change = Change::between(&now, &next).context("more than the tasks has changed")?;
+        let change = Change::between(&now, &next)
+            .context("the topologies differ in more than their tasks")?;
         // The daemon batches changes for this long.
         std::thread::park_timeout(Duration::from_millis(20));
         changes.push(timed(Request::Change(Box::new(change)))?);

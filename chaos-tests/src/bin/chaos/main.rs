@@ -21,12 +21,14 @@ options: --seed S     determines all random choices (default 1)
          --rounds N   the number of rounds (for scenarios with a duration: N times 10 seconds)
          --out DIR    the directory for histories (default target/chaos)
 
-SWARM_BIN is the path of the binary. By default, the one beside this program is used, and cargo builds it.
+SWARM_BIN is the path of the swarm binary. The default is the swarm binary in this program's directory.
+Under `cargo run`, that binary is built first if it is out of date.
 SWARM_CHAOS_KEEP=1 keeps the nodes' directories and logs.
 
 exit status: 0 passed; 1 a check failed; 2 wrong usage; 3 invalid, because the faults did not happen or the load
 was too low; 4 skipped, because there is no such scenario or this machine lacks something; 130 interrupted.
-Several runs have the status of the worst one: 1, then 3, then 4. Everything that a run creates is removed.";
+After several runs, the exit status is that of the worst run: 1 is worse than 3, and 3 is worse than 4.
+Everything that a run creates is removed.";
 
 /// The options.
 #[derive(Debug)]
@@ -63,7 +65,7 @@ fn parse(mut given: impl Iterator<Item = String>) -> Result<Args> {
 }
 
 fn main() -> ExitCode {
-    // In scenarios with networks, the tasks run this same program.
+    // In scenarios with networks, the cluster's tasks also run this program. Handle that case first.
     if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
         return done.map_or_else(|error| skipped(&error), |()| ExitCode::SUCCESS);
     }

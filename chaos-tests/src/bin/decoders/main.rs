@@ -19,9 +19,10 @@ const HELP: &str = "\
 usage: decoders [--cases N] [--seed S] [--target NAME]
        decoders --list
 
-Runs N cases (default 100000), spread over all targets or for one target. The same seed (default 1) gives the
-same cases. Inputs that break a target are added to chaos-tests/corpus/found/, and a test feeds them again. A
-stack overflow ends the program with the name of the target.";
+Feeds N inputs (default 100000) to the decoders, which are called targets. The inputs are spread over all
+targets, unless --target selects one. The same seed (default 1) gives the same inputs. Inputs that break a
+target are added to chaos-tests/corpus/found/, and a test replays them. After a stack overflow, the program
+prints the name of the target and ends.";
 
 /// Default number of cases.
 const CASES: NonZeroU64 = NonZeroU64::new(100_000).expect("it is not zero");

@@ -29,7 +29,7 @@ usage: fuzz --seed N [--scenario NAME]               runs one seed, always with 
        fuzz --seeds N [--from M] [--scenario NAME]   runs N seeds, beginning with M
             [--twice]                                runs each seed twice, and compares the results
        fuzz --list                                   lists the scenarios
-       fuzz --mistakes                               lists the mistakes that a test build can contain
+       fuzz --mistakes                               lists the bugs that can be planted in a test build
 
 SWARM_SIM_LOG=swarm=debug shows the product's own log of a run.";
 

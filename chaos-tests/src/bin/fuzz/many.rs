@@ -12,7 +12,8 @@ use swarm_node::clock::SystemClock;
 
 /// Maximum number of characters that are printed from the end of a failed run's output.
 const PRINTED: usize = 8000;
-/// A directory name that makes all paths of the second run longer.
+/// The directory for the repetition of a run (see [`Runs::twice`]). Its name makes all paths longer than in the
+/// first run.
 const LONGER: &str = "another-place-with-a-much-longer-name-than-the-first-one-had";
 
 /// The runs to start.

@@ -1,11 +1,13 @@
-//! Checks one register in the order of revisions: each read must return the newest write before it.
+//! Checks the reads and writes of one register (a named value). In the order of revisions, each read must return
+//! the value of the newest write before it.
 
 use std::collections::BTreeMap;
 
 use super::Floored;
 use crate::history::{F, Operation, Outcome};
 
-/// Checks the operations of `key`.
+/// Checks the operations on the register `key`. Each operation comes with its floor: the highest revision that any
+/// client had received before the operation began.
 pub(super) fn check(key: &str, operations: &[Floored<'_>]) -> Result<(), String> {
     // Writes without an answer, by value. Each takes effect at most once.
     let mut open: BTreeMap<Option<u64>, Floored<'_>> = BTreeMap::new();
@@ -40,7 +42,7 @@ pub(super) fn check(key: &str, operations: &[Floored<'_>]) -> Result<(), String>
     Ok(())
 }
 
-/// The reason why a read cannot have returned its value.
+/// Explains why the value that `read` returned is impossible.
 fn explain(read: &Operation, operations: &[Floored<'_>]) -> String {
     let mut writes = operations.iter().map(|(operation, _)| operation).filter(|o| o.f == F::Write);
     match writes.find(|write| write.value == read.value) {

@@ -1,5 +1,6 @@
-//! Compares the writes of a history with the log. Every acknowledged write must be in the log, every write in the
-//! log must be in the history, and no write may be applied twice. Also assigns revisions to unanswered writes.
+//! Compares the writes of a history with the cluster's committed log. A history lists the requests of clients and
+//! their answers. Every acknowledged write must be in the log, every write in the log must be in the history, and
+//! no write may be applied twice. Also assigns revisions to unanswered writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,10 +36,12 @@ pub(super) fn resolve(
         known.extend(logged);
         match (operation.outcome, logged) {
             (Outcome::Failed, Some(revision)) => {
-                return Err(format!("failed, yet it is in the log at r{revision}: {operation}"));
+                return Err(format!("a failed write is in the log at r{revision}: {operation}"));
             }
             (Outcome::Ok { revision: Some(answered), .. }, Some(logged)) if answered != logged => {
-                return Err(format!("the log has another revision, r{logged}: {operation}"));
+                return Err(format!(
+                    "the log has this write at another revision, r{logged}: {operation}"
+                ));
             }
             (Outcome::Ok { revision: Some(answered), .. }, None) if answered >= from => {
                 return Err(format!("lost: acknowledged and not in the log: {operation}"));

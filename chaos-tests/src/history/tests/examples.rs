@@ -1,10 +1,14 @@
-//! Hand-written histories: all known kinds of wrong answers, and correct answers that look wrong.
+//! Example histories: all known kinds of wrong answers, and correct answers that look wrong.
+//!
+//! `x w1 0-5 @3` writes 1 to the register `x`, lasts from time 0 to time 5, and is answered with revision 3.
+//! `notation.rs` describes the rest of the notation.
 
 use super::notation::{history, log};
 use super::{blindly, by_log, by_revision};
 use crate::history::{History, Kind, Record, wing_gong};
 
-/// Asserts that both checks accept the history if `linearizable` is true, and that both reject it otherwise.
+/// Checks the history twice, with and without its revisions. Both checks must accept the history if `linearizable`
+/// is true, and reject it otherwise.
 fn check(operations: &[&str], linearizable: bool) {
     let history = history(operations);
     let (ordered, blind) = (by_revision(&history), blindly(&history));
@@ -77,7 +81,7 @@ fn revisions_that_contradict_real_time_are_found() {
     wrong(&["x r- 0-5 @3", "y r- 6-8 @2"]);
     wrong(&["x r- 0-5 @3", "y w1 6-8 @3"]);
     wrong(&["x r- 0-9 @3", "x w1 0-?", "x r1 10-11 @3"]);
-    // The read has a revision that already existed before the write was requested.
+    // The read of `x` sees the write at revision 5, but revision 7 already existed before the write was requested.
     wrong(&["y r- 0-1 @7", "x w1 2-?", "x r1 0-9 @5"]);
 }
 

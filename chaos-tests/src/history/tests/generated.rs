@@ -1,5 +1,5 @@
-//! Generates histories of a correct register service with concurrent clients. Each history must pass the checks,
-//! and must fail them once a single answer is falsified.
+//! Generates histories, which are lists of requests and answers, for a correct key-value service with concurrent
+//! clients. Each history must pass the consistency checks, and must fail them once a single answer is falsified.
 
 use std::collections::BTreeMap;
 
@@ -104,7 +104,8 @@ fn answered(history: &History, f: F) -> Vec<usize> {
     all.filter(|(_, o)| o.f == f && o.revision().is_some()).map(|(at, _)| at).collect()
 }
 
-/// The indexes of a read, and of a write whose value had already been replaced when the read began.
+/// Finds a read, and a write to the same key whose value had already been replaced when the read began. Returns
+/// the indexes of both.
 fn overwritten(operations: &[Operation]) -> Option<(usize, usize)> {
     let write = |o: &&Operation| o.f == F::Write && o.revision().is_some();
     operations.iter().enumerate().find_map(|(read, it)| {

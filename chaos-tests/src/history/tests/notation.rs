@@ -1,6 +1,6 @@
-//! A short notation for histories. `x w1 0-5 @3` writes 1 to x from 0 to 5 µs and is answered with revision 3.
-//! `x r1 6-8 @3` reads that value, and `r-` finds no register. An end time of `?` marks an unknown outcome, and
-//! `!` marks a failure.
+//! A short notation for histories of reads and writes. `x w1 0-5 @3` writes 1 to the register x, lasts from 0 to 5
+//! µs, and is answered with revision 3. `x r1 6-8 @3` reads that value. `r-` is a read that finds that the
+//! register does not exist. An end time of `?` marks an unknown outcome, and `!` marks a failure.
 
 use crate::history::revisions::Written;
 use crate::history::{History, Kind, Record};
@@ -36,7 +36,7 @@ fn operation(process: u32, text: &str) -> [Record; 2] {
     [begin, end]
 }
 
-/// A log of writes in the notation `x=1@3`.
+/// A log of writes. The notation `x=1@3` means that x was set to 1 at revision 3.
 pub(super) fn log(writes: &[&str]) -> Vec<Written> {
     let written = |text: &&str| {
         let (key, rest) = text.split_once('=').expect("a key");

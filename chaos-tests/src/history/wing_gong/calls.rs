@@ -1,5 +1,6 @@
-//! Two data structures for the search. The first is a list of requests and answers in time order, which can remove
-//! and restore an operation in constant time. The second is the set of operations that have taken effect.
+//! Two data structures for the Wing-Gong search, which checks whether a history of operations is linearizable. The
+//! first is a list of requests and answers in time order, which can remove and restore an operation in constant
+//! time. The second is the set of operations that have taken effect.
 
 use crate::history::Operation;
 

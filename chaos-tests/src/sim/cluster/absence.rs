@@ -27,8 +27,8 @@ impl Cluster {
         if let Ok(node) = self.node(number) {
             node.core().relocate(addr);
         }
-        // Save the new address in the settings, because a real daemon would detect the address by itself at its
-        // next start.
+        // A real daemon would detect the new address at its next start. Saving the address in the settings
+        // simulates that.
         let config = NodeConfig::load(&machine.dir)?;
         Ok(NodeConfig { advertise: addr, ..config }.save(&machine.dir)?)
     }

@@ -54,8 +54,9 @@ mod tests {
 
     use super::*;
 
-    /// A view with two objects. The ids of the objects also serve as address holders. Each pair in `addresses` is
-    /// the id of a holder and the last two octets of its address.
+    /// A view with two networks, whose ids are 1 and 2. For simplicity, the same ids also stand for the balancers
+    /// that hold addresses in the first network. Each pair in `addresses` is the id of a holder and the last two
+    /// octets of its address.
     fn view(addresses: &[(u128, [u8; 2])]) -> View {
         let (mut view, network) = (View::default(), ObjectId::from_raw(1));
         for number in [1, 2] {

@@ -1,5 +1,5 @@
 //! Invariants that hold at every moment of a run, one per file. They are pure: they receive observations and
-//! return violations. Their letters are explained in docs/design/simulation.md.
+//! return violations. Each invariant is named by a letter; docs/design/simulation.md lists them.
 
 mod addresses;
 mod agreement;

@@ -3,8 +3,8 @@
 //!
 //! A node's status may show a term or record shortly before the node writes it to disk. This is safe, because
 //! either no other node has been told about the term or record yet, or a majority has already stored it elsewhere.
-//! A power cut can therefore undo the latest status. After a power cut, the node's status is compared with its
-//! status from a few polls earlier.
+//! A power cut can therefore undo the latest status. For this reason, the first status after a restart is compared
+//! with the node's status from a few polls before the restart.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn going_back_within_a_life_is_found() {
         assert!(after(1).see(1, seen(1, 2, 7, 9)).is_err(), "the term went back");
-        assert!(after(1).see(1, seen(1, 3, 6, 9)).is_err(), "the state went back");
+        assert!(after(1).see(1, seen(1, 3, 6, 9)).is_err(), "the applied revision went back");
     }
 
     #[test]

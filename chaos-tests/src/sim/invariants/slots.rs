@@ -1,6 +1,6 @@
-//! Invariant O: among the nodes that the leader can reach, at most one task runs per slot, except while the older
-//! task is being told to stop. A leader without a majority cannot stop tasks, so the invariant is not checked in
-//! that case.
+//! Invariant O of docs/design/simulation.md: among the nodes that the leader can reach, at most one task runs per
+//! slot, except while the older task is being told to stop. A leader without a majority cannot stop tasks, so the
+//! invariant is not checked in that case.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -25,11 +25,12 @@ use crate::sim::run::Run;
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
 /// How long an attacker with the first CA's key tries to reach a node that has come back.
 const BOTHERED: Duration = Duration::from_secs(8);
-/// The clock offsets in days. The clocks advance in two steps while the worker is away, and each entry is the
-/// total offset after a step. The other nodes renew their certificates after the first step.
+/// Simulates a long absence of a worker: while the worker is down, all clocks advance in two steps. Each entry is
+/// the total offset after a step, in days. The other nodes renew their certificates after the first step.
 const ABSENCE: [i64; 2] = [60, 100];
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// Longer than the interval at which running nodes check their certificates.
+/// How long to wait for nodes to renew their certificates. This is longer than the interval at which running nodes
+/// check their certificates.
 const RENEWED: Duration = Duration::from_secs(15);
 
 /// The leader dies while it hands out the new key, and again while nodes report their new certificates. A second
@@ -93,9 +94,9 @@ pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow:
     .boxed()
 }
 
-/// Scenario 58 of the catalogue: the CA is replaced while the leader and another manager (and perhaps the worker)
-/// are cut off from the majority. The minority cannot replace the CA on its own, and gets new certificates once
-/// the partition heals.
+/// Scenario 58 of the catalogue: the CA is replaced while the leader and another manager are cut off from the
+/// majority. In half of the runs, a worker is cut off with them. The minority cannot replace the CA on its own,
+/// and gets new certificates once the partition heals.
 pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 12).await?;
@@ -213,7 +214,7 @@ async fn begin(run: &mut Run, wanted: u64) -> anyhow::Result<()> {
 }
 
 async fn until_replaced(run: &Run, absent: &[u32]) -> anyhow::Result<()> {
-    let what = "new certificates and no other CA";
+    let what = "new certificates, and the retirement of all earlier CAs";
     wait_until(&run.cluster, what, REPLACED_WITHIN, || replaced(run, absent)).await
 }
 

@@ -44,7 +44,10 @@ pub(super) fn delayed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let (description, addr) = (node.description.clone(), node.addr().to_string());
         let op = Op::DescribeNode { id, incarnation: earlier, description, addr };
         leader.consensus.propose(&leader.own_command(op)).await?.outcome?;
-        ensure!(is_recorded(earlier).is_ok(), "the record is unchanged, so the run shows nothing");
+        ensure!(
+            is_recorded(earlier).is_ok(),
+            "the stale description was not recorded, so the run proves nothing"
+        );
         wait_until(&run.cluster, "the record is corrected", limit, is_current).await?;
         drop((node, leader));
         run.settle().await

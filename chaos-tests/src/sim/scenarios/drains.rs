@@ -63,7 +63,8 @@ pub(super) fn all(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         for number in &numbers {
             set(run, *number, Availability::Drain).await?;
         }
-        // Wait for any tasks that were being moved when the last node was drained. Such tasks are still started.
+        // Some tasks may have been moving between nodes when the last node was drained. Their replacements start
+        // despite the drain, so wait for them.
         sleep(Duration::from_secs(5)).await;
         let before = running(run);
         ensure!(
@@ -83,7 +84,7 @@ pub(super) fn all(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             left.len() == 5 && left.is_subset(&before),
             "the running tasks are {left:?}, not the other five"
         );
-        let open = *run.chance.pick(&numbers).context("there is no other node")?;
+        let open = *run.chance.pick(&numbers).context("the cluster has no nodes")?;
         set(run, open, Availability::Active).await?;
         until_exact(run, 30).await?;
         let elsewhere = running(run).iter().filter(|(machine, _)| *machine != open).count();

@@ -1,5 +1,5 @@
-//! Disks that hold a diverged history of the same cluster. A history diverges when copies of the machines run
-//! separately, or when a majority loses committed records.
+//! Scenarios in which the disks of one cluster hold different histories, that is, different committed log records.
+//! A history diverges when copies of the machines run separately, or when a majority loses committed records.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::sim::workload::{Settled, write_config};
 
 /// Time limit for a machine to report that its records differ from the majority's records.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
-/// Time for the other machines to receive the changes of a machine.
+/// Time limit for the remaining machines to apply all existing records after one machine is killed.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(30);
 
 /// The cluster was copied while it was stopped or running, and the copies ran as a separate cluster. The disk of
@@ -126,9 +126,9 @@ pub(super) fn majority_went_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
 }
 
 /// A majority loses committed records. One voter gets an old copy of its disk, and forms a majority with voters
-/// that were off when the records were committed. The remaining voters still have the records. They are then
-/// restarted or reconnected, and must report the records as lost. The caller must not run other writes during this
-/// function.
+/// that were off when the records were committed. The remaining voters still have the records. These voters are
+/// then restarted or reconnected, and must report the records as lost. The caller must not run other writes during
+/// this function.
 pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<()> {
     write(run, "before").await?;
     until_settled(run, 30).await?;

@@ -31,7 +31,7 @@ pub(super) const PRIZES: [Method; 6] = [
 ];
 
 /// A copy of a removed manager tries to rejoin under three identities: its own identity, the identity of a member
-/// that is off, and the identity of a new manager.
+/// whose daemon is stopped, and the identity of a new manager.
 pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

@@ -43,7 +43,7 @@ pub(super) fn spec(name: &str, completions: u32, max_concurrent: u32) -> Box<Ser
     Box::new(spec)
 }
 
-/// Makes the program exit successfully after the duration `after`, on all machines.
+/// Makes the program `WORK` exit successfully on all machines. `after` is how long the program runs.
 pub(super) fn program(run: &Run, after: Duration) {
     for machine in run.cluster.world.machines().values() {
         machine.runtime.program(WORK, Behaviour::Exits { after, code: 0 });
@@ -81,8 +81,8 @@ pub(super) fn twenty_runs_ten_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Re
     .boxed()
 }
 
-/// Waits until a run is complete. Then checks that the run has exactly one slot with a successful task for each
-/// requested completion.
+/// Waits until the run with this `number` of the job `id` is complete. Then checks that the number of slots with a
+/// successful task equals the number of requested completions.
 pub(super) async fn until_complete(run: &Run, id: ServiceId, number: u64) -> anyhow::Result<()> {
     let limit = Duration::from_secs(120);
     wait_until(&run.cluster, "the end of the run", limit, || {

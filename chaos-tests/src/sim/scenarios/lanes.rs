@@ -1,5 +1,6 @@
-//! Scenario 15 of the catalogue: one lane between two nodes is blocked while all others work. This is only
-//! possible in the simulation, since on a real network all lanes share one encrypted connection.
+//! Scenario 15 of the catalogue: one lane of a node is blocked while all other lanes work. A lane is a class of
+//! traffic, such as Raft or gossip. Only the simulation can block a single lane, because on a real network all
+//! lanes are encrypted and share one UDP port.
 
 use anyhow::{Context as _, ensure};
 use futures::FutureExt;

@@ -1,5 +1,5 @@
 //! Faults of links: delays, duplicated packets, and partial partitions in which only some nodes can reach a
-//! majority.
+//! majority. The scenario numbers refer to the catalogue of faults, which `chaos list` prints.
 
 use std::time::Duration;
 

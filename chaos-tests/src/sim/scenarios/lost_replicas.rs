@@ -1,4 +1,6 @@
 //! Scenarios 36 to 38 of the catalogue: replicas that are damaged, empty or outdated, and recover automatically.
+//!
+//! A node that cannot trust its replica is in quarantine: it does not vote until it has recovered the replica.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,7 +26,7 @@ use crate::sim::world::Up;
 /// Time for a node in quarantine to recover its replica from an intact cluster.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
 
-/// Flips a bit in a file of a table, near the start.
+/// Flips a bit near the start of a random file in the store of node `number`.
 fn damage(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let table = ["log", "kv"][usize::from(run.chance.percent(30))];
     damage_table(run, number, table)
@@ -50,7 +52,7 @@ pub(in crate::sim) async fn until_well(run: &mut Run) -> anyhow::Result<()> {
     loop {
         run.cluster.restart_on_request().await?;
         run.cluster.world.check()?;
-        // A node that has just started may yet detect that its replica cannot be trusted.
+        // A node that has just started may still detect that its replica cannot be trusted.
         let Err(wrong) = well(&run.cluster).and_then(|()| settled(&run.cluster)) else {
             return Ok(());
         };
@@ -286,7 +288,8 @@ pub(super) fn killed_at_each_step(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     .boxed()
 }
 
-/// While a voter is down, all the other voters that it knows of are replaced and then killed.
+/// While a voter is down, all the other voters that it knows of are killed, one after the other. Standby managers,
+/// which did not vote before, become voters instead. The first voter then returns and must get its vote back.
 pub(super) fn voters_gone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let spec = ClusterSpec { max_voters: 3, ..ClusterSpec::default() };

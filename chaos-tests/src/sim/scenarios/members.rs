@@ -1,4 +1,5 @@
-//! Scenarios in which managers come and go, among them scenario 45 of the catalogue.
+//! Scenarios in which managers join, leave, fail or are promoted. `one_seven_one` is the simulated counterpart of
+//! scenario 45 in `chaos-tests/src/catalogue/members.rs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -94,8 +95,8 @@ pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     async move {
         run.start_clients(3);
         let leading = leader_of(run)?;
-        // When the number of voters shrinks, otherwise equal voters keep their votes in the order of their ids.
-        // The worst case is therefore to kill the leader and the voters with the lowest ids.
+        // When the number of voters shrinks and several voters are equally suitable, those with the lowest ids
+        // keep their votes. The worst case is therefore to kill the leader and the voters with the lowest ids.
         let mut rest = others(run, &[leading]);
         rest.sort_by_key(|number| run.cluster.id(*number).ok());
         let living = rest.split_off(rest.len() / 2 - 1);
@@ -115,8 +116,8 @@ pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     .boxed()
 }
 
-/// Waits until the cluster has as many voters as are possible with `managers` managers, and then lets the load
-/// continue.
+/// Waits until the cluster has as many voters as are possible with `managers` managers, and then checks that the
+/// clients make progress.
 async fn votes(run: &Run, managers: u32) -> anyhow::Result<()> {
     let wanted = if managers.is_multiple_of(2) { managers - 1 } else { managers };
     let limit = Duration::from_secs(30);

@@ -1,4 +1,5 @@
-//! Services in networks come and go under random faults. The observer checks their addresses (invariant N).
+//! Services in networks come and go under random faults. The simulation checks their addresses throughout the run
+//! (invariant N in docs/design/simulation.md).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::super::run::Run;
 use super::{create, leader_of, new_leader, others, until_settled};
 
-/// This is longer than a leader can remain leader without contact with the other nodes.
+/// The pause between reads. A leader without contact to the other nodes steps down within this time.
 const UNTIL_DEPOSED: Duration = Duration::from_secs(3);
 
 /// The disconnected node misses a write. In the first round, the node is a follower. In the second round, the node

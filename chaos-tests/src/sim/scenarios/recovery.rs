@@ -17,12 +17,13 @@ use crate::sim::converge::settled;
 use crate::sim::faults::leader;
 use crate::sim::run::Run;
 
-/// Time limit for the remaining nodes to follow the survivor, and for the excluded managers to learn of their
-/// exclusion.
+/// Time limit for the remaining nodes to follow the surviving manager, and for the lost managers to learn that the
+/// recovery has excluded them.
 const KNOWN_WITHIN: Duration = Duration::from_secs(70);
 
-/// Two of three managers are lost. The survivor and the workers continue without restarting a task. The lost
-/// managers are fenced, whether they return separately or together.
+/// Two of three managers are lost. The survivor and the workers continue without restarting a task. When the lost
+/// managers return, they are fenced: they learn that the cluster has continued without them, and stop
+/// participating.
 pub(super) fn majority_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;

@@ -1,4 +1,5 @@
-//! Scenario 70 of the catalogue: a removed manager founds a new epoch with its old disk, and a new manager joins.
+//! Scenario 70 of the catalogue: a removed manager recovers the cluster from its old disk, and so founds a rival
+//! cluster with a newer epoch. Then a new manager joins the original cluster.
 
 use std::time::Duration;
 

@@ -79,8 +79,9 @@ pub(super) fn members_and_partitions(run: &mut Run) -> BoxFuture<'_, anyhow::Res
     async move {
         run.start_clients(5);
         for _ in 0..6 {
-            // Spare the first machine, because new members contact it. Also spare the last machine, because its
-            // number must not be reused.
+            // Choose the machine to disconnect, and perhaps to remove. Spare the first machine, because new
+            // members contact it. Also spare the last machine, because the next new machine would reuse its
+            // number.
             let numbers = run.cluster.numbers();
             let middle: Vec<u32> = numbers[1..numbers.len() - 1].to_vec();
             let away = *run.chance.pick(&middle).context("there is no other node")?;

@@ -1,6 +1,6 @@
-//! Standby managers. A standby replaces a voter that has failed. A standby in the same zone is preferred, so that
-//! the voters stay spread over the zones. A standby also becomes a voter if its zone has no voter while another
-//! zone has several.
+//! Standbys: managers that do not vote. A standby replaces a voter that has failed. A standby in the same zone is
+//! preferred, so that the voters stay spread over the zones. A standby also becomes a voter if its zone has no
+//! voter while another zone has several.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

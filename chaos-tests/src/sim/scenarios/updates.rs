@@ -68,7 +68,7 @@ pub(super) async fn change_leaders(run: &mut Run) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until the update is complete and all slots run `wanted`.
+/// Waits until the update is complete and all slots run the program `wanted`.
 pub(super) async fn until_over(
     run: &Run,
     id: ServiceId,
@@ -202,7 +202,7 @@ pub(super) fn drained_while_paused(run: &mut Run) -> BoxFuture<'_, anyhow::Resul
     .boxed()
 }
 
-/// An update is rolled back at once if all nodes are drained, and the old tasks keep running.
+/// If all nodes are drained, an update is rolled back at once. The old tasks keep running.
 pub(super) fn while_drained(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let id = first_runs(run).await?;
