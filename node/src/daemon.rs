@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use rustix::process::{DumpableBehavior, geteuid, set_dumpable_behavior};
+use rustix::process::{DumpableBehavior, Pid, geteuid, set_dumpable_behavior, test_kill_process};
 use swarm_runtime::logs;
 use swarm_state::store::{self, Store};
 use tokio::time::Instant;
@@ -234,9 +234,9 @@ fn patience(error: &DaemonError) -> Duration {
         // DHCP may assign the address later.
         DaemonError::Net(swarm_net::Error::AddressUnavailable { .. }) => Duration::MAX,
         DaemonError::Net(swarm_net::Error::PortInUse { .. }) => PORT_PATIENCE,
-        DaemonError::Store(store::Error::InUse { dir, .. })
-        | DaemonError::Open(OpenError::Store(store::Error::InUse { dir, .. }))
-            if !is_served(dir) =>
+        DaemonError::Store(store::Error::InUse { dir, pid })
+        | DaemonError::Open(OpenError::Store(store::Error::InUse { dir, pid }))
+            if pid.is_some_and(has_exited) || !is_served(dir) =>
         {
             STOP_PATIENCE
         }
@@ -244,6 +244,13 @@ fn patience(error: &DaemonError) -> Duration {
         error if is_unwritable(error) => Duration::MAX,
         _ => Duration::ZERO,
     }
+}
+
+/// Whether the daemon with this process id is gone. Its lock and its socket can outlive it briefly: a child that
+/// it was starting keeps copies of both until the child executes its program.
+fn has_exited(pid: u32) -> bool {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    pid.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH))
 }
 
 /// Whether the daemon that uses `dir` answers. A stopping daemon closes its socket first.
@@ -288,10 +295,14 @@ mod tests {
         let full = store::Error::DiskFull { path: PathBuf::new() };
         assert_eq!(patience(&full.into()), Duration::MAX);
         let other = tempfile::tempdir().expect("a directory");
-        let used = || store::Error::InUse { dir: other.path().to_owned(), pid: None }.into();
-        assert_eq!(patience(&used()), STOP_PATIENCE);
+        let used = |pid| patience(&store::Error::InUse { dir: other.path().into(), pid }.into());
+        assert_eq!(used(None), STOP_PATIENCE);
         let _daemon = UnixListener::bind(other.path().join(api::SOCKET_NAME)).expect("bound");
-        assert_eq!(patience(&used()), Duration::ZERO, "a running daemon is not waited for");
+        for pid in [None, Some(std::process::id())] {
+            assert_eq!(used(pid), Duration::ZERO, "a running daemon is not waited for");
+        }
+        // No process has this id, because Linux allows at most 2²² ids.
+        assert_eq!(used(Some(1 << 30)), STOP_PATIENCE, "a killed daemon's child is waited for");
         assert_eq!(patience(&DaemonError::MixedUp { dir: PathBuf::new() }), Duration::ZERO);
 
         assert_eq!(no_node(&home.path().join("swarm")), MOUNT_PATIENCE);
