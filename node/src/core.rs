@@ -116,7 +116,7 @@ pub struct Core {
     /// cluster. See [`crate::recovery::epoch`].
     pub(crate) epoch_unclear: watch::Sender<bool>,
     /// A message about a rival cluster, with the time of this node's last contact with that cluster. A rival
-    /// cluster has split off from this cluster through a second recovery.
+    /// cluster has split off from this cluster through a competing recovery.
     pub(crate) rival: watch::Sender<Option<(Timestamp, String)>>,
     /// A message that reports that the replicas have diverged. It is set while no majority of the replicas has the
     /// same history. See [`crate::recovery::divergence`].

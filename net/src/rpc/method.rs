@@ -15,7 +15,7 @@ pub enum Lane {
     Raft,
     /// Liveness and status: datagrams, and the direct exchange of statuses between two nodes (push/pull).
     Gossip,
-    /// Whole images, which must not delay other traffic.
+    /// Images, volumes and programs, which must not delay other traffic.
     Bulk,
     /// TCP connections of tasks, which may stall indefinitely.
     Proxy,
@@ -134,8 +134,8 @@ methods! {
     RaftAppend = 14, Raft Stream Certified;
     /// A snapshot in chunks.
     RaftSnapshot = 15, Raft Stream Certified;
-    /// Streams newly committed records and the id of the current leader to a caller that gets no log entries from
-    /// the leader.
+    /// Streams newly committed records and the id of the current leader. The caller is a node that the leader does
+    /// not replicate to.
     RaftTail = 16, Raft Stream Member;
     /// A summary of the callee's log, which the caller compares with its own.
     RaftOutline = 17, Raft Unary Certified;
