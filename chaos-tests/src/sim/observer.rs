@@ -132,11 +132,14 @@ impl Observer {
 }
 
 /// Whether `leader` reaches a majority of the voters. Without a majority, the leader cannot commit the decision to
-/// stop a task.
+/// stop a task. A voter in quarantine does not count, because it accepts no records.
 fn has_majority(world: &World, leader: u32, voters: &BTreeSet<NodeId>) -> bool {
     let up = world.up().into_iter();
     let reached = up.filter(|(number, up)| {
-        voters.contains(&up.node.core().id) && world.connected(leader, *number)
+        let core = up.node.core();
+        voters.contains(&core.id)
+            && core.consensus.gate().lets_records_in()
+            && world.connected(leader, *number)
     });
     reached.count() * 2 > voters.len()
 }
