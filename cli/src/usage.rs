@@ -82,7 +82,7 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
     (
         "swarm",
         &["--no-resolve"],
-        "leave it out; if the command has --format, that chooses the fields",
+        "leave it out; if the command has --format, use that option to choose the fields",
     ),
     (
         "swarm registry login",

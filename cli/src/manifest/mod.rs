@@ -123,8 +123,8 @@ fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequ
     if let Some(field) = tree.field("Services")
         && matches!(field.node.value, Value::Fields(_))
     {
-        let reason = "Services is an object, as in a Compose file, which `swarm stack deploy` takes: here it is \
-                      a list, as `swarm apply --help` shows";
+        let reason = "Services is an object, as in a Compose file: write it as a list (see `swarm apply --help`), \
+                      or deploy a Compose file with `swarm stack deploy`";
         return Err(Fault::new(field.line, reason));
     }
     typos::refuse_inspect_output(&tree)?;

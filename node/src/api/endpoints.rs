@@ -21,7 +21,7 @@ use super::types::{EndpointEntry, ErrorBody};
 #[utoipa::path(get, path = "/v1/services/{ref}/endpoints", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by slot, in the order of the template's ports",
+    responses((status = 200, description = "the endpoints, sorted by slot and then in the template's port order",
             body = [EndpointEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn list(

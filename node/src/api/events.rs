@@ -108,9 +108,9 @@ fn point(params: &Params, key: &str) -> Result<Option<Point>, ApiError> {
 /// Streams events as JSON lines until the client disconnects, `until` is reached, or the daemon ends.
 #[utoipa::path(get, path = "/v1/events", tag = "events",
     params(("since" = Option<String>, Query,
-            description = "start after the event with this Cursor, after all events of this revision, or at \
-                this time; default: now. If older events are no longer stored, the answer has the header \
-                `Swarm-Events-From` with the time of the first one"),
+            description = "a Cursor, a revision or a time; default: now. The stream starts after that event or \
+                revision, or at that time. If the events since that time are no longer all stored, the \
+                header `Swarm-Events-From` gives the time of the oldest stored event"),
         ("until" = Option<String>, Query,
             description = "last Cursor, revision or time; default: no end"),
         ("filters" = Option<String>, Query,

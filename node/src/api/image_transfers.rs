@@ -34,7 +34,7 @@ fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
 /// The pull is cancelled when the client disconnects; the next pull reuses the downloaded parts.
 #[utoipa::path(post, path = "/v1/images/pull", tag = "images", request_body = ImageRequest,
     params(("fresh" = Option<bool>, Query,
-        description = "fail if the registry does not provide an image that was loaded on this node")),
+        description = "if the registry does not provide the image, fail instead of using an image that was loaded on this node")),
     responses((status = 200, description = "progress; the last line is the image, or an error",
             body = ImageLine, content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -154,7 +154,7 @@ pub(super) async fn load(
 #[utoipa::path(post, path = "/v1/images/import", tag = "images",
     params(("name" = String, Query, description = "the name of the image"),
         ("config" = Option<String>, Query, description = "its `Config` as JSON: `Cmd`, `Env` and so on"),
-        ("dated" = Option<bool>, Query, description = "give it the current date, and thus a new id")),
+        ("dated" = Option<bool>, Query, description = "give the image the current date, and thus a new id")),
     request_body(content = Vec<u8>, description = "the archive, which may be compressed",
         content_type = "application/x-tar"),
     responses((status = 200, description = "the image", body = ImageName),

@@ -65,7 +65,7 @@ fn manager_status(leads: bool, is_heard: bool, votes: bool) -> ManagerStatus {
     params(("filters" = Option<String>, Query, description =
             "keys: availability, engine.label, id, label, membership, name, node.label, role"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by host name", body = [NodeEntry]),
+    responses((status = 200, description = "the nodes, sorted by host name", body = [NodeEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn list(
     State(api): State<Api>,

@@ -165,10 +165,9 @@ pub(super) async fn document(params: Params) -> Result<Response, ApiError> {
         // Another request may have stored the same document already.
         let _same = WRITTEN.set(document);
     }
-    WRITTEN
-        .get()
-        .map(|document| answer::written_json(document))
-        .ok_or_else(|| ApiError::internal("the document was just written"))
+    WRITTEN.get().map(|document| answer::written_json(document)).ok_or_else(|| {
+        ApiError::internal("the OpenAPI document is missing, although it was just stored")
+    })
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ pub struct PathEntry {
 
 /// Measures the paths to all other nodes. This takes at most half a second.
 #[utoipa::path(get, path = "/v1/paths", tag = "networks",
-    responses((status = 200, description = "the paths, by host name; none without networks",
+    responses((status = 200, description = "the paths, sorted by host name; empty if the cluster has no networks",
             body = [PathEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {

@@ -91,7 +91,7 @@ pub(super) fn services(view: &View, filters: &Filters) -> Result<BTreeSet<Servic
     params(("filters" = Option<String>, Query,
             description = "keys: desired-state, id, label, name, node, service"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by service and slot, newest first",
+    responses((status = 200, description = "the tasks, sorted by service and slot, newest first",
             body = [TaskEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn list(

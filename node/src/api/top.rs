@@ -94,7 +94,7 @@ impl From<Busy> for TopProcess {
 #[utoipa::path(get, path = "/v1/top", tag = "tasks",
     params(("filters" = Option<String>, Query, description = "keys: node, service"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by service and slot; an entry that is incomplete has an Error",
+    responses((status = 200, description = "sorted by service and slot; an incomplete entry has the field Error",
             body = [TopEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_all(
@@ -122,7 +122,7 @@ pub(super) async fn of_all(
 #[utoipa::path(get, path = "/v1/services/{ref}/top", tag = "tasks",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by slot; an entry that is incomplete has an Error",
+    responses((status = 200, description = "sorted by slot; an incomplete entry has the field Error",
             body = [TopEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_service(

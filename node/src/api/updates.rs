@@ -41,7 +41,7 @@ pub(super) fn status(update: &UpdateState) -> UpdateStatus {
 #[utoipa::path(post, path = "/v1/services/{ref}/rollback", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("to" = Option<u64>, Query, description =
-            "a version of its history; default: the last one that ran"),
+            "a version of its history; default: the last earlier one that ran"),
         IfVersion, IfRevision),
     responses((status = 200, description = "the rollback has started", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -81,7 +81,7 @@ pub(super) async fn promote(change: Change, params: Params) -> Result<Response, 
 #[utoipa::path(get, path = "/v1/services/{ref}/history", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "at most ten", body = [HistoryEntry]),
+    responses((status = 200, description = "at most ten specs", body = [HistoryEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn history(
     Path(reference): Path<String>,

@@ -37,7 +37,7 @@ const DELETE: &str = "delete the data of a volume";
 #[utoipa::path(delete, path = "/v1/volumes/{ref}/data", tag = "volumes",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("node" = Option<String>, Query, description = "id, host name, or `self`, which is the default"),
-        ("slot" = Option<u32>, Query, description = "delete only the directory `.Task.Index` of this slot")),
+        ("slot" = Option<u32>, Query, description = "delete only this slot's subpath `{{.Task.Index}}`")),
     responses((status = 204, description = "deleted"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn delete_data(

@@ -21,12 +21,13 @@ fn judge(expires_at: Timestamp, now: Timestamp, is_running: bool) -> Finding {
                 "{found}: other nodes refuse this node until a manager has renewed the certificate"
             ),
             "make a manager reachable: the daemon then gets a new certificate; if this \
-             machine's clock is ahead, set it",
+             machine's clock is ahead, correct the clock",
         ),
         false => Finding::warn(
             CHECK,
             found,
-            "start the daemon, which renews the certificate; if this machine's clock is ahead, set it",
+            "start the daemon, which renews the certificate; if this machine's clock is ahead, \
+             correct the clock",
         ),
     }
 }

@@ -20,8 +20,8 @@ fn ports(obstacle: Option<String>, root: bool) -> Finding {
     };
     let found = format!("programs must listen on the published ports directly, because {obstacle}");
     let fix = if root {
-        "mount cgroup2, and run Linux 5.8 or later with CONFIG_CGROUP_BPF; a container around swarm needs \
-         CAP_BPF and CAP_NET_ADMIN. Otherwise publish the ports on which the programs listen"
+        "mount cgroup2, and run Linux 5.8 or later with CONFIG_CGROUP_BPF. If swarm runs in a container, give \
+         that container CAP_BPF and CAP_NET_ADMIN. Alternatively, publish the ports on which the programs listen"
     } else {
         "run the daemon as root, or publish the ports on which the programs listen"
     };
@@ -40,8 +40,8 @@ fn judge(can: &Limitable, root: bool) -> Finding {
          cgroup_enable=memory on the kernel's command line)"
     } else {
         "run the daemon as root, or as a user in its own scope: `systemd-run --user --scope -p Delegate=yes \
-         swarm …`, after `loginctl enable-linger`, otherwise the daemon ends when you log out. A user service \
-         does not work, even with Delegate=yes"
+         swarm …`. Run `loginctl enable-linger` first, or the daemon ends when you log out. A systemd user \
+         service does not work, even with Delegate=yes"
     };
     match (can.kind, words(true), words(false)) {
         (None, _, _) => {

@@ -52,7 +52,7 @@ fn status(data_dir: &Path) -> Option<Status> {
 fn without_root() -> Finding {
     let found = "without root, host programs join networks through a proxy: every user of this machine \
                  can reach its networks, and there is no UDP, no DNS and usually no port below 1024";
-    let fix = "run the daemon as root, and doctor as the same user; or see docs/rootless.md";
+    let fix = "run both the daemon and `swarm doctor` as root; or see docs/rootless.md";
     Finding::warn("networks", found, fix)
 }
 
@@ -78,7 +78,7 @@ fn kernel(tried: io::Result<Vec<Missing>>) -> Finding {
         }
         Err(error) => {
             let found = format!("services with --network cannot run here: {error}");
-            Finding::warn(CHECK, found, "run the daemon as root, and doctor as the same user")
+            Finding::warn(CHECK, found, "run both the daemon and `swarm doctor` as root")
         }
     }
 }

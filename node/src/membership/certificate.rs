@@ -404,7 +404,7 @@ pub(crate) fn serve_expired(core: &Core, body: &[u8]) -> Result<Bytes, Refusal> 
     }
     let certificate = sign(core, node, &ask.request)
         .map_err(|reason| refuse(RefusalCode::Unavailable, reason))?;
-    tracing::info!(peer = %node, "a member's expired certificate, or one of a former CA, was renewed");
+    tracing::info!(peer = %node, "renewed a member's certificate that had expired or came from a former CA");
     Ok(Bytes::from(certificate))
 }
 

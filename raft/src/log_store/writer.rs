@@ -255,7 +255,7 @@ impl Disk {
         if voted && let Err(error) = self.vote.witness() {
             tracing::warn!(
                 %error,
-                "vote not recorded in the second file; the next vote records it and takes longer"
+                "cannot note the new vote in the agent's table; saving the next vote does this and takes longer"
             );
         }
         match progress.postponed {

@@ -198,8 +198,7 @@ impl ContainerSpec {
         validate_labels("TaskTemplate.Runtime.Container.Labels", &self.labels)?;
         companion::validate(&self.companions, &self.program.sidecars)?;
         if self.network.is_some() && !self.program.networks.is_empty() {
-            let reason =
-                "a container has the node's network, none, or networks of the cluster: choose one";
+            let reason = "a container uses either the node's network, no network, or cluster networks: choose one";
             return refuse("Network", reason.to_owned());
         }
         let names = self.sysctls.keys().map(|name| ("Sysctls", name));

@@ -111,13 +111,15 @@ impl Resources {
             let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
             if name.is_empty() || kind.len() > GENERIC_NAME_MAX || !name.chars().all(plain) {
                 let reason = format!(
-                    "\"{kind}\" is not a valid name for a generic resource: use letters, digits, '.', \
-                     '-' and '_', after device/ for a device, and at most {GENERIC_NAME_MAX} bytes"
+                    "\"{kind}\" is not a valid name for a generic resource: use at most {GENERIC_NAME_MAX} \
+                     letters, digits, '.', '-' and '_'; the name of a device begins with device/"
                 );
                 return Err(SpecError::new(field, reason));
             }
             if *count == 0 {
-                let reason = format!("the amount of {kind} must be above 0: leave it out for none");
+                let reason = format!(
+                    "the amount of {kind} must be above 0: if there is none, omit the resource"
+                );
                 return Err(SpecError::new(field, reason));
             }
         }

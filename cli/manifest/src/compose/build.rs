@@ -124,7 +124,10 @@ impl Scope<'_> {
                 let value = self.variables.value(variable).map(String::into_bytes);
                 value.ok_or_else(|| format!("the variable {variable} is not set"))
             }
-            (None, None) => Err("declare it in secrets, with file or environment".to_owned()),
+            (None, None) => {
+                Err("declare it in the top-level secrets, with the key file or environment"
+                    .to_owned())
+            }
         };
         let id = used.field("target").and_then(Item::scalar).unwrap_or(name);
         (

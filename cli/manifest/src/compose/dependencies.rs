@@ -127,7 +127,8 @@ fn needs<'a>(item: &'a Item, notes: &mut Notes) -> Result<Vec<Need<'a>>, Fault> 
         };
         let flag = |key: &str| item.field(key).map(Item::flag).transpose();
         if flag("restart")?.unwrap_or_default() {
-            let reason = "depends_on: restart has no effect: services find the new tasks by name";
+            let reason =
+                "depends_on: restart has no effect: services find a dependency's new tasks by name";
             notes.warn(place, reason);
         }
         let is_required = flag("required")?.unwrap_or(true);

@@ -49,7 +49,7 @@ fn settled(mut mount: Mount, item: &Item, notes: &mut Notes) -> Result<Mount, Fa
     if let MountSource::Bind(bind) = &mut mount.source {
         if bind.path.ends_with(SOCKET) && bind.path != OWN_SOCKET {
             let reason = format!(
-                "{} only exists on nodes with a Docker engine: {OWN_SOCKET} has the API of this cluster",
+                "{} only exists on nodes with a Docker engine: {OWN_SOCKET} serves Docker's API for this cluster",
                 bind.path
             );
             notes.warn(&item.place, reason);

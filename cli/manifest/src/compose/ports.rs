@@ -115,7 +115,7 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         return Err(item.fault(reason));
     }
     let first = *published.start();
-    let reason = format!("only the first port of the range is published, {first}");
+    let reason = format!("only the first port of the range is published: {first}");
     notes.warn(&item.place, reason);
     Ok(vec![one(first, *target.start())])
 }

@@ -125,7 +125,7 @@ impl Restore {
                  Former managers excluded: {}. To add one again, run `swarm leave --force` \
                  on it, then `swarm join`.\n\
                  Their tasks may still run beside the replacements here: `swarm leave --force` stops \
-                 them. It also deletes the volumes there: save them first.",
+                 them. That command also deletes the volumes on the former manager: save them first.",
                 restored.prepared.node_id,
                 restored.epoch,
                 restored.revision,

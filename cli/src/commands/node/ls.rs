@@ -12,7 +12,7 @@ use crate::output::list::{self, Column, Cut, ListOptions, Row};
 /// List the nodes
 ///
 /// A star marks the node that answers. Filters: id, name, label (node and engine labels), node.label,
-/// engine.label, role, availability, membership (always accepted).
+/// engine.label, role, availability, membership (every node has the value `accepted`).
 ///
 /// MANAGER STATUS is Leader, Reachable (a voter), Standby, Unreachable, or Quarantined (copying its replica from
 /// other nodes). A standby manager replaces a voter that has been down for 30 s. It also replaces a voter if the

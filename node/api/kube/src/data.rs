@@ -62,7 +62,8 @@ pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
         let is_replaced = root.get("stringData").map().contains_key(key);
         if value.str() == HIDDEN && !is_replaced && !root.is_recorded() {
             value.refuse(
-                "is a placeholder for a hidden value: give the values of all keys, or use a manager",
+                "is a placeholder for a hidden value: give the values of all keys, or send the \
+                 request to a manager",
             );
         }
     }

@@ -96,7 +96,9 @@ fn members<'a>(
     let mut labels = selector.map();
     labels.insert(NAMESPACE_LABEL.to_owned(), spec.key().namespace.clone());
     if selector.is_empty() {
-        selector.warn("is missing, so the Service leads nowhere: Endpoints cannot be applied");
+        selector.warn(
+            "is missing, so the Service routes to no pods; Endpoints objects are not supported",
+        );
         labels.insert(NO_PODS.to_owned(), String::new());
         return (labels, Vec::new());
     }

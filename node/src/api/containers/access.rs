@@ -22,7 +22,7 @@ use crate::remote::request::{ExecAsk, Reach};
 /// Streams the output of a container, including the output of earlier starts.
 #[utoipa::path(get, path = "/v1/containers/{ref}/logs", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
-        ("follow" = Option<bool>, Query, description = "continue until `until`, or until its program has ended"),
+        ("follow" = Option<bool>, Query, description = "continue until the program ends or `until` is reached"),
         ("since" = Option<String>, Query, description = "a time"),
         ("until" = Option<String>, Query, description = "a time"),
         ("tail" = Option<String>, Query, description = "number of last lines, or `all`"),
