@@ -80,6 +80,8 @@ fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
             });
             started.into_iter().chain(health).chain(died).collect()
         }
+        // A removed volume has a second event when its data are deleted. Docker reports only one `destroy`.
+        ("volume", _, None) if attribute("deleted").is_some() => Vec::new(),
         ("volume" | "network", _, None) => {
             let shown = networks::name::shown(name);
             let (id, name) = if kind == "volume" { (name, name) } else { (&event.id, &shown) };
@@ -218,6 +220,21 @@ mod tests {
             let event: EventEntry = serde_json::from_value(event).expect("is an event");
             assert_eq!(translate(&event, "a").len(), count, "{attribute}");
         }
+    }
+
+    #[test]
+    fn a_volume_with_data_is_destroyed_once() {
+        let removal = |attributes: Value| {
+            let event = json!({
+                "Revision": 1, "Time": "2026-01-01T00:00:00Z", "Type": "volume", "Action": "remove",
+                "ID": "v", "Name": "pages", "Attributes": attributes,
+            });
+            let event: EventEntry = serde_json::from_value(event).expect("is an event");
+            translate(&event, "a")
+        };
+        let [removed] = &removal(json!({}))[..] else { panic!("expected one event") };
+        assert!(removed.matches("event", "destroy") && removed.matches("volume", "pages"));
+        assert_eq!(removal(json!({ "deleted": "true" })), []);
     }
 
     #[test]
