@@ -157,7 +157,7 @@ impl Bases for Base {
 
 /// Returns `config` with `changes` applied. `changes` must be Dockerfile instructions that change no files.
 fn changed(
-    config: ImageConfig,
+    mut config: ImageConfig,
     changes: &[String],
     platform: &Platform,
 ) -> Result<ImageConfig, Error> {
@@ -165,13 +165,17 @@ fn changed(
         return Ok(config);
     }
     let file = Dockerfile::parse("changes", &format!("FROM container\n{}\n", changes.join("\n")))?;
-    let mut base = Base(ImageConfig { on_build: Vec::new(), ..config });
+    // The planner would run the `ONBUILD` triggers, but a commit only stores them.
+    let mut triggers = std::mem::take(&mut config.on_build);
+    let mut base = Base(config);
     let stage = plan(&file, &Options::default(), platform, &mut base)?.stages.pop();
     // `WORKDIR` counts as a setting, because the runtime creates a missing working directory.
     let is_setting = |action: &Action| matches!(action, Action::Directory { .. });
     match stage.filter(|_stage| file.stages.len() == 1) {
         Some(stage) if stage.steps.iter().flat_map(|step| &step.action).all(is_setting) => {
-            Ok(stage.config)
+            let mut config = stage.config;
+            triggers.append(&mut config.on_build);
+            Ok(ImageConfig { on_build: triggers, ..config })
         }
         Some(_) | None => {
             let why = "FROM, RUN, COPY and ADD cannot change a container's image: use a Dockerfile";
@@ -194,5 +198,14 @@ mod tests {
         for refused in ["RUN true", "COPY a b", "FROM other", "PAINT it"] {
             assert!(matches!(changed(refused), Err(Error::Invalid(_))), "{refused}");
         }
+    }
+
+    #[test]
+    fn changes_keep_the_triggers_and_do_not_run_them() {
+        let on_build = vec!["RUN make".to_owned(), "USER app".to_owned()];
+        let config = ImageConfig { on_build, ..ImageConfig::default() };
+        let new = changed(config, &["ONBUILD RUN test".to_owned()], &Platform::here()).unwrap();
+        assert_eq!(new.on_build, ["RUN make", "USER app", "RUN test"]);
+        assert_eq!(new.user, "");
     }
 }
