@@ -12,6 +12,7 @@ use rustix::io::ioctl_fionread;
 use rustix::pipe::fcntl_getpipe_size;
 use rustix::pty::{OpenptFlags, grantpt, ioctl_tiocgptpeer, openpt, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
+use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{Cluster, Output, Swarm, processes, spec, wait_until};
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
@@ -186,16 +187,19 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
     // The daemon of the task's node is killed. The task keeps running, but the program that `exec` started is
     // terminated.
     let home = number(&dirs[0], &cluster)?;
+    let id = task(&cluster, "web.1").await?.id.to_string();
+    let program = programs(&cluster, "web")?.into_iter().find(|it| it.task == id);
+    let program = program.context("web.1 has no program")?;
     let client = family(&dirs[0], "web.1").await?;
-    let before = task(&cluster, "web.2").await?;
     cluster.node(home).kill()?;
     gone("the processes end with the task's daemon", &dirs[0]).await?;
+    // Check this before the restart: if the node is declared down meanwhile, the cluster may replace the task.
+    ensure!(programs(&cluster, "web")?.contains(&program), "web.1 ended with its daemon");
     drop(client);
     cluster.node(home).restart()?;
     cluster.node(home).serving().await?;
     cluster.converged(0, "web", LONG).await?;
     shell(&dirs[0], "web.2", "true").await?.ok()?;
-    assert_eq!(task(&cluster, "web.2").await?.id, before.id);
     // The task ends.
     let client = family(&dirs[0], "web.2").await?;
     cluster.client(home).delete("/v1/services/web").await?;
