@@ -95,11 +95,15 @@ async fn a_set_removes_only_objects_that_it_created() {
     apply(&it, "?set=shop", &declared).await;
     let refused = it.client.post("/v1/apply?prune=true", &declared).await;
     assert_eq!(refused.code(), "invalid", "prune requires a set: {refused:?}");
-    // The set declares `mine`, which was created outside of the set, with another mode. The request is refused, so
-    // `mine` stays outside of the set and is not pruned below.
     declared["Services"] = json!([mine]);
     let refused = it.client.post("/v1/apply?set=shop", &declared).await;
     assert_eq!(refused.code(), "invalid", "the mode of a service cannot change: {refused:?}");
+    // The set changes `mine`, which was created outside of the set. The service stays outside, and is not pruned.
+    let mut changed = spec("mine", json!({"Global": {}}));
+    changed["TaskTemplate"]["Runtime"]["Process"]["Command"] = json!(["sleep", "2"]);
+    declared["Services"] = json!([changed]);
+    let done = apply(&it, "?set=shop", &declared).await;
+    assert_eq!(done, ["config conf unchanged", "service mine updated"]);
     declared["Services"] = json!([spec("other", json!({"Global": {}}))]);
     let done = apply(&it, "?set=shop&prune=true", &declared).await;
     assert_eq!(done, ["config conf unchanged", "service other created", "service web removed"]);
