@@ -14,7 +14,7 @@ use swarm_model::update::{
     FailureAction, Order, UpdateKind, UpdatePhase, UpdatePolicy, UpdateState,
 };
 
-use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
+use crate::testing::{Cluster, program, spec, template};
 
 /// A template for the nodes of `zone`.
 fn only_in(zone: &str, program: &str) -> TaskTemplate {
@@ -43,6 +43,16 @@ fn running(cluster: &Cluster, service: ServiceId) -> Vec<TaskId> {
 
 fn running_of(cluster: &Cluster, service: ServiceId, name: &str) -> usize {
     cluster.running(service).iter().filter(|task| program(task) == name).count()
+}
+
+/// The zone of each running task.
+fn zones(cluster: &Cluster, service: ServiceId) -> Vec<String> {
+    let mut zones = Vec::new();
+    for task in cluster.running(service) {
+        let node = &cluster.view().nodes[&task.node.expect("the task has a node")];
+        zones.push(node.spec.labels["zone"].clone());
+    }
+    zones
 }
 
 /// Runs the leader's reconciliation and the agents in turn, and advances the time, until the update is no longer
@@ -118,17 +128,12 @@ fn tasks_move_to_another_zone_and_back_by_the_update_policy() {
     cluster.update(web, |spec| spec.task_template = only_in("z1", "ok"));
     assert_eq!(until_over(&mut cluster, web, at_least(4)).kind, UpdateKind::Update);
     cluster.settle();
-    // The service `filler` reserves all memory of the nodes in z0. The rollback to z0 must still complete, with at
-    // least four tasks running at all times.
-    let mut filler = spec("filler", None, only_in("z0", "ok"));
-    filler.task_template.resources.reservations.memory = OFFERED_MEMORY;
-    cluster.create(filler);
-    cluster.settle();
+    assert_eq!(zones(&cluster, web), ["z1"; 4]);
     let back = Op::RollbackService { id: web, version: None, to: None };
     cluster.apply(back).expect("there is an earlier version");
     assert_eq!(until_over(&mut cluster, web, at_least(4)).phase, UpdatePhase::Completed);
     cluster.settle();
-    assert_eq!(cluster.running(web).len(), 4);
+    assert_eq!(zones(&cluster, web), ["z0"; 4]);
 }
 
 #[test]
