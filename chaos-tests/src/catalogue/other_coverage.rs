@@ -121,7 +121,7 @@ pub(super) const ALL: [Scenario; 32] = [
         "a wiped disk",
         "not accepted as the same node",
         &[
-            Place::Test(LOST_REPLICA, "a_node_with_a_wiped_disk_is_refused_under_its_old_identity"),
+            Place::Test(LOST_REPLICA, "a_daemon_with_a_wiped_disk_exits_and_suggests_a_join"),
             Place::Test(
                 LOST_REPLICA,
                 "a_node_with_an_emptied_store_is_not_a_new_node_and_recovers",

@@ -134,7 +134,7 @@ async fn a_node_detects_that_its_data_directory_is_an_old_copy() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_a_wiped_disk_is_refused_under_its_old_identity() -> Result<()> {
+async fn a_daemon_with_a_wiped_disk_exits_and_suggests_a_join() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     cluster.node(2).lose_machine()?;
     let dir = cluster.nodes()[2].dir.clone();

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_suspect_gets_more_time_if_this_node_is_unhealthy_or_others_hear_it() {
+    async fn a_suspect_gets_more_time_if_this_node_is_unhealthy_or_still_hears_it() {
         let since = Instant::now();
         let second = Duration::from_secs(1);
         let suspicion = Suspicion { of: target(), refutations: 0, since };

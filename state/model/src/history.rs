@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn large_specs_push_out_older_ones_but_never_the_previous_one() {
+    fn large_specs_push_out_older_ones_until_two_are_left() {
         let large = |number| {
             let mut record = record(number, false);
             let spec = Arc::make_mut(&mut record.spec);

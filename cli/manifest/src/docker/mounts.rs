@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_takes_dockers_options() {
+    fn tmpfs_mounts_take_dockers_options() {
         let source = |text| tmpfs(text).map(|mount| mount.source);
         let usual =
             TmpfsSource { size: Some(Bytes(64 << 20)), no_exec: true, ..Default::default() };

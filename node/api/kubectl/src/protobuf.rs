@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_read_and_no_part_of_it_is_mistaken_for_it() {
+    fn a_secret_is_read_and_every_truncated_body_is_refused() {
         let body = body("v1", "Secret", &[b"\x0a\x05\x0a\x01a\x38\0\x12\x06\x0a\x01k\x12\x01\xff"]);
         let want = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "data": {"k": "/w=="},

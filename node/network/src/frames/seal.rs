@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_opens_once_and_only_with_the_keys_of_both_starts() {
+    fn a_frame_opens_only_once_unchanged_and_with_the_start_of_its_sender() {
         for cipher in [Cipher::Aes, Cipher::ChaCha] {
             let sealer = Sealer::new(&ticket(cipher), OWN, Arc::default());
             let opener = Opener::new(&ticket(cipher), OWN);

@@ -75,7 +75,7 @@ async fn processes_that_a_program_leaves_in_a_private_pid_namespace_end_with_it(
 }
 
 #[tokio::test]
-async fn a_process_without_any_mark_does_not_delay_the_end() {
+async fn without_a_cgroup_a_detached_process_in_a_pid_namespace_does_not_delay_the_end() {
     if !is_root() {
         return;
     }
