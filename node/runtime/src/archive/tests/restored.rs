@@ -16,6 +16,22 @@ fn owned(ids: Option<(u32, u32)>) -> Ownership {
     Ownership { ids, is_required: true }
 }
 
+/// Whether the test runs as root. If not, reports the test as skipped, also in the file that `SWARM_SKIPPED`
+/// names.
+fn can_change_owners() -> bool {
+    if rustix::process::geteuid().is_root() {
+        return true;
+    }
+    let test = std::thread::current().name().unwrap_or("a test").to_owned();
+    let line = format!("{test}: only root can change the owner of a file\n");
+    eprint!("skipped: {line}");
+    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
+        let mut file = File::options().create(true).append(true).open(path).unwrap();
+        std::io::Write::write_all(&mut file, line.as_bytes()).unwrap();
+    }
+    false
+}
+
 #[test]
 fn absolute_names_and_links_are_resolved_in_the_root() {
     let ((outside, _outside), (home, root)) = (dir(), dir());
@@ -67,7 +83,7 @@ fn nothing_outside_of_the_root_gets_a_link_or_a_mode() {
 
 #[test]
 fn owners_and_modes_are_restored() {
-    if !rustix::process::geteuid().is_root() {
+    if !can_change_owners() {
         return;
     }
     let entries: [(EntryType, &str, u32); 3] =
@@ -107,7 +123,7 @@ fn owners_and_modes_are_restored() {
 
 #[test]
 fn a_link_of_another_user_is_never_followed() {
-    if !rustix::process::geteuid().is_root() {
+    if !can_change_owners() {
         return;
     }
     let (home, root) = dir();
