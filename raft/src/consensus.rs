@@ -22,7 +22,7 @@ use swarm_net::transport::{CallError, MessageStream, Peer, Transport};
 use swarm_state::feed::Gone;
 use swarm_state::machine::Machine;
 use swarm_state::store::Position;
-use tokio::sync::{Notify, broadcast, watch};
+use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::change_feed::{self, News, Published};
@@ -67,7 +67,6 @@ pub(crate) struct Inner {
     gate: Gate,
     /// Cancelled when everything is written and the tables are no longer in use.
     store_closed: CancellationToken,
-    pub(crate) hint: Arc<Notify>,
 }
 
 impl fmt::Debug for Consensus {
@@ -150,13 +149,12 @@ impl Consensus {
         let peers = Peers::new(options.transport.clone());
         let restoring = restore(Id(options.node_id), config, peers, options.tables, &due, work);
         let Restored { raft, published, archive, store_closed } = restoring.await?;
-        let (timing, contact, hint) = (options.timing, Contact::new(), Arc::new(Notify::new()));
+        let (timing, contact) = (options.timing, Contact::new());
         let status = follow(&raft, timing, due, &options.tasks);
         let pacemaker = Pacemaker {
             raft: raft.clone(),
             timing,
             contact: contact.clone(),
-            hint: hint.clone(),
             gate: options.gate.clone(),
             random: Random::new(options.seed),
             cancel: options.tasks.token(),
@@ -209,7 +207,6 @@ impl Consensus {
             gate: options.gate,
             store_closed,
             raft,
-            hint,
         };
         Ok(Self { inner: Arc::new(inner) })
     }

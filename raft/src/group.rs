@@ -146,12 +146,6 @@ impl Consensus {
         self.wait_status("handing over the leadership", wait, |status| !status.is_leader()).await
     }
 
-    /// Reports that the leader seems to be gone, so that this node campaigns as soon as Raft allows. A wrong hint
-    /// is harmless, because voters that still hear from the leader refuse to vote.
-    pub fn campaign_hint(&self) {
-        self.inner.hint.notify_one();
-    }
-
     /// Waits until the status meets a condition.
     ///
     /// # Errors

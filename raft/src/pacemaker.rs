@@ -6,13 +6,11 @@
 //! turns: the voter with the lowest id campaigns when the lease expires, and each further voter waits one
 //! `stagger` delay longer.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use swarm_state::mistake::{Mistake, plant};
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +31,6 @@ pub(crate) struct Pacemaker {
     pub(crate) raft: Raft,
     pub(crate) timing: Timing,
     pub(crate) contact: Contact,
-    pub(crate) hint: Arc<Notify>,
     pub(crate) gate: Gate,
     pub(crate) random: Random,
     pub(crate) cancel: CancellationToken,
@@ -87,10 +84,6 @@ impl Pacemaker {
                     if changed.is_err() {
                         return;
                     }
-                }
-                () = self.hint.notified() => {
-                    failures = 0;
-                    wake = wake.min(self.first_wake(duty).max(Instant::now()));
                 }
                 () = sleep_until(wake), if duty != Duty::Rest => {
                     if !self.gate.is_open() {

@@ -28,36 +28,10 @@ impl Timing {
         election_max: Duration::from_millis(800),
         stagger: Duration::from_millis(80),
     };
-
-    /// Timeouts for links whose 99th-percentile round trip is at most `slow`. The lease lasts ten round trips. No
-    /// timeout is shorter than in [`Timing::LAN`].
-    pub fn for_round_trip(slow: Duration) -> Self {
-        let lan = Self::LAN;
-        let election_max = lan.election_max.max(10 * slow);
-        Self {
-            heartbeat: lan.heartbeat.max(election_max * 3 / 8),
-            election_min: election_max / 2,
-            election_max,
-            stagger: lan.stagger.max(3 * slow),
-        }
-    }
 }
 
 impl Default for Timing {
     fn default() -> Self {
         Self::LAN
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn timeouts_of_slow_links_are_ten_round_trips() {
-        assert_eq!(Timing::for_round_trip(Duration::from_millis(2)), Timing::LAN);
-        let slow = Timing::for_round_trip(Duration::from_millis(200));
-        assert_eq!(slow.election_max, Duration::from_secs(2));
-        assert!(slow.heartbeat < slow.election_min && slow.election_min < slow.election_max);
     }
 }
