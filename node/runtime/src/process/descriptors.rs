@@ -2,9 +2,8 @@
 //! a script. A fork that executes no program also keeps all descriptors of its parent.
 
 use std::fs;
-use std::os::fd::{AsRawFd as _, BorrowedFd, IntoRawFd as _, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd as _, IntoRawFd as _, OwnedFd, RawFd};
 
-use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 
@@ -35,13 +34,12 @@ pub(super) fn keep_from_children() {
     }
 }
 
+/// Marks `fd` as close-on-exec, if it is open. The list from [`inherited`] has one closed descriptor: the one that
+/// was used to read the list.
+#[expect(unsafe_code, reason = "rustix only accepts descriptors that are known to be open")]
 fn keep_one(fd: RawFd) {
-    #[expect(unsafe_code, reason = "descriptors are known by their numbers")]
-    // SAFETY: the descriptor was open a moment ago, and no other code is running that could reuse its number.
-    let fd = unsafe { BorrowedFd::borrow_raw(fd) };
-    // Ignore errors: the list includes the descriptor that was used to read the list, and that descriptor is
-    // closed by now.
-    fcntl_setfd(fd, FdFlags::CLOEXEC).ok();
+    // SAFETY: the call changes no memory and closes nothing. For a closed descriptor, it fails without effect.
+    unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
 }
 
 /// The open descriptors except standard input, output and error.
