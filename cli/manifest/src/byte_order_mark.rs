@@ -3,7 +3,7 @@
 //! A mark ends up within a line if two files are joined and the first one has no final newline. The first variable
 //! of the second file would then silently become part of a value or a comment.
 
-const MARK: char = '\u{feff}';
+use swarm_file::encoding::MARK;
 
 /// Checks that marks appear only at the start of a line.
 ///
