@@ -7,6 +7,7 @@ pub mod byte_order_mark;
 pub mod compose;
 pub mod docker;
 pub mod duration;
+pub mod file_name;
 pub mod fuzz;
 pub mod json;
 pub mod quantity;

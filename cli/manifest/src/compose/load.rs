@@ -10,7 +10,7 @@ use super::item::{Field, Item, Value};
 use super::merge::{merged, settled};
 use super::paths::Folders;
 use super::variables::{Variables, replace};
-use crate::yaml;
+use crate::{file_name, yaml};
 
 /// The file of variables in the same directory as a Compose file.
 const DOT_ENV: &str = ".env";
@@ -116,10 +116,7 @@ impl<'a> Loader<'a, '_> {
 
     /// The tree of a single file, without includes. Its variables are replaced, and its paths are absolute.
     fn own(&mut self, file: &Path, variables: &Variables<'a>, folder: &Path) -> Option<Item> {
-        let place = Place::file(&match file.to_str() {
-            Some("-") => "stdin".to_owned(),
-            _ => file.display().to_string(),
-        });
+        let place = Place::file(&file_name::name(file));
         let text = self.host.text(file).map_err(Fault::unreadable);
         let text = self.notes.kept(text)?;
         let documents = yaml::documents(&text);

@@ -7,19 +7,12 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use swarm_file::encoding;
+pub(crate) use swarm_manifest::file_name::name;
 
 use crate::exit::Failure;
 
 /// Maximum size of a text file in bytes.
 const BYTES_MAX: u64 = 64 << 20;
-
-/// The name of a file in messages: `-` is called stdin.
-pub(crate) fn name(path: &Path) -> String {
-    match path.to_str() {
-        Some("-") => "stdin".to_owned(),
-        _ => path.display().to_string(),
-    }
-}
 
 /// The text of a file in any supported encoding; `-` means stdin.
 ///
