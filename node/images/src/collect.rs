@@ -21,7 +21,7 @@ use crate::error::Lack;
 use crate::manifest::Descriptor;
 use crate::{Digest, Error, Images, InUse};
 
-/// Minimum age at which unneeded data is removed while there is enough space.
+/// How long data stays after it was stored or last needed, while there is enough space.
 const AGE_MIN: Duration = Duration::from_secs(3600);
 
 /// Typical ratio between unpacked and compressed layers.
@@ -40,7 +40,7 @@ pub struct Freed {
 /// The part of the unneeded data that may be removed.
 #[derive(Debug, Clone, Copy)]
 enum Reach<'a> {
-    /// Data that is older than this time.
+    /// Data that was stored and last needed before this time.
     Older(SystemTime),
     /// These blobs and layers.
     Only(&'a BTreeSet<Digest>),
@@ -81,9 +81,9 @@ impl Images {
         self.names().pin(images)
     }
 
-    /// Removes unneeded data that was stored more than an hour ago. Removes more if the free space is less than
-    /// twice the setting `reserve_bytes`. Also makes new layers durable. Call this function every few minutes.
-    /// Blocks on the disk.
+    /// Removes unneeded data that was stored more than an hour ago, unless a call in the last hour found the data
+    /// needed. Removes more if the free space is less than twice the setting `reserve_bytes`. Also makes new
+    /// layers durable. Call this function every few minutes. Blocks on the disk.
     ///
     /// # Errors
     /// When the disk fails, or the images that a task uses cannot be determined. In the second case, nothing is
@@ -240,6 +240,10 @@ impl Images {
         let leased = self.leases().held();
         let mut needed = self.needed(leased.keys().copied())?;
         self.confirmed().retain(&needed.images);
+        if let Reach::Older(than) = reach {
+            let recent = self.last_needed().update(&needed.parts, than + AGE_MIN, than);
+            needed.parts.extend(recent);
+        }
         needed.parts.extend(match reach {
             Reach::Older(than) => self.forget_steps(Some(than + AGE_MIN - CACHE_AGE)),
             Reach::All => self.forget_steps(None),

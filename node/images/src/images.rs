@@ -7,6 +7,7 @@ use std::sync::Arc;
 use swarm_file::RESERVE_BYTES;
 
 use crate::contents::stacked;
+use crate::last_needed::LastNeeded;
 use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
 use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
@@ -49,6 +50,7 @@ struct Inner {
     layers: Layers,
     names: Names,
     leases: Arc<Leases>,
+    last_needed: LastNeeded,
     read_only: Option<String>,
 }
 
@@ -120,6 +122,7 @@ impl Images {
             layers,
             names,
             leases,
+            last_needed: LastNeeded::default(),
             read_only,
         }));
         if were_lost {
@@ -185,6 +188,10 @@ impl Images {
 
     pub(crate) fn leases(&self) -> &Leases {
         &self.0.leases
+    }
+
+    pub(crate) fn last_needed(&self) -> &LastNeeded {
+        &self.0.last_needed
     }
 
     pub(crate) fn blobs(&self) -> &Blobs {

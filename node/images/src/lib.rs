@@ -18,6 +18,7 @@ mod digest;
 mod error;
 mod history;
 mod images;
+mod last_needed;
 mod layer;
 mod manage;
 #[cfg(test)]

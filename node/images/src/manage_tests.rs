@@ -229,6 +229,8 @@ fn images_of_services_and_tasks_are_never_collected() {
     images.collect(later(dir.path()) - 2 * HOUR).unwrap();
     assert_eq!(count(dir.path()).1, 3, "an hour has not passed");
     images.collect(later(dir.path())).unwrap();
+    assert_eq!(count(dir.path()).1, 3, "the layers are old, but were needed a moment ago");
+    images.collect(later(dir.path()) + 2 * HOUR).unwrap();
     assert_eq!(count(dir.path()), (0, 0));
     assert!(images.list().is_empty());
 }
