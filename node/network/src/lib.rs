@@ -17,6 +17,7 @@ mod plane;
 pub mod requirements;
 mod shared;
 mod start;
+mod system_text;
 mod time;
 pub mod topology;
 

@@ -35,8 +35,8 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         findings.push(firewall(closed_firewalls(&interface), &interface));
         findings.push(frames(&status));
         findings.extend(problems(&status));
-        let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
-        findings.push(subnets(&status.networks, &read(&routes)));
+        let routes = fs::read("/proc/net/route").unwrap_or_default();
+        findings.push(subnets(&status.networks, &read(&String::from_utf8_lossy(&routes))));
     }
     findings
 }

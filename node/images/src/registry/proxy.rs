@@ -92,7 +92,7 @@ impl Proxy {
 impl Proxies {
     /// Reads the proxies from the environment of this process.
     pub fn from_env() -> Self {
-        Self::read(|name| std::env::var(name).ok())
+        Self::read(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()))
     }
 
     /// Reads the proxies from the variables that `variable` returns.

@@ -1,15 +1,16 @@
 //! Forwards queries for names outside the cluster to upstream DNS servers.
 
 use std::collections::VecDeque;
-use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::message::{Question, STREAM, Transport, code};
 use super::stream;
+use crate::system_text;
 use crate::time::now;
 
 const PORT: u16 = 53;
@@ -22,7 +23,11 @@ const NEXT_AFTER: Duration = Duration::from_millis(450);
 
 /// The servers that this host uses.
 pub(super) fn of_host() -> Vec<IpAddr> {
-    servers(&fs::read_to_string(LIST).unwrap_or_default())
+    listed_in(Path::new(LIST))
+}
+
+fn listed_in(file: &Path) -> Vec<IpAddr> {
+    servers(&system_text::read(file).unwrap_or_default())
 }
 
 fn servers(list: &str) -> Vec<IpAddr> {
@@ -198,5 +203,12 @@ mod tests {
         let list = "# nameserver 10.0.0.9\nsearch lan\nnameserver 10.0.0.1\n\tnameserver fe80::1%eth0 # x\nnameserver x";
         let expect: [IpAddr; 2] = ["10.0.0.1".parse().unwrap(), "fe80::1".parse().unwrap()];
         assert_eq!(servers(list), expect);
+    }
+
+    #[test]
+    fn a_comment_in_latin_1_does_not_hide_the_servers() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), b"# B\xfcro\nnameserver 10.0.0.1\n").unwrap();
+        assert_eq!(listed_in(file.path()), [IpAddr::from(Ipv4Addr::new(10, 0, 0, 1))]);
     }
 }

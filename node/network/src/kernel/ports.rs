@@ -11,6 +11,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 use swarm_model::port::Protocol;
 
 use super::family::Family;
+use crate::system_text::process_name;
 
 /// A port that no program can bind while this value exists. Nothing listens on the port.
 #[derive(Debug)]
@@ -66,8 +67,7 @@ pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(S
         let mut targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
         targets.any(|target| target.to_str().is_some_and(|target| sockets.contains(target)))
     })?;
-    let name = fs::read_to_string(format!("/proc/{id}/comm")).ok()?;
-    Some((name.trim_end().to_owned(), id))
+    Some((process_name(id)?, id))
 }
 
 /// Finds the sockets on a port in a table from `/proc/net`. Each socket is formatted like the target of a link in

@@ -4,19 +4,20 @@
 //! is the address of that namespace on its link to the host.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
-use std::{fs, io};
 
 use swarm_model::port::Protocol;
 
 use crate::control::TakenPort;
 use crate::kernel::{Connections, Family, Flows, Reservation, holder};
+use crate::system_text::process_name;
 use crate::topology::PublishedPort;
 
 /// Whether the program that has taken a port is still running.
 fn runs(taken: &TakenPort) -> bool {
-    let name = taken.process.and_then(|id| fs::read_to_string(format!("/proc/{id}/comm")).ok());
-    name.is_some_and(|name| Some(name.trim_end()) == taken.program.as_deref())
+    let name = taken.process.and_then(process_name);
+    name.is_some() && name == taken.program
 }
 
 /// The addresses that each published UDP port is bound to. The unspecified address stands for all addresses.
@@ -77,7 +78,7 @@ impl HostPorts {
             program: Some("swarm".to_owned()),
             process: None,
         }));
-        let own = fs::read_to_string("/proc/self/comm").unwrap_or_default().trim_end().to_owned();
+        let own = process_name(std::process::id()).unwrap_or_default();
         for (protocol, port) in wanted {
             if self.reserved.contains_key(&(protocol, port)) {
                 continue;

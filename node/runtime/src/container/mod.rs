@@ -94,6 +94,11 @@ pub(crate) struct Site<'a> {
     pub(crate) shared_memory: Option<&'a OwnedFd>,
 }
 
+/// The text of a file of the host; empty if the file cannot be read. Bytes that are not UTF-8 become U+FFFD.
+pub(crate) fn file_of_host(path: &str) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}
+
 /// Builds the file system of a container, without `/proc`, and makes it the root of this process. The process must
 /// be in new mount, IPC and UTS namespaces, with a umask of 0.
 ///
@@ -107,10 +112,9 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)
         .of(Part::Namespaces)?;
     limits::set_sysctls(&spec.sysctls)?;
-    let of_host = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
     let host = etc::Host {
-        hosts: of_host("/etc/hosts"),
-        resolver: of_host("/etc/resolv.conf"),
+        hosts: file_of_host("/etc/hosts"),
+        resolver: file_of_host("/etc/resolv.conf"),
         name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
     };
     let mut attributes = MountAttrFlags::empty();

@@ -65,7 +65,7 @@ pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     let name = launch.hostname.as_deref().unwrap_or_default();
     let file = |path: &'static str| {
         // The nscd socket is replaced by an empty file, so that programs do not use the host's name cache.
-        let old = fs::read_to_string(path).unwrap_or_default();
+        let old = container::file_of_host(path);
         (path, container::file_of_program(interface, name, path, &old))
     };
     let exists = |(at, path): &(usize, &str)| *at < NEEDED || Path::new(path).exists();

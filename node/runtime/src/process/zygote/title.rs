@@ -20,7 +20,8 @@ impl Title {
     /// Finds the memory. `None` if the kernel does not report its address.
     pub(super) fn find() -> Option<Self> {
         let stat = fs::read("/proc/self/stat").ok()?;
-        let (_name, fields) = str::from_utf8(&stat).ok()?.rsplit_once(')')?;
+        let stat = String::from_utf8_lossy(&stat);
+        let (_name, fields) = stat.rsplit_once(')')?;
         let fields: Vec<&str> = fields.split_whitespace().collect();
         let [start, end] = ARGUMENTS.map(|field| fields.get(field)?.parse::<usize>().ok());
         let (start, length) = (start?, end?.checked_sub(start?)?);
