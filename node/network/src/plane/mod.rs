@@ -72,10 +72,10 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
     if arguments.nth(1)? != ARGUMENT {
         return None;
     }
-    let words: Vec<String> = arguments.filter_map(|word| word.into_string().ok()).collect();
+    let words: Vec<OsString> = arguments.collect();
     let [dir, node, listen] = words.as_slice() else { return Some(ExitCode::from(2)) };
-    let Ok(listen) = listen.parse() else { return Some(ExitCode::from(2)) };
-    Some(match run(Path::new(dir), node, listen) {
+    let Ok(listen) = listen.to_string_lossy().parse() else { return Some(ExitCode::from(2)) };
+    Some(match run(Path::new(dir), &node.to_string_lossy(), listen) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // The daemon reads the reason from this file.
