@@ -14,7 +14,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::client::{Client, Session, lost};
 use crate::commands::exit_signals::ExitSignals;
-use crate::commands::only_task;
+use crate::commands::{only_task, shell_variable};
 use crate::exit::{Exit, Failure};
 use crate::output;
 use crate::output::terminal::{self, RawTerminal};
@@ -94,7 +94,7 @@ impl Exec {
         let given = term.into_iter().chain(self.env.iter().map(String::as_str));
         let mut env = Vec::new();
         for text in given {
-            let pair = key_value::env(text, |name| std::env::var(name).ok())
+            let pair = key_value::env(text, shell_variable::read)
                 .map_err(|reason| Failure::usage(format!("--env: {reason}")))?;
             env.extend(pair.map(|(name, value)| format!("{name}={value}")));
         }

@@ -47,7 +47,7 @@ use tokio::runtime::Builder;
 pub(crate) use shared::query::{inspect_all, list_query, stale_query};
 pub(crate) use shared::{
     archive_file, exit_signals, guard, label_changes, node_options, only_task, progress_watch,
-    removal_warnings, tasks, text_file,
+    removal_warnings, shell_variable, tasks, text_file,
 };
 
 use crate::args::{Cli, Command, Global};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use swarm_options::key_value;
 
-use crate::commands::text_file;
+use crate::commands::{shell_variable, text_file};
 use crate::exit::Failure;
 
 /// The variables from files and options. Options take precedence over files, and later values over earlier ones.
@@ -15,7 +15,7 @@ pub(super) fn environment(
     files: &[String],
     options: &[String],
 ) -> Result<BTreeMap<String, String>, Failure> {
-    let own = |name: &str| std::env::var(name).ok();
+    let own = shell_variable::read;
     let mut variables = BTreeMap::new();
     for file in files {
         let text = text_file::read(file.as_ref())?;

@@ -10,5 +10,6 @@ pub(crate) mod only_task;
 pub(crate) mod progress_watch;
 pub(crate) mod query;
 pub(crate) mod removal_warnings;
+pub(crate) mod shell_variable;
 pub(crate) mod tasks;
 pub(crate) mod text_file;

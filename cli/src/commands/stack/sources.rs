@@ -8,7 +8,7 @@ use swarm_manifest::compose::{self, Build, External, Host, Request, Warning};
 use swarm_model::name::Name;
 use swarm_node::api::types::ApplyRequest;
 
-use crate::commands::text_file;
+use crate::commands::{shell_variable, text_file};
 use crate::exit::Failure;
 use crate::output;
 
@@ -59,7 +59,7 @@ impl Host for Machine {
     }
 
     fn variable(&self, name: &str) -> Option<String> {
-        std::env::var(name).ok()
+        shell_variable::read(name)
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use swarm_build::{SECRET_MAX, Secret};
 
-use crate::commands::text_file;
+use crate::commands::{shell_variable, text_file};
 use crate::exit::Failure;
 
 /// The source of a secret. If only the id is given, the secret is read from the environment variable with that
@@ -59,7 +59,7 @@ impl SecretSource {
 pub(super) fn argument(text: &str) -> Option<(String, String)> {
     match text.split_once('=') {
         Some((name, value)) => Some((name.to_owned(), value.to_owned())),
-        None => Some((text.to_owned(), std::env::var(text).ok()?)),
+        None => Some((text.to_owned(), shell_variable::read(text)?)),
     }
 }
 
