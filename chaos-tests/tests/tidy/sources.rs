@@ -80,6 +80,22 @@ const IMPURE: [&str; 14] = [
     "std::process",
 ];
 
+/// Parts of the paths of system files that may contain bytes that are not UTF-8.
+const ANY_ENCODING: [&str; 9] = [
+    "\"/etc/",
+    "/comm\"",
+    "/stat\"",
+    "/status\"",
+    "/cmdline\"",
+    "/environ\"",
+    "/mountinfo\"",
+    "/proc/mounts",
+    "/net/route",
+];
+/// Words on the lines that read a file with only ASCII, or with only this program's own text.
+const ALWAYS_UTF_8: [&str; 5] =
+    ["boot_id", "/proc/uptime", "cgroup.controllers", "PID_FILE", "packaged("];
+
 /// Marks of unfinished code. They are allowed only in the tidy tests.
 const UNFINISHED: [&str; 4] = ["todo!", "unimplemented!", "dbg!", "#[ignore"];
 
@@ -144,6 +160,25 @@ fn decisions_and_state_are_pure() {
         }
     }
     expect_none("impure code in the model, the state machine or control", &findings);
+}
+
+/// `read_to_string` loses a whole file because of one byte. A path is often a constant, so the rule covers every
+/// line of a source file that names such a path.
+#[test]
+fn system_text_is_read_in_any_encoding() {
+    let has_any = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(*word));
+    let mut findings = Vec::new();
+    for file in files(&[".rs"]) {
+        if file.is_test() || !file.code_lines().any(|(_, line)| has_any(line, &ANY_ENCODING)) {
+            continue;
+        }
+        for (number, line) in file.code_lines() {
+            if has_word(line, "read_to_string") && !has_any(line, &ALWAYS_UTF_8) {
+                findings.push(file.at(number));
+            }
+        }
+    }
+    expect_none("`read_to_string` where `fs::read` and `from_utf8_lossy` belong", &findings);
 }
 
 #[test]
