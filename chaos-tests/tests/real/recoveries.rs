@@ -51,7 +51,8 @@ async fn a_manager_that_still_runs_follows_the_survivor_without_restarting_tasks
         shown.stdout.contains("3 of 5 lost").then_some(())
     })
     .await?;
-    Swarm::at(&dir, &["recover", "--yes"]).run().await?.ok()?;
+    let done = Swarm::at(&dir, &["recover", "--yes"]).run().await?;
+    ensure!(done.code == 0 && done.stdout.contains("`swarm ca --rotate`"), "{done:?}");
     // Only one of the two managers votes, since two voters would tolerate no failure.
     info_says(&cluster, 1, "the kept manager follows", |info| {
         info.epoch == 2 && info.quarantine.is_none() && info.leader.is_some()

@@ -115,7 +115,8 @@ async fn a_restored_backup_replaces_the_cluster_and_fences_its_managers() -> Res
     cluster.node(2).serving().await?;
     wait_until("the log warns about the former managers", SOON, async || {
         let said = fs::read_to_string(cluster.nodes()[2].log_file()).ok()?;
-        said.contains("Their tasks may still run beside the replacements here").then_some(())
+        let of_tasks = said.contains("Their tasks may still run beside the replacements here");
+        (of_tasks && said.contains("`swarm ca --rotate`")).then_some(())
     })
     .await?;
     wait_until("the worker joins the new epoch and all tasks run", LONG, async || {

@@ -158,7 +158,7 @@ async fn listen(client: &Client, info: &Info) -> Result<RecoveryReport, Failure>
 
 /// The message after a recovery.
 pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
-    format!(
+    let text = format!(
         "\nThe cluster continues as epoch {} at revision {}; this node is its only voter.\n\
          Excluded: {}. Add managers with `swarm node promote NODE` or `swarm join-token manager`.\n\
          To add an excluded node again, first export its volumes there (`swarm volume export`).\n\
@@ -169,6 +169,22 @@ pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
             0 => "nobody".to_owned(),
             count => format!("{count} of the managers"),
         }
+    );
+    match rotation_advice(report.lost.len()) {
+        Some(advice) => format!("{text}\n{advice}"),
+        None => text,
+    }
+}
+
+/// The advice to replace the CA after `excluded` managers were left out; `None` if no manager was left out.
+///
+/// The remaining nodes have to be back first. A node that misses the replacement asks the managers that its
+/// replica lists to confirm the new CA, and most of these managers are excluded.
+pub(crate) fn rotation_advice(excluded: usize) -> Option<&'static str> {
+    (excluded > 0).then_some(
+        "Excluded managers keep the CA's key and the join tokens: if anyone else has access to their\n\
+         disks, run `swarm ca --rotate`. First wait until `swarm node ls` shows all remaining nodes as\n\
+         Ready, because a node that is still off may have to join again.",
     )
 }
 
@@ -357,6 +373,12 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn a_new_ca_is_advised_only_if_managers_were_excluded() {
+        assert_eq!(rotation_advice(0), None);
+        assert!(rotation_advice(1).is_some_and(|advice| advice.contains("`swarm ca --rotate`")));
     }
 
     #[test]

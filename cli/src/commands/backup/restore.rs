@@ -118,7 +118,7 @@ impl Restore {
             "LeftOut": restored.lost,
         });
         match &self.format {
-            Some(format) if *format != Format::Table => inspect::one(&object, format),
+            Some(format) if *format != Format::Table => return inspect::one(&object, format),
             Some(_) | None => line(&format!(
                 "Restored: this node ({}) is the first manager of epoch {}, at revision {}.\n\
                  State verified: sha256 {}.\n\
@@ -131,8 +131,9 @@ impl Restore {
                 restored.revision,
                 restored.state_sha256,
                 restored.lost.len(),
-            )),
+            ))?,
         }
+        recover::rotation_advice(restored.lost.len()).map_or(Ok(()), line)
     }
 }
 
