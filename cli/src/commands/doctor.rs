@@ -21,8 +21,9 @@ use crate::output::{inspect, line, table};
 /// Check whether this machine is ready for a node, and show how to fix problems
 ///
 /// Checks the kernel, cgroups, the disk of the data directory (by writing and syncing a few KiB), the node's port,
-/// the packet size of the network, and the clock. The command works with or without a daemon, even before `init`
-/// or `join`. Run it as the daemon's user. The exit code is 1 if a finding is BAD.
+/// the packet size of the network, the clock, and whether the node's certificate has expired. The command works
+/// with or without a daemon, even before `init` or `join`. Run it as the daemon's user. The exit code is 1 if a
+/// finding is BAD.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm doctor\n  \
