@@ -184,7 +184,8 @@ pub(crate) fn rotation_advice(excluded: usize) -> Option<&'static str> {
     (excluded > 0).then_some(
         "Excluded managers keep the CA's key and the join tokens: if anyone else has access to their\n\
          disks, run `swarm ca --rotate`. First wait until `swarm node ls` shows all remaining nodes as\n\
-         Ready, because a node that is still off may have to join again.",
+         Ready, because a node that is still off may have to join again. Keep the excluded managers off\n\
+         afterwards: a cluster with a new CA cannot fence them.",
     )
 }
 
