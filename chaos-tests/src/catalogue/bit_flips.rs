@@ -1,6 +1,9 @@
 //! Flips one bit in each file of a stopped node. On its next start, the node must repair the file, continue
 //! without it, or refuse to start and name the file. The node must never return wrong data without reporting the
 //! damage.
+//!
+//! The node is a manager with a peer, an image, a config, a secret, a volume and a network. A worker has no other
+//! kinds of files.
 
 use std::fs;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
@@ -8,9 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Value};
 use swarm_node::api::types::Written;
+use swarm_node::recovery::quarantine::MARKER_FILE;
 
 use super::{Ask, Requirement, Run, Scenario, Sheet};
 use crate::real::{Cluster, Swarm, busybox, spec, wait_until};
@@ -19,25 +23,32 @@ use crate::sim::chance::Chance;
 pub(super) const ALL: [Scenario; 1] = [Scenario {
     number: 37,
     name: "flips-anywhere",
-    injects: "one bit flipped in a file of a stopped node, each file in turn, ×200; 1 manager",
+    injects: "one bit flipped in a file of a stopped node, each file in turn, ×200; 1 manager, 1 lost worker",
     figure: "no undetected error; each refusal names the file and the next step",
-    needs: &[Requirement::Containers],
+    needs: &[Requirement::Containers, Requirement::Networks],
     run: Run::Real(|ask| Box::pin(flips_anywhere(ask))),
 }];
 
 /// Time for tasks to run again after a start.
 const RUNS_WITHIN: Duration = Duration::from_secs(30);
-/// Files that are skipped: logs, files without relevant content, and files of tasks.
-const PASSED_OVER: [&str; 7] =
-    ["daemon.log", "logs", "swarm.pid", "lock", "reserve", "exit.new", "layer"];
+/// Files that are skipped: logs, files without relevant content, files of tasks, and the data in volumes.
+const PASSED_OVER: [&str; 8] =
+    ["daemon.log", "logs", "swarm.pid", "lock", "reserve", "exit.new", "layer", "data"];
 /// Unpacked image layers. Damage to them is detected later, not when the node starts: see
 /// `node/images/src/scrub_tests.rs`.
 const UNPACKED: &str = "fs";
+/// The addresses of the other nodes.
+const PEERS: &str = "peers.json";
+/// Files that exist only on a node with a peer, a secret or a volume.
+const EXPECTED: [&str; 3] = [PEERS, "sealing-keys", "volume.json"];
 /// The API paths whose responses are compared, each with the fields that must stay the same. An empty list means
 /// all fields.
-const ASKED: [(&str, &[&str]); 7] = [
+const ASKED: [(&str, &[&str]); 10] = [
     ("cluster", &[]),
     ("configs", &[]),
+    ("secrets", &[]),
+    ("networks", &[]),
+    ("volumes", &[]),
     ("images", &[]),
     ("tokens/worker", &[]),
     ("tokens/manager", &[]),
@@ -51,7 +62,7 @@ const WAYS_OUT: [&str; 5] = ["restore", "join", "`swarm", "remove", "backup"];
 enum Start {
     /// The node started and passed the checks. `named` tells whether its log or `image save` reported the damage.
     Whole { named: bool },
-    /// The node refused to start, with this message.
+    /// The node refused to start or went into quarantine, with this message.
     Refused(String),
 }
 
@@ -66,12 +77,19 @@ async fn flips_anywhere(ask: Ask) -> Result<Sheet> {
     let whole = cluster.scratch().join("whole");
     copy(&dir, &whole)?;
     let mut files = files(&whole)?;
+    for name in EXPECTED {
+        ensure!(files.iter().any(|path| path.ends_with(name)), "the node has no {name}");
+    }
     chance.shuffle(&mut files);
     sheet.fact("files", files.len().to_string());
     let (mut wrong, mut unhelpful, mut refused, mut told) = (0, 0, 0, 0);
     for path in files.iter().cycle().take(ask.rounds(200, 8)) {
         fs::remove_dir_all(&dir)?;
         copy(&whole, &dir)?;
+        // With a damaged replica, a node that knows peers goes into quarantine. A node without peers exits.
+        if !path.ends_with(PEERS) && chance.percent(50) {
+            fs::remove_file(dir.join(PEERS))?;
+        }
         let bit = flip(&dir.join(path), &mut chance)?;
         sheet.injected("flipped bit", 1);
         let what = format!("bit {bit} of {}", path.display());
@@ -94,6 +112,12 @@ async fn flips_anywhere(ask: Ask) -> Result<Sheet> {
         }
         cluster.node(0).lose_machine()?;
     }
+    // End with a running node, since only a running data plane can remove its network namespace.
+    fs::remove_dir_all(&dir)?;
+    copy(&whole, &dir)?;
+    if let Start::Refused(words) = start(&mut cluster, Path::new(""), &truth).await? {
+        bail!("the undamaged node does not start: {words}");
+    }
     sheet.fact("refused", refused.to_string());
     sheet.fact("corrected or not needed, and reported", told.to_string());
     sheet.no_more("refused without naming the file or the next step", unhelpful, 0);
@@ -101,19 +125,30 @@ async fn flips_anywhere(ask: Ask) -> Result<Sheet> {
     Ok(sheet)
 }
 
-/// Starts a node with data in each of its tables.
+/// Starts a manager with data in each of its tables, and with each kind of file.
 async fn furnished() -> Result<Cluster> {
-    let cluster = Cluster::start(1, 0).await?;
+    let mut cluster = Cluster::start(1, 1).await?;
     let (dir, mut client) = (cluster.nodes()[0].dir.clone(), cluster.client(0));
+    // The worker gets no tasks. It does not keep running, because every round takes the manager back in time.
+    let worker = cluster.nodes()[1].info().await?.node_id.to_string();
+    Swarm::at(&dir, &["node", "update", "--availability", "drain", &worker]).run().await?.ok()?;
+    let stored = async || dir.join(PEERS).exists().then_some(());
+    wait_until("the manager stores the worker's address", RUNS_WITHIN, stored).await?;
+    drop(cluster.take(1));
     let archive = busybox(cluster.scratch(), "one", "exec sleep 86400")?;
     let archive = archive.to_string_lossy();
-    for words in [
-        &["image", "import", &archive, "app:one"][..],
-        &["join-token", "--rotate", "worker"],
-        &["service", "create", "--name", "box", "app:one", "/bin/sleep", "86400"],
+    Swarm::at(&dir, &["image", "import", &archive, "app:one"]).run().await?.ok()?;
+    Swarm::at(&dir, &["secret", "create", "s", "-"]).run_with(b"hush").await?.ok()?;
+    for line in [
+        "join-token --rotate worker",
+        "network create net",
+        "volume create store",
+        "service create --name box --secret s --volume store:/store --network net app:one /bin/sleep 86400",
     ] {
-        Swarm::at(&dir, words).run().await?.ok()?;
+        let words: Vec<_> = line.split(' ').collect();
+        Swarm::at(&dir, &words).run().await?.ok()?;
     }
+    Swarm::at(&dir, &["exec", "box", "sh", "-c", "printf kept >/store/file"]).run().await?.ok()?;
     client.post::<Written>("/v1/configs/create", &spec::config("c", b"config")?).await?;
     let web = spec::service("web", 2, &spec::STAYS)?;
     client.post::<Written>("/v1/services/create", &web).await?;
@@ -146,6 +181,10 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
         ensure!(!node.is_running(), "the daemon neither serves nor exits: {}", node.log_end());
         return Ok(Start::Refused(node.log_end()));
     }
+    // The only manager stays in quarantine until a user acts, so `swarm status` must explain the situation.
+    if node.dir.join(MARKER_FILE).exists() {
+        return Ok(Start::Refused(Swarm::at(&node.dir, &["status"]).run().await?.stdout));
+    }
     for service in ["web", "box"] {
         cluster.converged(0, service, RUNS_WITHIN).await?;
     }
@@ -160,13 +199,14 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
     let node = &cluster.nodes()[0];
     // Retry, because at first the service still counts the task that was lost with the machine.
     let mut last = String::new();
+    let read = ["exec", "box", "cat", "/version", "/run/secrets/s", "/store/file"];
     let said = wait_until("the container answers", RUNS_WITHIN, async || {
-        let said = Swarm::at(&node.dir, &["exec", "box", "cat", "/version"]).run().await.ok()?;
+        let said = Swarm::at(&node.dir, &read).run().await.ok()?;
         last.clone_from(&said.stderr);
         said.ok().ok()
     });
     let said = said.await.map_err(|error| error.context(last))?;
-    ensure!(said == "one", "/version in the container has changed: {said:?}");
+    ensure!(said == "onehushkept", "the image, the secret or the volume has changed: {said:?}");
     // Saving the image reads all of its blobs.
     let saved = cluster.scratch().join("saved.tar");
     let save = ["image", "save", "-o", &saved.to_string_lossy(), "app:one"];
