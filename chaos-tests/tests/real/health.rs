@@ -47,7 +47,7 @@ const SERVER: &str = r#"use IO::Socket::INET; $SIG{PIPE} = "IGNORE"; my ($at, $w
     while (my $c = $l->accept) { sysread $c, my $asked, 4096; my $how = -e $well ? "204 No Content" :
         "503 Service Unavailable"; syswrite $c, "HTTP/1.1 $how\r\n\r\n"; close $c }"#;
 /// Number of tests that use [`SERVER`].
-const SERVERS: u32 = 3;
+const SERVERS: u32 = 4;
 
 /// A port of 127.0.0.1 for one test. `test` is the test's number, and must be less than [`SERVERS`]. The port is
 /// below the kernel's ephemeral port range.
@@ -106,12 +106,10 @@ async fn a_probe_ignores_ports_of_other_programs() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_the_port()
--> Result<()> {
+/// Runs [`SERVER`] on `port` with the probe `check`. Then updates it, start-first, to a version that never
+/// listens, and waits for a rollback whose reason contains `word`. Returns the running task before and after.
+async fn update_to_deaf_version(port: u16, check: Check, word: &str) -> Result<(TaskId, TaskId)> {
     let cluster = Cluster::start(1, 0).await?;
-    let port = own_port(1)?;
-    let check = Check::Http { path: "/".to_owned(), port };
     let (mut spec, well) = server(&cluster, port, check)?;
     spec.update = UpdatePolicy {
         monitor_ms: 500,
@@ -126,15 +124,33 @@ async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_th
     let mut deaf = spec.clone();
     let stays = spec::service("web", 1, &spec::STAYS)?;
     deaf.task_template.runtime = stays.task_template.runtime;
+    turns_back(&cluster, &spec, &deaf, word).await?;
+    let last = sees(&cluster, "the task runs", runs).await?.task.id;
+    TcpStream::connect(("127.0.0.1", port)).await.context("the old version does not listen")?;
+    Ok((first, last))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_the_port()
+-> Result<()> {
+    let port = own_port(1)?;
+    let check = Check::Http { path: "/".to_owned(), port };
     let silent = format!("the task does not listen on port {port}");
-    turns_back(&cluster, &spec, &deaf, &silent).await?;
-    ensure!(
-        sees(&cluster, "the task runs", runs).await?.task.id == first,
-        "the old task was stopped"
-    );
-    TcpStream::connect(("127.0.0.1", port))
-        .await
-        .context("the old task does not listen any more")?;
+    let (first, last) = update_to_deaf_version(port, check, &silent).await?;
+    ensure!(last == first, "the old task was stopped");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_is_rolled_back_if_only_the_old_task_answers_its_health_command() -> Result<()> {
+    let port = own_port(3)?;
+    let connect = format!(": </dev/tcp/127.0.0.1/{port}");
+    let command = ["/bin/bash", "-c", &connect];
+    let check = Check::Command(command.map(str::to_owned).to_vec());
+    // The reason is left open: on a busy machine, the command may time out instead of exiting.
+    let (first, last) = update_to_deaf_version(port, check, "unhealthy: ").await?;
+    // The command succeeds while the old task runs, so the new task fails only after the old one has stopped.
+    ensure!(last != first, "the old task never answered the new task's probe");
     Ok(())
 }
 
