@@ -9,6 +9,8 @@ use super::call::Call;
 use super::cluster::handlers::describe;
 use super::cluster::record::{Stored, is_inactive};
 use super::error::Error;
+use super::networks;
+use super::objects::Object;
 use super::reply::{self, Reply};
 use super::version::{ENGINE, NEWEST, OLDEST};
 
@@ -117,6 +119,9 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let resources = own.map(|node| node.description.resources.clone()).unwrap_or_default();
     let labels = own.map(|node| &node.description.labels).into_iter().flatten();
     let labels: Vec<String> = labels.map(|(key, value)| format!("{key}={value}")).collect();
+    let all: Vec<Object> = node.get("/v1/networks", &[]).await.unwrap_or_default();
+    let mut warnings = stored.record.warnings();
+    warnings.extend(all.iter().flat_map(networks::warnings));
     reply::ok(&json!({
         "ID": info.node_id,
         "Name": info.hostname,
@@ -150,7 +155,7 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         "SecurityOptions": ["name=seccomp,profile=builtin"],
         "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": [], "Mirrors": [] },
         "Swarm": swarm,
-        "Warnings": stored.record.warnings(),
+        "Warnings": warnings,
     }))
 }
 

@@ -26,6 +26,8 @@ use crate::reply::{self, Reply};
 /// The maximum number of subnets to try from a pool. An attempt fails if another client takes the same subnet at
 /// the same time.
 const ATTEMPTS: u32 = 20;
+/// The option that decides whether the containers of a network may reach each other.
+const ICC: &str = "com.docker.network.bridge.enable_icc";
 
 /// The body of the request.
 #[derive(Debug, Default, Deserialize)]
@@ -37,6 +39,10 @@ struct Spec {
     scope: String,
     internal: bool,
     ingress: bool,
+    config_only: bool,
+    config_from: Value,
+    #[serde(rename = "EnableIPv4")]
+    enable_ipv4: Option<bool>,
     #[serde(rename = "EnableIPv6")]
     enable_ipv6: bool,
     #[serde(rename = "IPAM")]
@@ -47,8 +53,6 @@ struct Spec {
     _check_duplicate: bool,
     #[serde(rename = "Attachable")]
     _attachable: bool,
-    #[serde(rename = "EnableIPv4")]
-    _enable_ipv4: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -91,6 +95,21 @@ impl Spec {
             let driver = format!("the IPAM driver {}", self.ipam.driver);
             return Err(Error::unsupported(&driver, ": the cluster chooses the addresses"));
         }
+        if self.options.get(ICC).is_some_and(is_false) {
+            return Err(Error::unsupported(
+                &format!("the option {ICC}=false"),
+                ": the containers of a network always reach each other, so put them into separate networks",
+            ));
+        }
+        if self.enable_ipv4 == Some(false) {
+            return Err(Error::unsupported("a network without IPv4", ": leave out --ipv4=false"));
+        }
+        if self.config_only || is_set(&self.config_from) {
+            return Err(Error::unsupported(
+                "a configuration network (--config-only, --config-from)",
+                ": give the settings to the network itself",
+            ));
+        }
         Ok(())
     }
 
@@ -112,13 +131,8 @@ impl Spec {
         }
         let (subnet, mut pool) = used.map(|it| (Some(it.subnet), it.others)).unwrap_or_default();
         pool.retain(|_, value| is_set(value));
-        warnings.extend(pool.keys().map(|field| {
-            format!("IPAM.Config.{field} has no effect: containers get any address of the subnet")
-        }));
-        // Networks are always encrypted.
-        let options = self.options.keys().filter(|name| *name != "encrypted");
-        warnings.extend(options.map(|name| format!("the option {name} has no effect")));
         let declared = Declared { bridge, local, pool, options: self.options };
+        warnings.extend(declared.warnings());
         if declared != Declared::default() {
             self.labels.insert(LABEL.to_owned(), json!(declared).to_string());
         }
@@ -139,6 +153,12 @@ impl Spec {
         });
         Ok((native, local))
     }
+}
+
+/// Whether the value of an option is false, in any spelling that Docker accepts.
+fn is_false(value: &Value) -> bool {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_ascii_lowercase);
+    matches!(text.as_str(), "false" | "f" | "0")
 }
 
 /// Creates a network.
@@ -218,6 +238,30 @@ mod tests {
         let named = warnings.iter().filter_map(|text| text.split(" has no effect").next());
         let expected = ["subnet fd00::/64", "IPAM.Config.Gateway", "the option mtu"];
         assert_eq!(named.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn settings_that_must_not_be_ignored_are_refused() {
+        let icc = |value: Value| json!({ "Options": { ICC: value } });
+        for (body, named) in [
+            (icc(json!("false")), ICC),
+            (icc(json!("False")), ICC),
+            (icc(json!("0")), ICC),
+            (icc(json!(false)), ICC),
+            (json!({ "EnableIPv4": false }), "without IPv4"),
+            (json!({ "ConfigOnly": true }), "--config-only"),
+            (json!({ "ConfigFrom": { "Network": "b" } }), "--config-from"),
+        ] {
+            let error = native(&body.to_string()).expect_err("is refused");
+            assert!(error.message.contains(named), "{body}: {}", error.message);
+        }
+        for body in [
+            icc(json!("true")),
+            json!({ "EnableIPv4": true, "ConfigOnly": false, "ConfigFrom": { "Network": "" } }),
+            json!({ "EnableIPv4": null, "ConfigFrom": null }),
+        ] {
+            assert!(native(&body.to_string()).is_ok(), "{body}");
+        }
     }
 
     #[test]

@@ -84,6 +84,20 @@ pub(crate) fn to_docker(object: &Object) -> Value {
     shown
 }
 
+/// The warnings about a network for `docker info`. Docker's client does not print the warnings of
+/// `network create`.
+pub(crate) fn warnings(network: &Object) -> Vec<String> {
+    let mut all = Declared::of(network).warnings();
+    // A requested IPv6 subnet is not stored, so every network that asked for IPv6 gets this warning.
+    if let Some(subnet) = &network.ipv6_subnet
+        && network.labels().contains_key(IPV6_LABEL)
+    {
+        all.push(format!("an IPv6 --subnet has no effect: the cluster chose {subnet}"));
+    }
+    let shown = name::of(network);
+    all.iter().map(|text| format!("WARNING: network {shown}: {text}")).collect()
+}
+
 /// Whether a network in Docker's form passes a filter. `used` has the ids of the networks that are in use.
 fn matches(network: &Value, used: &BTreeSet<String>, key: &str, value: &str) -> bool {
     let text = |field: &str| network[field].as_str().unwrap_or_default();

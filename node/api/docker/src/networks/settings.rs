@@ -39,6 +39,16 @@ impl Declared {
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
+    /// A warning for each setting that has no effect.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let pool = self.pool.keys().map(|field| {
+            format!("IPAM.Config.{field} has no effect: containers get any address of the subnet")
+        });
+        // Networks are always encrypted.
+        let options = self.options.keys().filter(|name| *name != "encrypted");
+        pool.chain(options.map(|name| format!("the option {name} has no effect"))).collect()
+    }
+
     /// Whether the scope is `local`. Such a network survives `docker swarm leave`.
     pub(crate) fn is_local(&self) -> bool {
         self.local
