@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_node::api::types::{Info, Written};
 
+use super::body::is_set;
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
@@ -25,6 +26,7 @@ struct Spec {
     labels: BTreeMap<String, String>,
     driver: String,
     driver_opts: BTreeMap<String, String>,
+    cluster_volume_spec: Value,
 }
 
 /// The data directory of this node.
@@ -80,6 +82,12 @@ pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
 /// Creates a volume, unless it exists already.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let mut spec = call.body::<Spec>().await?.value;
+    if is_set(&spec.cluster_volume_spec) {
+        return Err(Error::unsupported(
+            "a cluster volume",
+            ": volumes are directories of the nodes, so leave out options like --type and --scope",
+        ));
+    }
     if spec.name.is_empty() {
         spec.name = format!("{:032x}", rand::random::<u128>());
         spec.labels.insert(ANONYMOUS.to_owned(), String::new());
