@@ -26,7 +26,7 @@ use super::reply::{self, Reply};
 /// How long the connection of a BuildKit session stays open.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The parameters that have no effect. Clients send them with a zero or empty value if users do not set them.
-const IGNORED: [&str; 11] = [
+const IGNORED: [&str; 12] = [
     "cgroupparent",
     "cpuperiod",
     "cpuquota",
@@ -36,6 +36,7 @@ const IGNORED: [&str; 11] = [
     "isolation",
     "memory",
     "memswap",
+    "securityopt",
     "shmsize",
     "ulimits",
 ];
