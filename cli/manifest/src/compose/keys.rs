@@ -3,7 +3,7 @@
 /// The effect of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// The same effect as in Docker.
+    /// The same effect as in Docker. No code reads the keys that only document something, like `expose`.
     Same,
     /// The same effect as in Docker, except for this difference.
     Differs(&'static str),
@@ -289,7 +289,7 @@ pub(super) const BIND: &[Key] = &[
         "recursive",
         Without("mounts below the source are mounted as well, and read-only if the source is"),
     ),
-    ("selinux", Same),
+    ("selinux", Without("containers get no SELinux labels")),
 ];
 
 /// In `services.NAME.volumes.volume`.
@@ -323,7 +323,7 @@ pub(super) const NETWORK: &[Key] = &[
     ("attachable", Without("only services join networks")),
     ("driver", Differs("`bridge` and `overlay` are the same; others are refused")),
     ("driver_opts", Without("the driver has no options, and always encrypts")),
-    ("enable_ipv4", Same),
+    ("enable_ipv4", Differs("`false` is refused")),
     (
         "enable_ipv6",
         Differs(
@@ -359,7 +359,7 @@ pub(super) const OBJECT: &[Key] = &[
     ("file", Same),
     ("labels", Same),
     ("name", Same),
-    ("template_driver", Same),
+    ("template_driver", Differs("only configs can be templates, and the only driver is `golang`")),
 ];
 
 #[cfg(test)]
@@ -369,7 +369,7 @@ mod tests {
     use super::*;
 
     /// The tables by the path of their keys.
-    const TABLES: [(&str, &[Key]); 21] = [
+    const TABLES: [(&str, &[Key]); 22] = [
         ("", FILE),
         ("services.*.", SERVICE),
         ("services.*.build.", BUILD),
@@ -391,6 +391,7 @@ mod tests {
         ("networks.*.", NETWORK),
         ("volumes.*.", VOLUME),
         ("configs.*.", OBJECT),
+        ("secrets.*.", OBJECT),
     ];
     /// The command that regenerates the page, and the line in the page that precedes the generated part.
     const HOW: &str = "SWARM_WRITE_DOCS=1 cargo test -p swarm-manifest keys";

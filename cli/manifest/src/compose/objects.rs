@@ -182,6 +182,10 @@ impl Scope<'_> {
                 notes.refuse(section.fault(section.place_of("driver"), &reason));
             }
         }
+        if section.item("enable_ipv4").is_some_and(|item| matches!(item.flag(), Ok(false))) {
+            let reason = "enable_ipv4: false is not supported: every network has IPv4";
+            notes.refuse(section.fault(section.place_of("enable_ipv4"), reason));
+        }
         let subnet = section.item("ipam").and_then(|ipam| subnet(&section, ipam, notes));
         let mut labels = self.labels(section.labels("labels", notes));
         if section.flag("enable_ipv6", notes) {

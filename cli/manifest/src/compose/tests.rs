@@ -733,3 +733,21 @@ volumes:
 fn the_error_for_an_empty_file_names_the_file() {
     refused(&[("c.yaml", "")], &["/shop/c.yaml", "there are no services to deploy"]);
 }
+
+#[test]
+fn a_network_without_ipv4_is_refused() {
+    let file = |value: &str| {
+        format!(
+            "services:\n  web:\n    image: web:1\nnetworks:\n  default:\n    enable_ipv4: {value}\n"
+        )
+    };
+    refused(&[("c.yaml", &file("false"))], &["network default", "every network has IPv4"]);
+    let (_, warnings) = read(&[("c.yaml", &file("true"))]);
+    assert!(warnings.is_empty(), "{warnings:?}");
+}
+
+#[test]
+fn an_selinux_label_causes_a_warning() {
+    let keys = "volumes: [{type: bind, source: /a, target: /b, bind: {selinux: z}}]";
+    check(keys, "@/Mounts/0/Target", &json!("/b"), &["selinux has no effect"]);
+}
