@@ -23,6 +23,17 @@ pub(super) enum ProbeState {
     Failing,
 }
 
+/// When probes run before the first success.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// The pauses begin at [`PAUSE_FIRST`] and double up to the start interval.
+    Fast,
+    /// As in Docker, the pause is the start interval during the start period, and the interval after it. Checks
+    /// written for Docker rely on the late first probe: an earlier one may reach the temporary server that a
+    /// database runs while it initializes.
+    Docker,
+}
+
 /// The state of one probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Health {
@@ -36,12 +47,15 @@ pub(super) struct Health {
     since: Duration,
     /// Number of probes so far.
     asked: u32,
+    /// The time at which the last probe began. Before the first probe, the time at which monitoring began.
+    last: Duration,
+    pace: Pace,
 }
 
 impl Health {
     /// The initial state. `now` is the time at which monitoring starts. If the daemon has restarted, the task has
     /// already been running for a while at `now`.
-    pub(super) fn new(probe: &Probe, now: Duration) -> Self {
+    pub(super) fn new(probe: &Probe, now: Duration, pace: Pace) -> Self {
         let start_period = Duration::from_millis(probe.start_period_ms);
         Self {
             state: ProbeState::Starting,
@@ -49,6 +63,8 @@ impl Health {
             message: String::new(),
             since: start_period.max(now),
             asked: 0,
+            last: now,
+            pace,
         }
     }
 
@@ -63,6 +79,7 @@ impl Health {
     /// probes detect the success early without increasing the failure count.
     pub(super) fn step(&mut self, probe: &Probe, began: Duration, answer: Answer) {
         self.asked = self.asked.saturating_add(1);
+        self.last = began;
         match answer {
             Answer::Passed => {
                 self.state = ProbeState::Passing;
@@ -90,13 +107,16 @@ impl Health {
     /// counts from the start of monitoring.
     pub(super) fn pause(&self, probe: &Probe) -> Duration {
         let interval = Duration::from_millis(probe.interval_ms);
-        match self.state {
-            ProbeState::Starting => {
-                let start_interval = Duration::from_millis(probe.start_interval_ms);
+        let start_interval = Duration::from_millis(probe.start_interval_ms);
+        let in_start_period = self.last < Duration::from_millis(probe.start_period_ms);
+        match (self.state, self.pace) {
+            (ProbeState::Starting, Pace::Fast) => {
                 let doubled = PAUSE_FIRST.saturating_mul(1 << self.asked.min(16));
                 doubled.min(start_interval).min(interval)
             }
-            ProbeState::Passing | ProbeState::Failing => interval,
+            (ProbeState::Starting, Pace::Docker) if in_start_period => start_interval,
+            (ProbeState::Starting, Pace::Docker)
+            | (ProbeState::Passing | ProbeState::Failing, _) => interval,
         }
     }
 }
@@ -124,7 +144,7 @@ mod tests {
         from: Duration,
         answers: impl IntoIterator<Item = (Answer, Duration)>,
     ) -> Vec<(Duration, Answer, Health)> {
-        let mut health = Health::new(probe, from);
+        let mut health = Health::new(probe, from, Pace::Fast);
         let mut began = from + health.pause(probe);
         let mut seen = Vec::new();
         for (answer, took) in answers {
@@ -148,6 +168,24 @@ mod tests {
         let states: Vec<_> = seen.iter().map(|(_, _, health)| health.state).collect();
         assert_eq!(states, [ProbeState::Starting, ProbeState::Starting, ProbeState::Passing]);
         assert_eq!(seen[2].2.message, "");
+    }
+
+    #[test]
+    fn dockers_pace_uses_the_start_interval_only_in_the_start_period() {
+        // The seconds at which failing probes begin, until the container is unhealthy.
+        let seconds = |start_period_ms: u64| {
+            let probe = Probe { start_interval_ms: 5000, ..probe(10_000, 3, start_period_ms) };
+            let mut health = Health::new(&probe, Duration::ZERO, Pace::Docker);
+            let (mut began, mut seen) = (Duration::ZERO, Vec::new());
+            while health.state == ProbeState::Starting {
+                began += health.pause(&probe);
+                health.step(&probe, began, failed());
+                seen.push(began.as_secs());
+            }
+            seen
+        };
+        assert_eq!(seconds(0), [10, 20, 30]);
+        assert_eq!(seconds(12_000), [5, 10, 15, 25, 35, 45]);
     }
 
     #[test]

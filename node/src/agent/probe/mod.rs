@@ -17,7 +17,7 @@ use swarm_model::view::View;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use self::health::{Health, ProbeState};
+use self::health::{Health, Pace, ProbeState};
 use super::companion_health::CompanionHealth;
 use super::status_table::StatusTable;
 use swarm_runtime::{Answer, Started, TaskRuntime};
@@ -42,10 +42,21 @@ pub(super) struct Probes {
     /// The readiness probe.
     pub(super) ready: Option<Probe>,
     /// Whether health is only reported. If so, the task counts as running at once, and is never stopped for being
-    /// unhealthy.
+    /// unhealthy. This applies to standalone containers, which are also probed at Docker's pace.
     pub(super) only_report: bool,
     /// Whether the task only counts as running once its readiness probe has succeeded, too.
     pub(super) wait_for_ready: bool,
+}
+
+impl Probes {
+    /// The pace of the probes. `recorded` is the status of an adopted task. An adopted container that has
+    /// finished starting is probed at once, so that it does not show as starting for a whole interval.
+    fn pace(&self, recorded: Option<&TaskStatus>) -> Pace {
+        let is_starting = recorded.is_none_or(|status| {
+            status.health.as_ref().is_some_and(|health| health.status == HealthState::Starting)
+        });
+        if self.only_report && is_starting { Pace::Docker } else { Pace::Fast }
+    }
 }
 
 /// One of the two probes.
@@ -108,12 +119,14 @@ impl Watcher {
             Origin::Started => Duration::ZERO,
             Origin::Adopted => clock.now().since(started.at),
         };
-        let fresh = |probe: &Option<Probe>| probe.as_ref().map(|it| Health::new(it, head_start));
         let waits = probes.health.is_some() || probes.wait_for_ready && probes.ready.is_some();
         let recorded = (origin == Origin::Adopted).then(|| {
             let running = || TaskStatus::new(ObservedState::Running, started.at, "");
             views.borrow().tasks.get(&task).map_or_else(running, |it| it.status.clone())
         });
+        let pace = probes.pace(recorded.as_ref());
+        let fresh =
+            |probe: &Option<Probe>| probe.as_ref().map(|it| Health::new(it, head_start, pace));
         let seen = Seen {
             companions: CompanionHealth::new(&probes.companions, recorded.as_ref()),
             health: fresh(&probes.health),
@@ -356,5 +369,23 @@ impl Watcher {
         };
         let ready = is_passing && takes && seen.companions.are_steady() && !seen.draining;
         Some(Said { status, ready, message: message.unwrap_or_default() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_standalone_containers_that_are_starting_get_dockers_pace() {
+        let recorded = |status: HealthState| TaskStatus {
+            health: Some(Said { status, ready: false, message: String::new() }),
+            ..TaskStatus::new(ObservedState::Running, Timestamp::default(), "")
+        };
+        let standalone = Probes { only_report: true, ..Probes::default() };
+        assert_eq!(standalone.pace(None), Pace::Docker);
+        assert_eq!(standalone.pace(Some(&recorded(HealthState::Starting))), Pace::Docker);
+        assert_eq!(standalone.pace(Some(&recorded(HealthState::Healthy))), Pace::Fast);
+        assert_eq!(Probes::default().pace(None), Pace::Fast);
     }
 }

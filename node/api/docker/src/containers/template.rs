@@ -24,6 +24,8 @@ use crate::spec::{health_probe, millis, non_empty};
 
 /// Docker's default interval of health checks.
 const INTERVAL_MS: u64 = 30_000;
+/// Docker's default time between two health checks during the start period.
+const START_INTERVAL_MS: u64 = 5000;
 /// The annotation with the variables that the client named without a value.
 pub(super) const UNSET_VARIABLES: &str = "UnsetEnv";
 
@@ -58,6 +60,9 @@ pub(super) fn from_request(
         // container keeps the requested interval, so restore it.
         let interval = if wanted.interval > 0 { millis(wanted.interval) } else { INTERVAL_MS };
         probe.interval_ms = interval.max(PROBE_INTERVAL_MIN_MS);
+        if wanted.start_interval == 0 {
+            probe.start_interval_ms = START_INTERVAL_MS;
+        }
     }
     let is_valid = |(key, value): &(String, String)| {
         validate_labels("", &[(key.clone(), value.clone())].into()).is_ok()

@@ -91,6 +91,16 @@ fn the_image_completes_the_request_as_in_docker() {
 }
 
 #[test]
+fn the_start_interval_of_a_health_check_has_dockers_default() {
+    let start_interval = |request: Value| {
+        made(request).expect("is valid").0.health.map(|probe| probe.start_interval_ms)
+    };
+    assert_eq!(start_interval(json!({})), Some(5000));
+    let given = json!({ "Healthcheck": { "StartInterval": 2_000_000_000 } });
+    assert_eq!(start_interval(given), Some(2000));
+}
+
+#[test]
 fn containers_have_dockers_defaults() {
     let container = |host: Value| {
         json!(made(json!({ "HostConfig": host })).expect("is valid").0)["Runtime"]["Container"]
