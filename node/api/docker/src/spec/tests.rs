@@ -86,7 +86,7 @@ fn the_options_of_a_new_service_are_translated() {
 }
 
 #[test]
-fn a_service_without_options_has_the_defaults_of_swarm() {
+fn a_service_without_options_has_the_defaults_of_swarm_but_pauses_a_failed_update() {
     let (spec, warnings) = created(
         r#"{"Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"app:1","Init":false,"DNSConfig":{}},
         "Resources":{"Limits":{},"Reservations":{}},"Placement":{},"ForceUpdate":0},
@@ -96,7 +96,35 @@ fn a_service_without_options_has_the_defaults_of_swarm() {
     if let RuntimeSpec::Container(container) = &mut expected.task_template.runtime {
         container.image = "app:1".to_owned();
     }
+    expected.update.failure_action = Some(FailureAction::Pause);
     assert_eq!((spec, warnings), (expected, vec![]));
+}
+
+#[test]
+fn an_omitted_failure_action_means_pause_unless_the_service_is_unchanged() {
+    let body = |image: &str| {
+        format!(r#"{{"Name":"web","TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}}}}"#)
+    };
+    let after =
+        |before: &service::ServiceSpec, body: &str| sent(before, body, NEWEST).expect("is valid").0;
+    let (paused, _) = created(&body("app:1"));
+    assert_eq!(after(&paused, &body("app:1")), paused);
+    let edit = [("/UpdateConfig/FailureAction", "rollback".into())];
+    let chosen = after(&paused, &edited(&paused, &edit));
+    assert_eq!(chosen.update.failure_action, Some(FailureAction::Rollback));
+    assert_eq!(after(&chosen, &body("app:1")), paused);
+
+    let mut native = paused.clone();
+    native.update.failure_action = None;
+    assert_eq!(after(&native, &body("app:1")), native);
+    assert_eq!(after(&native, &body("app:2")).update, paused.update);
+    let edit = [("/TaskTemplate/ContainerSpec/Image", "app:2".into())];
+    assert_eq!(after(&native, &edited(&native, &edit)).update, native.update);
+
+    let (job, _) = created(
+        r#"{"Name":"web","Mode":{"GlobalJob":{}},"TaskTemplate":{"ContainerSpec":{"Image":"app:1"}}}"#,
+    );
+    assert_eq!(job.update.failure_action, None, "a job has no updates");
 }
 
 /// Services with settings that Docker does not have.

@@ -60,8 +60,8 @@ impl UpdateConfig {
     }
 }
 
-/// The values of fields that a client omits. `failure_action` and `order` are empty, which selects the native
-/// default. The default failure action differs between updates and rollbacks.
+/// The values of fields that a client omits. `failure_action` and `order` are empty, so that the
+/// translation can tell that the client has not chosen them.
 impl Default for UpdateConfig {
     fn default() -> Self {
         let default = Self::of(&UpdatePolicy::default(), FailureAction::Rollback);
