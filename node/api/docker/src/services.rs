@@ -5,8 +5,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::service;
+use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_node::api::types::{ServiceEntry, UpdateStatus, Written};
 
 use super::attachments::{VirtualIp, virtual_ips};
 use super::body::{self, Parsed};
@@ -60,6 +61,22 @@ struct Counts {
     completed_tasks: u32,
 }
 
+/// The state of an update in Docker's form; `None` if the update ended before `changed_at`, the time of the last
+/// change of the spec. Docker resets the state with each change, so its clients take any state for the result of
+/// their own change.
+fn shown_update(update: &UpdateStatus, changed_at: Timestamp) -> Option<Value> {
+    if update.completed_at.is_some_and(|ended_at| ended_at < changed_at) {
+        return None;
+    }
+    Some(json!({
+        // Docker has no canaries.
+        "State": if update.state == "canary" { "updating" } else { update.state.as_str() },
+        "StartedAt": update.started_at,
+        "CompletedAt": update.completed_at,
+        "Message": update.message,
+    }))
+}
+
 fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
     let (service, status) = (&entry.service, &entry.service_status);
     let spec = round_trip::show(&service.spec, with_defaults);
@@ -68,15 +85,10 @@ fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
     } else {
         &entry.chosen_ports
     };
-    let update_status = entry.update_status.as_ref().map(|update| {
-        json!({
-            // Docker has no canaries.
-            "State": if update.state == "canary" { "updating" } else { update.state.as_str() },
-            "StartedAt": update.started_at,
-            "CompletedAt": update.completed_at,
-            "Message": update.message,
-        })
-    });
+    let history = view.histories.get(&service.id);
+    let newest = history.and_then(|history| history.records().last());
+    let changed_at = newest.map_or(service.meta.created_at, |record| record.at);
+    let update_status = entry.update_status.as_ref().and_then(|it| shown_update(it, changed_at));
     let job_status = service.spec.mode.is_job().then(|| {
         let run = entry.run_status.as_ref();
         json!({
@@ -255,4 +267,27 @@ pub(crate) async fn logs(call: &Call, service: &str) -> Result<Reply, Error> {
         has_terminal: container.is_some_and(|container| container.tty),
     };
     logs::stream(call, source).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_that_has_ended_is_shown_until_the_spec_changes() {
+        let is_shown = |state: &str, ended_ms, changed_ms| {
+            let update = UpdateStatus {
+                state: state.to_owned(),
+                started_at: Timestamp::from_millis(1000),
+                completed_at: Option::map(ended_ms, Timestamp::from_millis),
+                message: String::new(),
+            };
+            shown_update(&update, Timestamp::from_millis(changed_ms)).is_some()
+        };
+        for state in ["completed", "rollback_completed"] {
+            assert!(is_shown(state, Some(2000), 1000), "{state}");
+            assert!(!is_shown(state, Some(2000), 3000), "{state}");
+        }
+        assert!(is_shown("paused", None, 3000), "the update has not ended");
+    }
 }
