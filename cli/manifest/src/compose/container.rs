@@ -95,7 +95,9 @@ fn secure(
         ("apparmor", "unconfined") | ("label", _) => {}
         ("apparmor", profile) => notes.warn(
             &item.place,
-            format!("the AppArmor profile {profile} has no effect: containers have none"),
+            format!(
+                "security_opt: the AppArmor profile {profile} has no effect: containers have none"
+            ),
         ),
         _ => return Err(item.fault(format!("{text} is not supported"))),
     }

@@ -113,6 +113,8 @@ impl fmt::Display for Warning {
 pub(super) struct Notes {
     pub(super) faults: Vec<Fault>,
     pub(super) warnings: Vec<Warning>,
+    /// Each variable without a value, with the line that uses it.
+    pub(super) unset: BTreeSet<(Place, String)>,
 }
 
 impl Notes {
@@ -145,6 +147,17 @@ impl Notes {
             warning.others.insert(place.clone());
         }
         warning
+    }
+
+    /// A sentence that names the unset variables of a line; `None` if the line has none.
+    pub(super) fn unset_at(&self, place: &Place) -> Option<String> {
+        let here = self.unset.iter().filter(|(at, _)| at == place);
+        let names: Vec<&str> = here.map(|(_, name)| name.as_str()).collect();
+        match names.as_slice() {
+            [] => None,
+            [name] => Some(format!("the variable {name} is not set")),
+            _ => Some(format!("the variables {} are not set", names.join(", "))),
+        }
     }
 
     /// Returns the value. On an error, records the error and returns `None`.

@@ -147,6 +147,7 @@ impl<'a> Loader<'a, '_> {
         let replaced = self.notes.kept(replaced.map_err(|reason| Fault::new(place, reason)))?;
         for name in &replaced.unset {
             self.notes.warn_about(place, UNSET, name);
+            self.notes.unset.insert((place.clone(), name.clone()));
         }
         Some(replaced.text)
     }

@@ -49,7 +49,8 @@ fn settled(mut mount: Mount, item: &Item, notes: &mut Notes) -> Result<Mount, Fa
     if let MountSource::Bind(bind) = &mut mount.source {
         if bind.path.ends_with(SOCKET) && bind.path != OWN_SOCKET {
             let reason = format!(
-                "{} only exists on nodes with a Docker engine: {OWN_SOCKET} serves Docker's API for this cluster",
+                "volumes: {} only exists on nodes with a Docker engine: {OWN_SOCKET} serves Docker's API for \
+                 this cluster",
                 bind.path
             );
             notes.warn(&item.place, reason);
@@ -97,7 +98,8 @@ fn anonymous(options: &VolumeSource, item: &Item, notes: &mut Notes) -> Result<M
     }
     for (key, is_set) in [("nocopy", options.no_copy), ("labels", !options.labels.is_empty())] {
         if is_set {
-            notes.warn(&item.place, format!("{key} has no effect on a volume without a source"));
+            let reason = format!("volumes: {key} has no effect on a volume without a source");
+            notes.warn(&item.place, reason);
         }
     }
     Ok(MountSource::Volume(VolumeSource::default()))
@@ -122,7 +124,7 @@ fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fau
     };
     let (Options { read_only, no_copy, propagation }, unknown) = Options::parse(parts);
     for option in unknown {
-        notes.warn(&item.place, format!("the option {option} has no effect"));
+        notes.warn(&item.place, format!("volumes: the option {option} has no effect"));
     }
     let source = if is_path(first) {
         // As in Docker Compose, a missing source is created as a directory. A path that ends in `.sock` is the

@@ -86,7 +86,7 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
     let is_bound = port.bound().is_some();
     if !all.contains(address) && !is_bound {
         let reason = format!(
-            "the port is not published, because {address} is not an IPv4 address: use `swarm forward` \
+            "ports: the port is not published, because {address} is not an IPv4 address: use `swarm forward` \
              to reach the port from the local machine"
         );
         notes.warn(&item.place, reason);
@@ -115,7 +115,7 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         return Err(item.fault(reason));
     }
     let first = *published.start();
-    let reason = format!("only the first port of the range is published: {first}");
+    let reason = format!("ports: only the first port of the range is published: {first}");
     notes.warn(&item.place, reason);
     Ok(vec![one(first, *target.start())])
 }

@@ -83,8 +83,12 @@ impl Scope<'_> {
         if notes.faults.len() == faults {
             let fault = |error: SpecError| {
                 let origin = ORIGINS.iter().find(|(part, _)| error.field.contains(part));
-                let place = section.place_of(origin.map_or("", |(_, key)| *key));
-                section.fault(place, &error.reason)
+                let key = origin.map(|(_, key)| *key).filter(|key| section.item(key).is_some());
+                let reason = match key {
+                    Some(key) => format!("{key}: {}", error.reason),
+                    None => error.reason,
+                };
+                section.fault(section.place_of(key.unwrap_or_default()), &reason)
             };
             notes.kept(spec.clone().declared().map_err(fault))?;
         }
@@ -97,12 +101,20 @@ impl Scope<'_> {
         let given = service.text("image", notes).filter(|image| !image.is_empty());
         let built = service.item("build").map(|_| format!("{}-{key}", self.stack).to_lowercase());
         let image = given.or(built);
+        let place = service.place_of("image");
+        let unset = service.item("image").and_then(|_| notes.unset_at(place));
         match &image {
-            None => notes.refuse(service.fault(service.place(), "image or build is required")),
+            None => {
+                let fault = match unset {
+                    Some(unset) => service.fault(place, &format!("image is empty: {unset}")),
+                    None => service.fault(service.place(), "image or build is required"),
+                };
+                notes.refuse(fault);
+            }
             Some(name) if has_empty_part(name) => {
-                let reason =
-                    format!("image: a part of \"{name}\" is empty: is a variable not set?");
-                notes.refuse(service.fault(service.place_of("image"), &reason));
+                let cause = unset.as_deref().unwrap_or("is a variable empty?");
+                let reason = format!("image: a part of \"{name}\" is empty: {cause}");
+                notes.refuse(service.fault(place, &reason));
             }
             Some(_) => {}
         }

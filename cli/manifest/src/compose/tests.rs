@@ -276,7 +276,7 @@ fn what_is_different_is_said_with_its_line() {
         ("build: {cache_from: [a]}", "cache_from has no effect"),
         ("exclude_from_hc: true", "exclude_from_hc is unknown and has no effect"),
         ("command: a && b", "the command ends before &"),
-        ("volumes: ['/var/run/docker.sock:/s.sock']", "only exists on nodes with a Docker engine"),
+        ("volumes: ['/var/run/docker.sock:/s.sock']", "line 4: volumes: /var/run/docker.sock only"),
         ("healthcheck: {interval: 5s}", "healthcheck has no effect without test"),
     ] {
         let said: Vec<&str> = [said].into_iter().filter(|said| !said.is_empty()).collect();
@@ -319,6 +319,7 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
         ("depends_on: [db]", "depends_on: the service db is not declared"),
         ("command: [a, {b: c}]", "command: an object with fields is not a string"),
         ("restart: sometimes", "restart: sometimes is not one of"),
+        ("ports: ['1000-1099:1000-1099']", "line 4: service web: ports: 100 ports are more than"),
         ("ports: ['80:http']", "\"http\" is not a port"),
         ("image: ${TAGS:?say which}", "occurs twice"),
         ("user: ${TAGS:?say which}", "the variable TAGS has no value: say which"),
@@ -338,6 +339,18 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
     );
     refused(&[("c.yaml", "- a")], &["line 1: a Compose file is an object with services"]);
     refused(&[("c.yaml", "version: '3'")], &["there are no services"]);
+}
+
+#[test]
+fn an_image_with_an_unset_variable_is_refused_with_the_variable() {
+    for (image, said) in [
+        ("app:${NONE}", "is empty: the variable NONE is not set"),
+        ("${A}/app:${B}", "is empty: the variables A, B are not set"),
+        ("${NONE}", "image is empty: the variable NONE is not set"),
+    ] {
+        let text = format!("services:\n  web:\n    image: {image}\n    user: ${{OTHER}}\n");
+        refused(&[("c.yaml", &text)], &["line 3: service web: image", said]);
+    }
 }
 
 #[test]
