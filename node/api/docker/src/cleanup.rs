@@ -45,10 +45,15 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
         it
     };
     let now = SystemClock.now();
+    let container = |entry: &ContainerEntry| {
+        let mut it = summary::to_docker(entry, now);
+        summary::add_volume_paths(entry, &info.data_dir, &mut it);
+        it
+    };
     reply::ok(&json!({
         "LayersSize": images.iter().map(|image| image.size).sum::<u64>(),
         "Images": images.iter().map(image).collect::<Vec<_>>(),
-        "Containers": containers.iter().map(|it| summary::to_docker(it, now)).collect::<Vec<_>>(),
+        "Containers": containers.iter().map(container).collect::<Vec<_>>(),
         "Volumes": volumes.iter().filter(|it| volumes::is_local(it, &info)).map(volume).collect::<Vec<_>>(),
         "BuildCache": [],
     }))

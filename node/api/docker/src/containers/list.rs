@@ -99,6 +99,13 @@ async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
     Ok(all)
 }
 
+/// The data directory of this node. It is only read if one of the containers mounts a volume.
+async fn data_dir(node: &Node, entries: &[&ContainerEntry]) -> Result<String, Error> {
+    let is_needed =
+        entries.iter().any(|it| it.task_template.runtime.program().volumes().next().is_some());
+    if is_needed { crate::volumes::data_dir(node).await } else { Ok(String::new()) }
+}
+
 /// Lists containers; by default only running ones.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let most = call.query.text("limit").and_then(|limit| limit.parse::<usize>().ok());
@@ -109,9 +116,12 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let found = found.iter().filter(|it| {
         all || matches!(it.state, ContainerState::Running | ContainerState::Restarting)
     });
+    let found: Vec<_> = found.take(most.unwrap_or(usize::MAX)).collect();
+    let data_dir = data_dir(&call.node, &found).await?;
     let mut list = Vec::new();
-    for entry in found.take(most.unwrap_or(usize::MAX)).collect::<Vec<_>>() {
+    for entry in found {
         let mut shown = summary::to_docker(entry, now);
+        summary::add_volume_paths(entry, &data_dir, &mut shown);
         if call.query.flag("size") {
             add_sizes(&call.node, entry, &mut shown).await;
         }
@@ -124,6 +134,8 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error> {
     let entry = find(&call.node, container).await?;
     let mut shown = details::to_docker(&entry);
+    let data_dir = data_dir(&call.node, &[&entry]).await?;
+    summary::add_volume_paths(&entry, &data_dir, &mut shown);
     let addresses = Addresses::read(&call.node, [&entry.task_template]).await?;
     addresses.add_ipv6(&entry, &mut shown["NetworkSettings"]);
     if call.query.flag("size") {

@@ -189,6 +189,18 @@ pub(super) fn mounts(entry: &ContainerEntry) -> Vec<Value> {
     mounts.map(|it| mount(it, is_read_only(it))).collect()
 }
 
+/// Sets the `Source` of each named volume in `shown`, which is the container in Docker's form. The path is the
+/// volume's `Mountpoint`.
+pub(crate) fn add_volume_paths(entry: &ContainerEntry, data_dir: &str, shown: &mut Value) {
+    let all = shown.get_mut("Mounts").and_then(Value::as_array_mut).into_iter().flatten();
+    for (shown, mount) in all.zip(&entry.task_template.runtime.program().mounts) {
+        let id = mount.volume().and_then(|it| it.volume);
+        if let Some((id, fields)) = id.zip(shown.as_object_mut()) {
+            fields.insert("Source".to_owned(), json!(format!("{data_dir}/volumes/{id}/data")));
+        }
+    }
+}
+
 fn mount(mount: &Mount, is_read_only: bool) -> Value {
     let propagation = match &mount.source {
         MountSource::Bind(bind) => json!(bind.propagation.unwrap_or(Propagation::Rprivate)),

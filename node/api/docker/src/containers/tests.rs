@@ -220,3 +220,15 @@ fn a_commit_merges_the_settings_of_client_and_container() {
         expected
     );
 }
+
+#[test]
+fn the_source_of_a_volume_is_its_mountpoint() {
+    let id = format!("{}1", "0".repeat(24));
+    let mut stored = json!(entry(json!({ "HostConfig": { "Binds": ["data:/d"] } })));
+    let mounts = &mut stored["TaskTemplate"]["Runtime"]["Container"]["Program"]["Mounts"];
+    mounts[0]["Source"]["Volume"]["VolumeID"] = json!(id);
+    let entry: ContainerEntry = serde_json::from_value(stored).expect("is an entry");
+    let mut shown = details::to_docker(&entry);
+    super::summary::add_volume_paths(&entry, "/node", &mut shown);
+    assert_eq!(shown["Mounts"][0]["Source"], format!("/node/volumes/{id}/data"));
+}
