@@ -21,6 +21,8 @@ use crate::units::Bytes;
 /// The address at which a container in a cluster network reaches its own node. The address is the same on all
 /// nodes.
 pub const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 2);
+/// The address of the gateway, as every container sees it.
+pub const GATEWAY_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 /// The name that users write for [`NODE_ADDRESS`], as in Docker.
 const GATEWAY: &str = "host-gateway";
 

@@ -1,4 +1,4 @@
-//! The IPv6 addresses of containers in their networks.
+//! The IPv6 addresses and prefix lengths of containers in their networks.
 
 use serde_json::{Value, json};
 use swarm_model::task_template::TaskTemplate;
@@ -31,23 +31,26 @@ impl Addresses {
         })
     }
 
-    /// Adds the IPv6 addresses of a container to its `NetworkSettings`.
-    pub(crate) fn add_ipv6(&self, entry: &ContainerEntry, settings: &mut Value) {
-        let set = |shown: &mut Value, name: &str| {
-            let network = self.0.iter().find(|network| network.spec["Name"] == name);
-            let both = network.zip(entry.addresses.get(name));
-            let ipv6 = both.and_then(|(network, address)| network.ipv6_address(*address));
-            shown["GlobalIPv6Address"] = json!(ipv6.map(|it| it.0.to_string()).unwrap_or_default());
-            shown["GlobalIPv6PrefixLen"] = json!(ipv6.map_or(0, |it| it.1));
-        };
-        // Check the type of each value, because the container's annotations can replace any part of the settings
-        // with arbitrary JSON.
-        let endpoints = settings.get_mut("Networks").and_then(Value::as_object_mut);
-        for (name, endpoint) in endpoints.into_iter().flatten().filter(|it| it.1.is_object()) {
-            set(endpoint, &networks::name::native(name));
+    /// Adds the container's IPv6 address and prefix lengths in the network `name` to `shown`.
+    pub(crate) fn add(&self, entry: &ContainerEntry, name: &str, shown: &mut Value) {
+        // The container's annotations can replace any part of the settings with arbitrary JSON.
+        if !shown.is_object() {
+            return;
         }
-        if settings.is_object() {
-            set(settings, networks::BRIDGE);
+        let network = self.0.iter().find(|network| network.spec["Name"] == name);
+        let both = network.zip(entry.addresses.get(name));
+        let subnet = both.and_then(|(network, _address)| network.subnet());
+        let ipv6 = both.and_then(|(network, address)| network.ipv6_address(*address));
+        shown["IPPrefixLen"] = json!(subnet.map_or(0, |it| it.prefix()));
+        shown["GlobalIPv6Address"] = json!(ipv6.map(|it| it.0.to_string()).unwrap_or_default());
+        shown["GlobalIPv6PrefixLen"] = json!(ipv6.map_or(0, |it| it.1));
+    }
+
+    /// Calls [`Self::add`] for each network in the container's `NetworkSettings`.
+    pub(crate) fn add_to_networks(&self, entry: &ContainerEntry, settings: &mut Value) {
+        let endpoints = settings.get_mut("Networks").and_then(Value::as_object_mut);
+        for (name, endpoint) in endpoints.into_iter().flatten() {
+            self.add(entry, &networks::name::native(name), endpoint);
         }
     }
 }

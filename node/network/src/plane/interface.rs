@@ -20,7 +20,7 @@ use crate::ipv6::{Ipv6, Ipv6Subnet};
 use crate::kernel::{Ipv6Route, Links, Namespace, Route, set, within};
 
 /// The address of the gateway, as every container sees it.
-pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
+pub(super) const GATEWAY: Ipv4Addr = swarm_model::container::GATEWAY_ADDRESS;
 /// The name of the interface in a container.
 pub(super) const INSIDE: &str = "eth0";
 

@@ -14,8 +14,8 @@ use swarm_node::standalone_options::StandaloneOptions;
 
 use super::ignored::DRIVER_OPTIONS;
 use super::summary::{
-    annotation, command, container, health, image, labels, mac_address, mounts, network_mode,
-    networks, published, state, with_addresses, words,
+    annotation, command, container, gateway, health, image, labels, mac_address, mounts,
+    network_mode, networks, published, state, with_addresses, words,
 };
 use super::template::UNSET_VARIABLES;
 use crate::spec;
@@ -156,6 +156,28 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
     })
 }
 
+/// Adds the keys that Docker always has, with Docker's empty values. A template fails on a missing key.
+fn add_empty_keys(shown: &mut Value) {
+    let (text, zero, null) = (json!(""), json!(0), Value::Null);
+    for (object, keys, empty) in [
+        ("", "LogPath HostsPath HostnamePath ResolvConfPath", &text),
+        ("", "MountLabel ProcessLabel AppArmorProfile", &text),
+        ("", "ExecIDs", &null),
+        ("/NetworkSettings", "Bridge SandboxID SandboxKey EndpointID IPv6Gateway", &text),
+        ("/NetworkSettings", "SecondaryIPAddresses SecondaryIPv6Addresses", &null),
+        ("/HostConfig", "Runtime Isolation UsernsMode VolumeDriver ContainerIDFile", &text),
+        ("/HostConfig", "Cgroup CgroupParent CpusetMems", &text),
+        ("/HostConfig", "CpuQuota CpuPeriod CpuRealtimePeriod CpuRealtimeRuntime", &zero),
+        ("/HostConfig", "BlkioWeight OomScoreAdj", &zero),
+        ("/HostConfig", "SecurityOpt DeviceRequests DeviceCgroupRules", &null),
+        ("/HostConfig", "MemorySwappiness OomKillDisable", &null),
+    ] {
+        if let Some(fields) = shown.pointer_mut(object).and_then(Value::as_object_mut) {
+            fields.extend(keys.split(' ').map(|key| (key.to_owned(), empty.clone())));
+        }
+    }
+}
+
 /// The response to `docker inspect`.
 pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
     let container = container(entry);
@@ -188,12 +210,14 @@ pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
         "NetworkSettings": {
             "Ports": ports,
             "IPAddress": address.unwrap_or_default(),
+            "Gateway": gateway(entry, crate::networks::BRIDGE),
             "MacAddress": mac_address(entry),
             "Networks": networks,
         },
         "Mounts": mounts(entry),
         "GraphDriver": { "Name": "swarm", "Data": null },
     });
+    add_empty_keys(&mut shown);
     for key in container.standalone.iter().flat_map(|it| it.annotations.keys()) {
         // An annotation holds a setting as the client sent it. Its key is a path in the response, like
         // `Config.Image`. Keys can be arbitrary, so an annotation is applied only if its parent object exists.

@@ -118,10 +118,13 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     });
     let found: Vec<_> = found.take(most.unwrap_or(usize::MAX)).collect();
     let data_dir = data_dir(&call.node, &found).await?;
+    let templates: Vec<_> = found.iter().map(|it| &it.task_template).collect();
+    let addresses = Addresses::read(&call.node, templates).await?;
     let mut list = Vec::new();
     for entry in found {
         let mut shown = summary::to_docker(entry, now);
         summary::add_volume_paths(entry, &data_dir, &mut shown);
+        addresses.add_to_networks(entry, &mut shown["NetworkSettings"]);
         if call.query.flag("size") {
             add_sizes(&call.node, entry, &mut shown).await;
         }
@@ -137,7 +140,8 @@ pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error
     let data_dir = data_dir(&call.node, &[&entry]).await?;
     summary::add_volume_paths(&entry, &data_dir, &mut shown);
     let addresses = Addresses::read(&call.node, [&entry.task_template]).await?;
-    addresses.add_ipv6(&entry, &mut shown["NetworkSettings"]);
+    addresses.add_to_networks(&entry, &mut shown["NetworkSettings"]);
+    addresses.add(&entry, crate::networks::BRIDGE, &mut shown["NetworkSettings"]);
     if call.query.flag("size") {
         add_sizes(&call.node, &entry, &mut shown).await;
     }

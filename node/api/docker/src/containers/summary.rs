@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarm_model::container::{ContainerSpec, Network};
+use swarm_model::container::{ContainerSpec, GATEWAY_ADDRESS, Network};
 use swarm_model::mount::{Mount, MountSource, Propagation};
 use swarm_model::port::Port;
 use swarm_model::probe::HealthState;
@@ -135,6 +135,11 @@ pub(super) fn mac_address(entry: &ContainerEntry) -> &str {
     entry.task_template.standalone().and_then(super::static_addresses::mac).unwrap_or_default()
 }
 
+/// The gateway of a container in `network`; empty unless the container has an address there.
+pub(super) fn gateway(entry: &ContainerEntry, network: &str) -> String {
+    entry.addresses.get(network).map(|_address| GATEWAY_ADDRESS.to_string()).unwrap_or_default()
+}
+
 /// The container's networks by name.
 pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
     let container = container(entry);
@@ -146,13 +151,20 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
         // For its predefined networks, Docker shows links only in `HostConfig`.
         let has_links = !links.is_empty() && ![BRIDGE, "host", "none"].contains(&name);
         let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
-        let chosen = joined.iter().find(|it| it.name == name).and_then(|it| it.address);
+        let member = joined.iter().find(|it| it.name == name);
+        let chosen = member.and_then(|it| it.address);
+        let names = member.filter(|_member| entry.task_template.standalone().is_some()).map(|it| {
+            let aliases = it.aliases.iter().map(|alias| json!(alias));
+            let aliases = aliases.filter(|alias| alias.as_str() != Some(entry.name.as_str()));
+            std::iter::once(json!(entry.name)).chain(aliases).collect::<Vec<_>>()
+        });
         let endpoint = json!({
             "NetworkID": id,
             "EndpointID": "",
             "IPAddress": address,
             "IPPrefixLen": if address.is_empty() { 0 } else { 32 },
-            "Gateway": "", "MacAddress": mac_address(entry), "Aliases": aliases,
+            "Gateway": gateway(entry, name), "IPv6Gateway": "",
+            "MacAddress": mac_address(entry), "Aliases": aliases, "DNSNames": names,
             "IPAMConfig": chosen.map(|address| json!({ "IPv4Address": address })),
             "Links": has_links.then_some(&links),
         });

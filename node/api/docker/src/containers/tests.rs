@@ -232,3 +232,22 @@ fn the_source_of_a_volume_is_its_mountpoint() {
     super::summary::add_volume_paths(&entry, "/node", &mut shown);
     assert_eq!(shown["Mounts"][0]["Source"], format!("/node/volumes/{id}/data"));
 }
+
+#[test]
+fn inspect_has_the_keys_that_scripts_read() {
+    let mut entry = entry(json!({ "HostConfig": { "CpuQuota": 50_000 } }));
+    assert_eq!(details::to_docker(&entry)["NetworkSettings"]["Gateway"], "");
+    entry.addresses.insert("bridge".to_owned(), [10, 0, 0, 2].into());
+    let shown = details::to_docker(&entry);
+    for (pointer, expected) in [
+        ("/LogPath", json!("")),
+        ("/ExecIDs", json!(null)),
+        ("/NetworkSettings/SandboxKey", json!("")),
+        ("/NetworkSettings/Gateway", json!("169.254.1.1")),
+        ("/HostConfig/SecurityOpt", json!(null)),
+        ("/HostConfig/CpuPeriod", json!(0)),
+        ("/HostConfig/CpuQuota", json!(50_000)),
+    ] {
+        assert_eq!(shown.pointer(pointer), Some(&expected), "{pointer}");
+    }
+}
