@@ -71,6 +71,12 @@ pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Containe
     found.pop().or_else(in_slot).ok_or_else(missing)
 }
 
+/// Whether a container without a running program will be restarted. `state` and `attempts` belong to its newest
+/// task. A restart that is already scheduled takes place even if the restart policy has changed since.
+fn is_restarting(state: ObservedState, attempts: u32, condition: RestartCondition) -> bool {
+    if state.is_terminal() { condition != RestartCondition::None } else { attempts > 0 }
+}
+
 impl Container {
     /// The task, if this is the container of a service's task.
     pub(super) fn of_service(&self) -> Option<&Arc<Task>> {
@@ -129,14 +135,9 @@ impl Container {
         let run = view.newest_run(self.service.id).filter(|_run| self.of_service().is_none());
         let run = run.filter(|run| run.is_active() && !self.service.removing);
         let of_run = |task: &&Arc<Task>| run.is_some_and(|run| task.slot.run() == Some(run.number));
-        let restarts = match self.service.restart_policy().condition {
-            RestartCondition::None => false,
-            RestartCondition::OnFailure | RestartCondition::Any => true,
-        };
+        let condition = self.service.restart_policy().condition;
         match self.tasks.last().filter(of_run) {
-            Some(task)
-                if restarts && (task.status.state.is_terminal() || task.restart.attempts > 0) =>
-            {
+            Some(task) if is_restarting(task.status.state, task.restart.attempts, condition) => {
                 ContainerState::Restarting
             }
             None if run.is_some() => ContainerState::Starting,
@@ -173,5 +174,18 @@ impl Container {
             restarts: newest.map_or(0, |task| task.restart.attempts),
             addresses: template.runtime.program().networks.iter().filter_map(address).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scheduled_restart_is_shown_after_the_policy_is_turned_off() {
+        assert!(is_restarting(ObservedState::Assigned, 3, RestartCondition::None));
+        assert!(!is_restarting(ObservedState::Rejected, 3, RestartCondition::None));
+        assert!(!is_restarting(ObservedState::Assigned, 0, RestartCondition::Any));
+        assert!(is_restarting(ObservedState::Rejected, 0, RestartCondition::Any));
     }
 }
