@@ -1,13 +1,13 @@
 //! `/events`: changes to the cluster's objects and to this node's standalone containers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::Method;
 use serde_json::{Value, json};
 use swarm_node::api::BodyError;
-use swarm_node::api::types::{ContainerEntry, EventEntry, Info};
+use swarm_node::api::types::{ContainerEntry, ContainerState, EventEntry, Info};
 
 use super::call::Call;
 use super::containers::{self, summary};
@@ -134,6 +134,49 @@ impl Event {
     }
 }
 
+/// Puts `destroy` after `die`. The cluster reports a removal when it begins, which is before the program exits.
+#[derive(Debug, Default)]
+struct Removals {
+    /// The ids of the running containers.
+    running: BTreeSet<String>,
+    /// The delayed `destroy` events by container id.
+    delayed: BTreeMap<String, Event>,
+}
+
+impl Removals {
+    /// The events to send for a native event.
+    fn events(&mut self, entry: &EventEntry, here: &str) -> Vec<Event> {
+        let mut events = Vec::new();
+        for event in translate(entry, here) {
+            let id = event.id.clone();
+            match (event.kind.as_str(), event.action.as_str()) {
+                ("container", "start") => {
+                    self.running.insert(id);
+                    events.push(event);
+                }
+                ("container", "die") => {
+                    events.push(event);
+                    events.extend(self.ended(&id));
+                }
+                ("container", "destroy") if self.running.contains(&id) => {
+                    self.delayed.insert(id, event);
+                }
+                _ => events.push(event),
+            }
+        }
+        // A task can end without an exit code, and then has no `die`.
+        if entry.attributes.contains_key("deleted") {
+            events.extend(self.ended(&entry.id));
+        }
+        events
+    }
+
+    fn ended(&mut self, id: &str) -> Option<Event> {
+        self.running.remove(id);
+        self.delayed.remove(id)
+    }
+}
+
 /// One stream of events.
 struct EventStream {
     node: Node,
@@ -141,6 +184,7 @@ struct EventStream {
     filters: Filters,
     /// Labels by container id. They are cached because events need them after the container is removed.
     labels: BTreeMap<String, Attributes>,
+    removals: Removals,
 }
 
 impl EventStream {
@@ -148,7 +192,7 @@ impl EventStream {
         let mut out = String::new();
         for line in native.split(|byte| *byte == b'\n') {
             let Ok(entry) = serde_json::from_slice::<EventEntry>(line) else { continue };
-            for mut event in translate(&entry, &self.here) {
+            for mut event in self.removals.events(&entry, &self.here) {
                 if event.kind == "container" {
                     self.label(&mut event).await;
                 }
@@ -190,11 +234,14 @@ pub(crate) async fn stream(call: &Call) -> Result<Reply, Error> {
     let here = node.get::<Info>("/v1/info", &[]).await?.node_id.to_string();
     let known: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
     let labels = known.iter().map(|entry| (entry.id.clone(), summary::labels(entry))).collect();
+    let running = known.iter().filter(|it| it.state == ContainerState::Running);
+    let running = running.map(|it| it.id.clone()).collect();
+    let removals = Removals { running, ..Removals::default() };
     let native =
         translated(answer.into_body(), |line, out| out.extend_from_slice(line.unwrap_or_default()))
             .boxed();
     let events = stream::unfold(
-        (native, EventStream { node, here, filters, labels }),
+        (native, EventStream { node, here, filters, labels, removals }),
         |(mut native, mut feed)| async move {
             let piece = native.next().await?.ok()?;
             let lines = Box::pin(feed.lines(&piece)).await;
@@ -219,6 +266,29 @@ mod tests {
             });
             let event: EventEntry = serde_json::from_value(event).expect("is an event");
             assert_eq!(translate(&event, "a").len(), count, "{attribute}");
+        }
+    }
+
+    #[test]
+    fn a_running_container_dies_before_it_is_destroyed() {
+        let task = |key: &str| ("task", json!({ "container_on": "a", "service": "s", key: "1" }));
+        let removal = || ("service", json!({ "container_on": "a" }));
+        let deleted = || ("service", json!({ "deleted": "true" }));
+        for (native, expected) in [
+            (vec![task("started"), removal(), task("exit_code"), deleted()], "start die destroy"),
+            (vec![task("started"), removal(), deleted()], "start destroy"),
+            (vec![removal()], "destroy"),
+        ] {
+            let (mut removals, mut actions) = (Removals::default(), Vec::new());
+            for (kind, attributes) in native {
+                let event = json!({
+                    "Revision": 1, "Time": "2026-01-01T00:00:00Z", "Type": kind, "Action": "remove",
+                    "ID": "s", "Name": "web", "Attributes": attributes,
+                });
+                let event: EventEntry = serde_json::from_value(event).expect("is an event");
+                actions.extend(removals.events(&event, "a").into_iter().map(|it| it.action));
+            }
+            assert_eq!(actions.join(" "), expected);
         }
     }
 
