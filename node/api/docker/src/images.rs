@@ -157,7 +157,8 @@ pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
         "Config": shown,
         "GraphDriver": { "Name": "swarm", "Data": null },
         "RootFS": { "Type": "layers", "Layers": layers },
-        "Metadata": {},
+        // The node does not record when an image was tagged. Compose shows this time as the creation time.
+        "Metadata": { "LastTagTime": image.created_at.unwrap_or_default() },
     }))
 }
 
