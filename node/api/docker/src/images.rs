@@ -33,13 +33,28 @@ pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error>
     node.get("/v1/images/inspect", &[("name", name)]).await.map_err(missing(name))
 }
 
+/// The name of an image without its tag and digest.
+fn repository(name: &str) -> &str {
+    let name = name.split_once('@').map_or(name, |it| it.0);
+    name.rsplit_once(':').filter(|it| !it.1.contains('/')).map_or(name, |it| it.0)
+}
+
+/// The digests of an image in Docker's form, which has no tag.
+fn repo_digests(image: &ImageEntry) -> Vec<String> {
+    let shown = |name: &String| match name.split_once('@') {
+        Some((_name, digest)) => format!("{}@{digest}", repository(name)),
+        None => name.clone(),
+    };
+    image.repo_digests.iter().map(shown).collect()
+}
+
 /// An entry of the image list.
 pub(crate) fn to_docker(image: &ImageEntry) -> Value {
     json!({
         "Id": image.id,
         "ParentId": "",
         "RepoTags": image.repo_tags,
-        "RepoDigests": image.repo_digests,
+        "RepoDigests": repo_digests(image),
         "Created": image.created_at.map_or(0, |at| at.as_millis() / 1000),
         "Size": image.size,
         "SharedSize": -1,
@@ -146,7 +161,7 @@ pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
     reply::ok(&json!({
         "Id": image.id,
         "RepoTags": image.repo_tags,
-        "RepoDigests": image.repo_digests,
+        "RepoDigests": repo_digests(&image),
         "Parent": parent,
         "Comment": comment,
         "Author": author,
@@ -233,4 +248,25 @@ pub(crate) async fn tag(call: &Call, source: &str) -> Result<Reply, Error> {
     let request = TagRequest { source: source.to_owned(), name };
     call.node.post::<Value>("/v1/images/tag", &[], &request).await.map_err(missing(source))?;
     Ok(reply::empty(StatusCode::CREATED))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(tags: &[&str]) -> ImageEntry {
+        ImageEntry {
+            id: "sha256:abc1".to_owned(),
+            repo_tags: tags.iter().map(|tag| (*tag).to_owned()).collect(),
+            repo_digests: vec!["host:5000/app:1@sha256:abc1".to_owned()],
+            platforms: Vec::new(),
+            created_at: None,
+            size: 1,
+        }
+    }
+
+    #[test]
+    fn a_repo_digest_has_no_tag() {
+        assert_eq!(to_docker(&image(&[]))["RepoDigests"], json!(["host:5000/app@sha256:abc1"]));
+    }
 }
