@@ -1,6 +1,6 @@
 //! `/images`: lists, inspects, tags and removes the images of this node. Pull and push are in `transfers`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -182,8 +182,23 @@ fn removals(removed: &ImagesRemoved) -> Vec<Value> {
     untagged.chain(removed.deleted.iter().map(|id| json!({ "Deleted": id }))).collect()
 }
 
+/// Whether `name` is the id of `image`, and the image has tags in several repositories.
+fn needs_force(image: &ImageEntry, name: &str) -> bool {
+    let repositories: BTreeSet<_> = image.repo_tags.iter().map(|tag| repository(tag)).collect();
+    let digits = image.id.trim_start_matches("sha256:");
+    let is_tag = image.repo_tags.contains(&format!("{name}:latest"));
+    repositories.len() > 1 && !is_tag && digits.starts_with(name.trim_start_matches("sha256:"))
+}
+
 /// Removes a tag or an image. An image that a container or service uses is kept, even with `force`.
 pub(crate) async fn remove(call: &Call, name: &str) -> Result<Reply, Error> {
+    if !call.query.flag("force")
+        && find(&call.node, name).await.is_ok_and(|it| needs_force(&it.image, name))
+    {
+        return Err(Error::conflict(format!(
+            "conflict: unable to delete {name} (must be forced) - image is referenced in multiple repositories"
+        )));
+    }
     let answer =
         call.node.send(Method::DELETE, "/v1/images", &[("name", name)], Bytes::new()).await;
     let error = match answer {
@@ -263,6 +278,14 @@ mod tests {
             created_at: None,
             size: 1,
         }
+    }
+
+    #[test]
+    fn removing_several_repositories_by_id_needs_force() {
+        let shared = image(&["app:1", "abc:latest"]);
+        let names = ["ab", "sha256:abc1", "app:1", "abc"];
+        assert_eq!(names.map(|name| needs_force(&shared, name)), [true, true, false, false]);
+        assert!(!needs_force(&image(&["app:1", "app:2"]), "ab"));
     }
 
     #[test]
