@@ -217,14 +217,11 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     filters.allow(&["dangling", "label", "label!", "until"])?;
     filters.only("dangling", &["true", "1", "false", "0"])?;
     let all = filters.take("dangling").iter().any(|it| matches!(it.as_str(), "false" | "0"));
-    let removed: ImagesRemoved = if filters == Filters::default() {
-        call.node.post("/v1/images/prune", &[("all", &all.to_string())], &()).await?
-    } else {
-        if !all {
-            filters.add("dangling", "true");
-        }
-        remove_unused(&call.node, filters).await?
-    };
+    if !all {
+        filters.add("dangling", "true");
+    }
+    // The native route for pruning also clears the build cache, which Docker keeps.
+    let removed = remove_unused(&call.node, filters).await?;
     reply::ok(
         &json!({ "ImagesDeleted": removals(&removed), "SpaceReclaimed": removed.space_reclaimed }),
     )
