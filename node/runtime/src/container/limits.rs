@@ -22,6 +22,11 @@ const OF_IPC: [&str; 8] = [
     "kernel.shm_rmid_forced",
 ];
 
+/// Docker's parameters for a new network namespace (moby, `daemon/oci_linux.go`): every user may listen on every
+/// port, and may open ping sockets.
+const NETWORK_DEFAULTS: [(&str, &str); 2] =
+    [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
+
 const ULIMITS: [(&str, Resource); 16] = [
     ("as", Resource::As),
     ("core", Resource::Core),
@@ -61,10 +66,23 @@ pub(super) fn check_sysctl(name: &str, network: Network) -> std::result::Result<
 /// process.
 pub(super) fn set_sysctls(sysctls: &BTreeMap<String, String>) -> Result {
     for (index, (name, value)) in sysctls.iter().enumerate() {
-        let path = format!("/proc/sys/{}", name.replace('.', "/"));
-        fs::write(path, value).of(Part::Sysctl(place(index)))?;
+        set_sysctl(name, value).of(Part::Sysctl(place(index)))?;
     }
     Ok(())
+}
+
+/// Sets the default parameters of a network namespace that this process has just created. The container's own
+/// parameters are set later, so they replace the defaults.
+pub(crate) fn set_network_defaults() {
+    for (name, value) in NETWORK_DEFAULTS {
+        // The container also starts without a default. The kernel may lack the parameter, and it refuses a range
+        // of groups that the user namespace does not map.
+        set_sysctl(name, value).ok();
+    }
+}
+
+fn set_sysctl(name: &str, value: &str) -> io::Result<()> {
+    fs::write(format!("/proc/sys/{}", name.replace('.', "/")), value)
 }
 
 fn resource(name: &str) -> Option<Resource> {

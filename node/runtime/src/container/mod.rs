@@ -54,6 +54,7 @@ pub(crate) use dev::terminal_path;
 pub(crate) use devices::{need_rules as devices_need_rules, rule as rule_devices};
 pub(crate) use etc::of_program as file_of_program;
 pub(crate) use kernel::fork_sibling;
+pub(crate) use limits::set_network_defaults;
 pub(crate) use mount_points::make as make_mount_points;
 pub(crate) use mounted::{Replacement, namespace_of, shared, shared_memory};
 pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};

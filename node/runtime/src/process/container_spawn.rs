@@ -355,6 +355,7 @@ fn found(launch: &LaunchRecord, inside: &Inside) -> Result<(), StartError> {
     }
     if alone {
         isolate::set_loopback_up().of(Part::Namespaces)?;
+        container::set_network_defaults();
     }
     match inside.peers.network {
         Some(peer) => join_peer(peer, "net", LinkNameSpaceType::Network),

@@ -277,6 +277,44 @@ async fn names_limits_and_settings_are_as_requested() {
     assert_eq!(fs::read_to_string("/proc/sys/kernel/shmmax").unwrap(), before);
 }
 
+/// The kernel parameters that decide who may listen on low ports, and who may open ping sockets.
+const PORTS_AND_PING: [&str; 2] =
+    ["/proc/sys/net/ipv4/ip_unprivileged_port_start", "/proc/sys/net/ipv4/ping_group_range"];
+
+#[tokio::test]
+async fn every_user_may_listen_on_low_ports_in_a_network_of_the_container_s_own() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let files = PORTS_AND_PING.join(" ");
+    let script = format!("echo $(cat {files}); httpd -p 80 2>/dev/null && echo yes || echo no");
+    let check = async |sysctls: &[(&str, &str)], expect: [&str; 2]| {
+        let launch = image.with(&script, |it| {
+            it.network = Network::None;
+            it.sysctls = sysctls.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+        });
+        let launch = Launch { user: Some("web".to_owned()), ..launch };
+        assert_eq!(bench.script(launch).await, expect, "{sysctls:?}");
+    };
+    check(&[], ["0 0 2147483647", "yes"]).await;
+    check(&[("net.ipv4.ip_unprivileged_port_start", "81")], ["81 0 2147483647", "no"]).await;
+    check(&[("net.ipv4.ping_group_range", "5 6")], ["0 5 6", "yes"]).await;
+}
+
+#[tokio::test]
+async fn the_network_defaults_of_containers_do_not_change_the_host() {
+    if !can_run() {
+        return;
+    }
+    let of_host = || PORTS_AND_PING.map(|path| fs::read_to_string(path).unwrap());
+    let before = of_host();
+    for network in [Network::Host, Network::None] {
+        assert_eq!(said("echo ran", |it| it.network = network).await, ["ran"]);
+        assert_eq!(of_host(), before, "{network:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_requested_device_has_the_requested_access() {
     if !can_run() {
