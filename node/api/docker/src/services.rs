@@ -3,6 +3,7 @@
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::{Value, json};
+use swarm_model::history::{Cause, History};
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::service;
 use swarm_model::units::Timestamp;
@@ -77,6 +78,26 @@ fn shown_update(update: &UpdateStatus, changed_at: Timestamp) -> Option<Value> {
     }))
 }
 
+/// Whether the last change was the rollback of a failed or unfinished update. Another rollback would not undo that
+/// change, but replace the working version with an older one. Docker, too, has no previous spec after an automatic
+/// rollback.
+fn has_left_failed_update(history: &History) -> bool {
+    let [.., undone, newest] = history.records() else { return false };
+    let is_automatic = newest.by.as_ref().is_some_and(|actor| actor.uid.is_none());
+    matches!(newest.cause, Cause::RolledBack { .. }) && (is_automatic || !undone.proven)
+}
+
+/// The spec that Docker's API shows as `PreviousSpec`.
+fn previous_spec<'a>(view: &View, entry: &'a ServiceEntry) -> Option<&'a service::ServiceSpec> {
+    let previous = entry.service.previous_spec.as_deref();
+    previous.filter(|_| !is_rolled_back(view, entry))
+}
+
+fn is_rolled_back(view: &View, entry: &ServiceEntry) -> bool {
+    let Some(history) = view.histories.get(&entry.service.id) else { return false };
+    has_left_failed_update(history)
+}
+
 fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
     let (service, status) = (&entry.service, &entry.service_status);
     let spec = round_trip::show(&service.spec, with_defaults);
@@ -105,7 +126,7 @@ fn to_docker(view: &View, entry: &ServiceEntry, with_defaults: bool) -> Shown {
             virtual_ips: virtual_ips(view, service),
         },
         spec,
-        previous_spec: service.previous_spec.as_ref().map(|it| round_trip::show(it, with_defaults)),
+        previous_spec: previous_spec(view, entry).map(|it| round_trip::show(it, with_defaults)),
         service_status: Some(Counts {
             running_tasks: status.running_tasks,
             desired_tasks: status.desired_tasks,
@@ -234,12 +255,28 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &json!({ "ID": id, "Warnings": warnings }))
 }
 
+/// Refuses to roll back a service whose failed update is rolled back already.
+async fn check_rollback(node: &Node, service: &str) -> Result<(), Error> {
+    let reading = node.reading().await;
+    let entry = reading.service(service)?;
+    if !is_rolled_back(reading.view(), &entry) {
+        return Ok(());
+    }
+    // Clients check for the phrase "does not have a previous spec".
+    let name = entry.service.spec.name.as_str();
+    Err(Error::invalid(format!(
+        "service {name} does not have a previous spec, because its last update was rolled back already: \
+         to restore an older version, use `swarm service rollback --to VERSION {name}`"
+    )))
+}
+
 /// Updates a service, or rolls it back to its previous spec.
 pub(crate) async fn update(call: &mut Call, service: &str) -> Result<Reply, Error> {
     let version = call.query.version()?.to_owned();
     let query = [("version", version.as_str())];
     let target = path("services", service);
     if call.query.text("rollback") == Some("previous") {
+        check_rollback(&call.node, service).await?;
         let rollback = format!("{target}/rollback");
         let done: Written = call.node.post(&rollback, &query, &()).await?;
         return reply::ok(&json!({ "Warnings": done.warnings }));
@@ -272,6 +309,36 @@ pub(crate) async fn logs(call: &Call, service: &str) -> Result<Reply, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::Arc;
+    use swarm_model::actor::Actor;
+    use swarm_model::history::SpecRecord;
+    use swarm_model::meta::Version;
+
+    #[test]
+    fn a_failed_update_is_rolled_back_only_once() {
+        let is_refused = |proven: bool, cause: Cause, uid: Option<u32>| {
+            let undone = SpecRecord {
+                version: Version(2),
+                template_version: Version(2),
+                spec: Arc::new(spec::empty("web").expect("a valid name")),
+                at: Timestamp::from_millis(1000),
+                by: Some(Actor { uid, ..Actor::default() }),
+                cause: Cause::Updated,
+                proven,
+            };
+            let mut history = History::default();
+            history.push(undone.clone());
+            history.push(SpecRecord { version: Version(3), cause, ..undone });
+            has_left_failed_update(&history)
+        };
+        let (back, user) = (Cause::RolledBack { to: Version(1) }, Some(0));
+        assert!(is_refused(false, back, None), "an automatic rollback");
+        assert!(is_refused(true, back, None), "the failed version has worked before");
+        assert!(is_refused(false, back, user), "a user has rolled back a paused update");
+        assert!(!is_refused(true, back, user), "a user can undo the rollback of a working version");
+        assert!(!is_refused(false, Cause::Updated, user));
+        assert!(!has_left_failed_update(&History::default()));
+    }
 
     #[test]
     fn an_update_that_has_ended_is_shown_until_the_spec_changes() {
