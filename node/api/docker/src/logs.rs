@@ -129,7 +129,9 @@ impl Format {
         }
         let mut line = BytesMut::new();
         if self.timestamps {
-            line.extend_from_slice(format!("{} ", entry.at).as_bytes());
+            // Docker always prints nine decimals, and clients cut the time off by its length.
+            let time = entry.at.to_string().replace('Z', "000000Z ");
+            line.extend_from_slice(time.as_bytes());
         }
         if self.details {
             let task = entry.task.map(|task| task.to_string()).unwrap_or_default();
@@ -199,7 +201,7 @@ mod tests {
         let lines = [line("stdout", "hi", None), line("stderr", "oh", None)];
         assert_eq!(read(&lines, form()).await, b"\x01\0\0\0\0\0\0\x03hi\n\x02\0\0\0\0\0\0\x03oh\n");
         let raw = Format { has_frames: false, stderr: false, timestamps: true, ..form() };
-        assert_eq!(read(&lines, raw).await, b"2026-01-31T12:00:00.000Z hi\n");
+        assert_eq!(read(&lines, raw).await, b"2026-01-31T12:00:00.000000000Z hi\n");
         let lost = [line("", "", Some("it is down"))];
         let read_lost = read(&lost, form()).await;
         assert_eq!(read_lost.first(), Some(&FAILURE));
