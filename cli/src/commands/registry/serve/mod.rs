@@ -51,7 +51,8 @@ pub(crate) struct Serve {
     /// Address and port. Other machines reach a loopback address through `ssh -L`
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:5000")]
     listen: SocketAddr,
-    /// File whose first line is the password; - is stdin [default: a random password, which is shown]
+    /// File whose first line is the password, of at least 16 characters; - is stdin [default: a random password,
+    /// which is shown]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// Allow an address other than loopback. The password and the images are sent unencrypted
