@@ -124,12 +124,24 @@ fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<
     tasks.into_iter().map(shown).collect()
 }
 
+/// Removes the desired state `accepted` from `filters`. Docker documents this state, but no task here has it.
+/// Returns whether it was the only desired state, so that no task matches.
+fn remove_accepted(filters: &mut Filters) -> bool {
+    let states = filters.take("desired-state");
+    for state in states.iter().filter(|state| *state != "accepted") {
+        filters.add("desired-state", state);
+    }
+    !states.is_empty() && states.iter().all(|state| state == "accepted")
+}
+
 /// Lists tasks.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let current = filters.take("_up-to-date").iter().any(|value| value == "true");
+    let matches_nothing = remove_accepted(&mut filters);
     let reading = call.node.reading().await;
     let tasks = reading.tasks_matching(&filters.to_text())?;
+    let tasks = if matches_nothing { Vec::new() } else { tasks };
     let wanted = tasks.iter().filter(|entry| entry.current || !current).map(|entry| &entry.task);
     let wanted = wanted.filter(|task| task.template.standalone().is_none());
     let volatile = Volatile::Tasks(wanted.clone().map(|task| (task.id, task.desired)).collect());
@@ -160,6 +172,18 @@ pub(crate) async fn logs(call: &Call, task: &str) -> Result<Reply, Error> {
 mod tests {
     use super::*;
     use swarm_model::id::NodeId;
+
+    #[test]
+    fn the_desired_state_accepted_matches_no_task() {
+        let mut filters = Filters::one("desired-state", "accepted");
+        assert!(remove_accepted(&mut filters));
+        assert_eq!(filters, Filters::default());
+        assert!(!remove_accepted(&mut filters), "without a filter, all tasks match");
+        filters.add("desired-state", "accepted");
+        filters.add("desired-state", "running");
+        assert!(!remove_accepted(&mut filters));
+        assert_eq!(filters, Filters::one("desired-state", "running"));
+    }
 
     #[test]
     fn slots_and_exit_codes_have_the_numbers_of_docker() {
