@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_control::{Outlook, outlook};
 use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::restart::RestartCondition;
@@ -71,10 +72,16 @@ pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Containe
     found.pop().or_else(in_slot).ok_or_else(missing)
 }
 
-/// Whether a container without a running program will be restarted. `state` and `attempts` belong to its newest
-/// task. A restart that is already scheduled takes place even if the restart policy has changed since.
-fn is_restarting(state: ObservedState, attempts: u32, condition: RestartCondition) -> bool {
-    if state.is_terminal() { condition != RestartCondition::None } else { attempts > 0 }
+/// Whether a container without a running program will be restarted. `state`, `attempts` and `outlook` belong to
+/// its newest task. A restart that is already scheduled takes place even if the restart policy has changed since.
+fn is_restarting(
+    state: ObservedState,
+    attempts: u32,
+    outlook: &Outlook,
+    condition: RestartCondition,
+) -> bool {
+    let is_last = matches!(outlook, Outlook::Done | Outlook::GivenUp { .. });
+    if state.is_terminal() { condition != RestartCondition::None && !is_last } else { attempts > 0 }
 }
 
 impl Container {
@@ -136,13 +143,19 @@ impl Container {
         let run = run.filter(|run| run.is_active() && !self.service.removing);
         let of_run = |task: &&Arc<Task>| run.is_some_and(|run| task.slot.run() == Some(run.number));
         let condition = self.service.restart_policy().condition;
+        let restarts = |task: &Task| {
+            let outlook = outlook(view, task, task.meta.updated_at);
+            is_restarting(task.status.state, task.restart.attempts, &outlook, condition)
+        };
+        let has_exited = self.tasks.iter().any(|task| task.status.exit.is_some());
+        // Docker Compose stops following a container that is neither running nor restarting after its exit.
+        let starting =
+            if has_exited { ContainerState::Restarting } else { ContainerState::Starting };
         match self.tasks.last().filter(of_run) {
-            Some(task) if is_restarting(task.status.state, task.restart.attempts, condition) => {
-                ContainerState::Restarting
-            }
-            None if run.is_some() => ContainerState::Starting,
-            _ if self.tasks.iter().any(|task| task.takes_slot()) => ContainerState::Starting,
-            _ if self.tasks.iter().any(|task| task.status.exit.is_some()) => ContainerState::Exited,
+            Some(task) if restarts(task) => ContainerState::Restarting,
+            None if run.is_some() => starting,
+            _ if self.tasks.iter().any(|task| task.takes_slot()) => starting,
+            _ if has_exited => ContainerState::Exited,
             _ => ContainerState::Created,
         }
     }
@@ -183,9 +196,19 @@ mod tests {
 
     #[test]
     fn a_scheduled_restart_is_shown_after_the_policy_is_turned_off() {
-        assert!(is_restarting(ObservedState::Assigned, 3, RestartCondition::None));
-        assert!(!is_restarting(ObservedState::Rejected, 3, RestartCondition::None));
-        assert!(!is_restarting(ObservedState::Assigned, 0, RestartCondition::Any));
-        assert!(is_restarting(ObservedState::Rejected, 0, RestartCondition::Any));
+        let open = &Outlook::Open;
+        assert!(is_restarting(ObservedState::Assigned, 3, open, RestartCondition::None));
+        assert!(!is_restarting(ObservedState::Rejected, 3, open, RestartCondition::None));
+        assert!(!is_restarting(ObservedState::Assigned, 0, open, RestartCondition::Any));
+        assert!(is_restarting(ObservedState::Rejected, 0, open, RestartCondition::Any));
+    }
+
+    #[test]
+    fn no_restart_is_shown_after_the_last_attempt_or_a_success() {
+        let (policy, used_up) =
+            (RestartCondition::OnFailure, Outlook::GivenUp { reason: String::new() });
+        assert!(is_restarting(ObservedState::Failed, 2, &Outlook::Open, policy));
+        assert!(!is_restarting(ObservedState::Failed, 3, &used_up, policy));
+        assert!(!is_restarting(ObservedState::Complete, 0, &Outlook::Done, policy));
     }
 }

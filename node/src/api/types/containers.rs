@@ -60,11 +60,11 @@ pub struct ContainerEntry {
 pub enum ContainerState {
     /// Its program has never run.
     Created,
-    /// The container was started, but its program is not running yet.
+    /// The container was started for the first time, but its program is not running yet.
     Starting,
     /// Its program runs.
     Running,
-    /// The program has exited, and the restart policy will start it again.
+    /// The program has exited, and a request or the restart policy is about to start it again.
     Restarting,
     /// The program has exited.
     Exited,
