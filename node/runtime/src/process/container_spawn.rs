@@ -38,7 +38,7 @@ use super::fork::{Forked, SpawnOptions, fork_into_group, join, leave, limit_open
 use super::launch_record::{Account, Inside, LaunchRecord, START_DEADLINE};
 use super::processes::{ProcessRef, now};
 use super::report::{StartError, Step};
-use super::{copy, descriptors, isolate, network, resolve};
+use super::{copy, descriptors, isolate, network, pipe_owner, resolve};
 use crate::container::{self, Of as _, Part, Site, Who};
 use crate::{Failure, Network};
 
@@ -216,9 +216,8 @@ fn begin(
         let home = identity.variables().find(|(name, _)| *name == "HOME");
         env.extend(home.map(|(name, value)| (name.to_owned(), value)));
     }
-    if terminal {
-        // Programs may open the terminal again by its name.
-        fchown(rustix::stdio::stdin(), Some(Uid::from_raw(account.uid)), None).ok();
+    if copy.is_none() {
+        give_streams(account.uid, terminal);
     }
     container::enter(&launch.workdir)?;
     umask(Mode::from_raw_mode(0o022));
@@ -251,6 +250,15 @@ fn begin(
     command.arg0(&arguments[0]).args(&arguments[1..]).env_clear().envs(env);
     last.load()?;
     Err(Step::Execute.failed(&command.exec()))
+}
+
+/// Gives this process's pipes or its terminal to the user `uid`, because programs may open them again by name.
+fn give_streams(uid: u32, terminal: bool) {
+    let input = rustix::stdio::stdin();
+    if terminal {
+        fchown(input, Some(Uid::from_raw(uid)), None).ok();
+    }
+    pipe_owner::set([input, rustix::stdio::stdout(), rustix::stdio::stderr()], uid);
 }
 
 /// Sleeps until this process is killed.

@@ -29,6 +29,7 @@ mod launcher;
 mod listening;
 mod network;
 mod peers;
+mod pipe_owner;
 mod prepare;
 mod probe;
 mod prober;

@@ -10,7 +10,7 @@ use std::{io, thread};
 
 use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::{Errno, read};
+use rustix::io::{Errno, ioctl_fionbio, read};
 
 use super::console::Console;
 use super::source::Source;
@@ -42,6 +42,11 @@ pub(super) fn pump(
     mut log: LogWriter,
     mut console: Option<Console>,
 ) {
+    // A program can open its own pipe for reading, and empty it between `poll` and `read`. A blocking read would
+    // then hold up the other pipes and the attached clients.
+    for (_, pipe) in &open {
+        ioctl_fionbio(pipe, true).ok();
+    }
     // The buffer is not zeroed, so a program with little output uses little memory.
     let mut chunk = Vec::with_capacity(CHUNK);
     while !open.is_empty() {

@@ -21,7 +21,7 @@ use super::children::reset_signals;
 use super::fork::{Forked, SpawnOptions, fork_into_group, join, leave, limit_open_files};
 use super::launch_record::LaunchRecord;
 use super::report::{StartError, Step};
-use super::{container_spawn, copy, file_format, isolate, network, secrets};
+use super::{container_spawn, copy, file_format, isolate, network, pipe_owner, secrets};
 
 /// Starts the program, and returns once the program has been executed. The calling process must have one thread.
 ///
@@ -129,6 +129,10 @@ fn prepare_child(
         enter()?;
     }
     if let Some(account) = &launch.account {
+        if options.copy.is_none() {
+            let streams = options.stdin.iter().chain([&options.stdout, &options.stderr]);
+            pipe_owner::set(streams.map(AsFd::as_fd), account.uid);
+        }
         let groups: Vec<_> = account.groups.iter().map(|gid| thread::Gid::from_raw(*gid)).collect();
         thread::set_thread_groups(&groups).map_err(at(Step::Account))?;
         thread::set_thread_gid(thread::Gid::from_raw(account.gid)).map_err(at(Step::Account))?;

@@ -7,6 +7,8 @@ mod entering;
 mod options;
 #[path = "containers/parts.rs"]
 mod parts;
+#[path = "containers/streams.rs"]
+mod streams;
 #[path = "containers/traps.rs"]
 mod traps;
 

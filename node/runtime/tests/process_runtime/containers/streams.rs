@@ -1,0 +1,54 @@
+//! Tests that programs of any user can open their standard streams by name.
+
+use std::sync::Arc;
+
+use conformance::{DEADLINE, begin, within};
+use swarm_model::probe::Check;
+use swarm_runtime::logs::LogStream;
+use swarm_runtime::{Answer, ExecRequest, Launch, TaskRuntime};
+
+use super::super::probes::ends;
+use super::super::{ProcessBench, conformance, shell};
+use super::parts::result;
+use super::{Image, can_run};
+
+const REOPEN: &str = "cat /dev/stdin && echo out >/dev/stdout && echo err >/proc/self/fd/2";
+
+#[tokio::test]
+async fn a_program_of_another_user_opens_its_streams_by_name() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    for launch in [image.shell(REOPEN), image.with(REOPEN, |it| it.init = true), shell(REOPEN)] {
+        let launch = Launch { user: Some("1234:1234".to_owned()), ..launch };
+        let task = launch.task;
+        assert_eq!(bench.run(launch).await.code, Some(0));
+        assert_eq!(bench.output(task, LogStream::Stdout).await, ["out"]);
+        assert_eq!(bench.output(task, LogStream::Stderr).await, ["err"]);
+        within(bench.runtime.remove(task)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn probes_and_programs_of_exec_own_their_pipes_and_nothing_else() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let launch = Launch { user: Some("web".to_owned()), ..image.shell("exec sleep 1000") };
+    let task = launch.task;
+    begin(&*bench.runtime, launch).await;
+    let script = "stat -L -c %u /dev/stdin /dev/stderr >/dev/stdout";
+    let asked =
+        ExecRequest { user: Some("1234".to_owned()), ..ExecRequest::run(["sh", "-c", script]) };
+    let session = within(bench.runtime.exec(task, asked)).await.unwrap();
+    // The input is the host's `/dev/null`, which keeps its owner.
+    assert_eq!(result(session).await, (0, "0\n1234\n".to_owned()));
+    // The main program's pipe still belongs to the container's user.
+    let script = format!("{REOPEN} && echo log >/proc/1/fd/1");
+    let words = ["sh", "-c", &script].map(str::to_owned).to_vec();
+    let answer = within(bench.runtime.probe(task, Arc::new(Check::Command(words)), DEADLINE));
+    assert_eq!(answer.await, Answer::Passed);
+    ends(&bench, task).await;
+}
