@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::Value;
 use swarm_model::meta::Revision;
 use swarm_node::api::json;
-use swarm_node::api::types::{ApplyAnswer, ApplyRequest, ObjectChange};
+use swarm_node::api::types::{ApplyAnswer, ApplyRequest, ObjectChange, ServiceEntry};
 use tokio::time::{sleep, timeout};
 
 use super::show;
@@ -80,7 +80,8 @@ impl Change<'_> {
             }
             return Ok(());
         }
-        wait_for_all(client, global, &self.awaited(&answer), self.wait).await?;
+        let awaited = Box::pin(self.awaited(client, &answer)).await?;
+        wait_for_all(client, global, &awaited, self.wait).await?;
         self.complete(client, answer).await
     }
 
@@ -152,24 +153,42 @@ impl Change<'_> {
         }
     }
 
-    /// The services to wait for. A job that did not change is left out, since its last run may have failed long
-    /// ago.
-    fn awaited(&self, answer: &ApplyAnswer) -> Vec<Awaited> {
-        let declared = self.request.services.iter().filter_map(|spec| {
+    /// The services to wait for. A job that did not change is left out, unless it has no schedule and its last run
+    /// has failed. The wait then reports that failure, so repeating a failed command does not make it succeed.
+    async fn awaited(
+        &self,
+        client: &Client,
+        answer: &ApplyAnswer,
+    ) -> Result<Vec<Awaited>, Failure> {
+        let mut awaited = Vec::new();
+        for spec in &self.request.services {
             let mut objects = answer.objects.iter().filter(|object| object.kind == "service");
-            let object = objects.find(|object| object.name == spec.name.as_str())?;
-            let is_changed = object.change != ObjectChange::Unchanged;
-            let update = object.version.filter(|_| object.change == ObjectChange::Updated);
-            let name = object.name.clone();
-            (is_changed || !spec.mode.is_job()).then(|| Awaited {
+            let Some(object) = objects.find(|object| object.name == spec.name.as_str()) else {
+                continue;
+            };
+            let is_job = spec.mode.is_job();
+            let has_failed =
+                is_job && spec.schedule.is_none() && last_run_failed(client, &object.id).await?;
+            if is_job && object.change == ObjectChange::Unchanged && !has_failed {
+                continue;
+            }
+            // An update may start no run. Without a version, the wait reports on the job's last run.
+            let is_update = object.change == ObjectChange::Updated && !has_failed;
+            awaited.push(Awaited {
                 id: object.id.clone(),
-                name,
-                update,
+                name: object.name.clone(),
+                update: object.version.filter(|_| is_update),
                 needs: spec.depends_on.iter().map(ToString::to_string).collect(),
-            })
-        });
-        declared.collect()
+            });
+        }
+        Ok(awaited)
     }
+}
+
+/// Whether the last run of the job with this id has failed. A run that an earlier schedule started does not count.
+async fn last_run_failed(client: &Client, id: &str) -> Result<bool, Failure> {
+    let entry = client.get::<ServiceEntry>(&format!("/v1/services/{id}"), &[]).await?;
+    Ok(entry.run_status.is_some_and(|run| run.state == "failed" && run.due.is_none()))
 }
 
 /// The objects whose removal is waiting for their tasks to exit.

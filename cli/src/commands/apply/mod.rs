@@ -228,6 +228,50 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_job_without_a_schedule_fails_while_its_last_run_has_failed() {
+        for (change, state, schedule, is_ok) in [
+            ("unchanged", "failed", "", false),
+            ("updated", "failed", "", false),
+            ("unchanged", "complete", "", true),
+            ("unchanged", "active", "", true),
+            ("unchanged", "failed", "Schedule: {Cron: '0 3 * * *'}, ", true),
+        ] {
+            let node = FakeNode::new(move |request| match request.split_once(' ') {
+                Some(("POST", _)) => json!({
+                    "Revision": 11, "Warnings": [], "Plan": null, "Objects": [{
+                        "Kind": "service", "Name": "web", "ID": "0".repeat(25), "Version": 9,
+                        "Change": change, "Differences": []
+                    }]
+                }),
+                Some((_, target)) if target.contains("version=9") => {
+                    fake_node::progress("done", "no_run", "applies from the next run on", &[])
+                }
+                Some((_, target)) if target.contains("/progress?") => {
+                    fake_node::progress("failed", "run_failed", "run 2 of web failed", &[])
+                }
+                _ => {
+                    let mut service = fake_node::service("Update", "Completed", "");
+                    service["RunStatus"] = json!({
+                        "Number": 2, "Began": 7, "State": state, "Reason": "", "Completions": 1,
+                        "Succeeded": 0, "Running": 0, "Failures": 1, "TemplateVersion": 1,
+                        "StartedAt": "2026-01-01T00:00:00Z", "EndedAt": null, "Due": null
+                    });
+                    service
+                }
+            });
+            let file = file();
+            let text = format!(
+                "Services: [{{Name: web, Mode: {{GlobalJob: {{}}}}, {schedule}TaskTemplate: {{Runtime: \
+                 {{Process: {{Command: [x]}}}}}}}}]"
+            );
+            std::fs::write(file.path(), text).expect("written");
+            let result = node.run(&format!("apply --timeout 9s {}", file.path().display())).await;
+            let expected = if is_ok { Ok(()) } else { Err(Exit::Failed) };
+            assert_eq!(result.map_err(|it| it.exit), expected, "{change} {state} {schedule}");
+        }
+    }
+
+    #[tokio::test]
     async fn an_invalid_file_is_refused_without_a_request_to_the_node() {
         let node = FakeNode::new(|_request| json!({}));
         let file = file();
