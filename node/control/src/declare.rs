@@ -26,6 +26,8 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::task_template::{OnChange, TaskTemplate};
 use swarm_model::view::View;
 
+use crate::declare_order::{after_port_owners, in_order};
+
 /// The labels that record which set created an object: one for `swarm apply --set`, and one for stacks.
 const SET_LABELS: [&str; 2] = ["swarm.set", STACK_LABEL];
 
@@ -114,7 +116,7 @@ pub fn declare(
     for spec in &declared.objects {
         planner.object(spec.clone())?;
     }
-    for spec in in_order(view, &declared.services) {
+    for spec in after_port_owners(view, in_order(view, &declared.services)) {
         planner.service(spec.clone())?;
     }
     if declared.prune || !declared.removed.is_empty() {
@@ -446,32 +448,4 @@ fn is_same_content(one: &ObjectSpec, other: &ObjectSpec) -> bool {
     let mut one = one.clone();
     one.labels_mut().clone_from(other.labels());
     one == *other
-}
-
-/// Sorts the services, so that each one comes after its direct and indirect dependencies. If the services are
-/// updated in this order, no dependency cycle arises between two updates, even if the declaration reverses a
-/// dependency.
-fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&'a ServiceSpec> {
-    let by_name: BTreeMap<&Name, &ServiceSpec> =
-        services.iter().map(|spec| (&spec.name, spec)).collect();
-    let dependencies = |name: &Name| match by_name.get(name) {
-        Some(spec) => Some(&spec.depends_on),
-        None => view.service_named(name).map(|service| &service.spec.depends_on),
-    };
-    let (mut seen, mut ordered) = (BTreeSet::new(), Vec::new());
-    for spec in services {
-        // The path of the depth-first search. Each entry has a service's name and the number of its dependencies
-        // visited so far.
-        let mut way = vec![(&spec.name, 0)];
-        while let Some((name, at)) = way.pop() {
-            if at == 0 && !seen.insert(name) {
-                continue;
-            }
-            match dependencies(name).and_then(|names| names.get(at)) {
-                Some(next) => way.extend([(name, at + 1), (next, 0)]),
-                None => ordered.extend(by_name.get(name).copied()),
-            }
-        }
-    }
-    ordered
 }

@@ -10,6 +10,7 @@ pub mod bench;
 mod budget;
 mod counts;
 pub mod declare;
+mod declare_order;
 mod dependencies;
 mod draft;
 mod enforcer;

@@ -329,3 +329,25 @@ async fn a_renamed_service_keeps_its_port() {
         ["service old removed", "service new created"]
     );
 }
+
+#[tokio::test]
+async fn a_port_moves_to_a_service_that_is_declared_earlier() {
+    let it = Fixture::new(1);
+    let service = |name: &str, port: u16| {
+        let template = json!({
+            "Runtime": {"Process": {"Command": ["x"], "Networks": [{"Name": "ingress"}]}},
+            "Ports": [{"PublishedPort": port, "TargetPort": 80, "PublishMode": "ingress"}],
+        });
+        json!({"Name": name, "Mode": {"Global": {}}, "TaskTemplate": template})
+    };
+    apply(&it, "", &json!({"Services": [service("a", 8080), service("b", 8081)]})).await;
+    let moved =
+        json!({"Services": [service("proxy", 8080), service("a", 8081), service("b", 8082)]});
+    assert_eq!(
+        apply(&it, "", &moved).await,
+        ["service b updated", "service a updated", "service proxy created"]
+    );
+    let swapped = json!({"Services": [service("a", 8082), service("b", 8081)]});
+    let refused = it.client.post("/v1/apply", &swapped).await;
+    assert_eq!(refused.status, 409, "{refused:?}");
+}
