@@ -48,6 +48,8 @@ struct Complete {
     declared: Declared,
     /// The secrets, not encrypted yet. How a secret is encrypted depends on whether it already exists.
     secrets: Vec<SecretSpec>,
+    /// Warnings about image names that their registries failed to resolve.
+    fallbacks: Vec<String>,
 }
 
 /// Creates missing objects and updates the objects that differ, in one atomic change. Repeating the request
@@ -100,11 +102,13 @@ pub(super) async fn apply(
         let forecast = read.found(plan::forecast_of(&api, &read.view, ops).await)?;
         let mut answer = describe(&read.view, &steps, read.view.revision, None)?;
         answer.plan = Some(forecast);
+        answer.warnings.extend(complete.fallbacks);
         return Ok(read.answer(&answer));
     }
     // Time spent on registry requests does not count towards the change's deadline.
     let write = Write { deadline: write_deadline(), ..write };
-    let answer = make(&api, &write, &read, &complete).await?;
+    let mut answer = make(&api, &write, &read, &complete).await?;
+    answer.warnings.extend(complete.fallbacks);
     Ok(answer::json(StatusCode::OK, &answer))
 }
 
@@ -276,16 +280,19 @@ async fn complete(
     }
     secrets.iter().try_for_each(check_content)?;
     let mut services = Vec::with_capacity(request.services.len());
+    let mut fallbacks = Vec::new();
     for spec in request.services {
         let name = spec.name.clone();
         let about = |error: ApiError| {
             let message = format!("service {name}: {}", error.message);
             ApiError { message, ..error }
         };
-        services.push(service(api, view, caller, spec, pull).await.map_err(about)?);
+        let (spec, warnings) = service(api, view, caller, spec, pull).await.map_err(about)?;
+        services.push(spec);
+        fallbacks.extend(warnings.iter().map(|warning| format!("service {name}: {warning}")));
     }
     let declared = Declared { objects, services, removed, ..Declared::default() };
-    Ok(Complete { declared, secrets })
+    Ok(Complete { declared, secrets, fallbacks })
 }
 
 /// The kind and the name in a text like `config/web.conf`.
@@ -300,14 +307,14 @@ fn reference(text: &str) -> Result<(Kind, Name), ApiError> {
 }
 
 /// Converts a declared service to its stored form, but does not fill in the ids of its configs and secrets. With
-/// `pull`, the tags of its images are resolved again.
+/// `pull`, the tags of its images are resolved again. Also returns the warnings of that lookup.
 async fn service(
     api: &Api,
     view: &View,
     caller: &Actor,
     spec: ServiceSpec,
     pull: bool,
-) -> Result<ServiceSpec, ApiError> {
+) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let there = view.service_named(&spec.name);
     let mut spec = match there {
         Some(_) => services::declared(spec)?,
@@ -316,9 +323,10 @@ async fn service(
     if let Some(there) = there.filter(|_| !pull) {
         image_pins::keep_pins(&mut spec, &there.spec);
     }
-    let spec = image_pins::pin(api, caller, spec).await?;
+    let before = there.map(|there| &*there.spec);
+    let (spec, warnings) = image_pins::pin(api, caller, spec, before).await?;
     let name = there.map(|there| there.spec.name.as_str());
-    node_ids::completed(view, api.backend.node_id(), spec, name)
+    Ok((node_ids::completed(view, api.backend.node_id(), spec, name)?, warnings))
 }
 
 /// Describes the effect of `steps` on the objects of `view`. Changed objects get `version`.

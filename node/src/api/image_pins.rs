@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_images::{Error, Reference};
+use swarm_images::{Digest, Error, Reference};
 use swarm_model::actor::Actor;
 use swarm_model::service::ServiceSpec;
 use tokio::time::timeout;
@@ -19,7 +19,8 @@ use crate::images::not_provided;
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
-/// registries are asked with the logins that `caller` may use.
+/// registries are asked with the logins that `caller` may use. `before` is the current spec of a service that
+/// is being updated. Also returns a warning for each name that its registry failed to resolve.
 ///
 /// # Errors
 /// When a name is invalid, or neither a node nor the registry has the image.
@@ -27,22 +28,35 @@ pub(super) async fn pin(
     api: &Api,
     caller: &Actor,
     mut spec: ServiceSpec,
-) -> Result<ServiceSpec, ApiError> {
+    before: Option<&ServiceSpec>,
+) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    let mut warnings = Vec::new();
     for image in spec.task_template.runtime.images_mut() {
         let name: Reference = image.parse().map_err(failed)?;
         if name.digest().is_none() {
             let (images, access) = (images(api)?, Access::of(api, caller));
-            let resolve = async { images.resolve(&name, &access.pull(&images, &name).await).await };
+            let running = before.and_then(|before| pinned_in(before, &name));
+            let resolve =
+                async { images.resolve(&name, &access.pull(&images, &name).await, running).await };
             let resolved = timeout(PATIENCE, resolve).await;
             let resolved = resolved.unwrap_or(Err(silent(&name)));
-            let digest = resolved.map_err(|error| match error {
+            let (digest, warning) = resolved.map_err(|error| match error {
                 Error::Unreachable { .. } => ApiError::unavailable(not_provided(&name, &error)),
                 error => access.failed(&name, error),
             })?;
             *image = name.pinned(digest).familiar();
+            warnings.extend(warning);
         }
     }
-    Ok(spec)
+    Ok((spec, warnings))
+}
+
+/// The digest that `spec` has for the image `name`.
+fn pinned_in(spec: &ServiceSpec, name: &Reference) -> Option<Digest> {
+    spec.task_template.runtime.images().find_map(|image| {
+        let used = image.parse::<Reference>().ok()?;
+        used.digest().filter(|_| used.tagged().as_ref() == Some(name))
+    })
 }
 
 /// The error for a registry that has not responded in time.
@@ -107,6 +121,8 @@ mod tests {
             ("nginx", pinned("nginx"), "nginx".to_owned()),
         ] {
             let mut spec_of_file = spec(new);
+            let running = pinned_in(&spec(&before), &new.parse().expect("a name"));
+            assert_eq!(running.is_some(), expected == before, "{new}");
             keep_pins(&mut spec_of_file, &spec(&before));
             assert_eq!(spec_of_file, spec(&expected), "{new}");
         }

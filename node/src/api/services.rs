@@ -196,12 +196,13 @@ pub(super) async fn create(
     Json(spec): Json<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;
-    let spec = image_pins::pin(&api, &write.caller, declared_new(spec)?).await?;
+    let (spec, fallbacks) = image_pins::pin(&api, &write.caller, declared_new(spec)?, None).await?;
     let spec = node_ids::complete(&api, spec, None).await?;
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
     let applied = api.propose(&write, Op::CreateService { id, spec: Box::new(spec) }).await?;
-    let answer = with_warnings(&api, &write.caller, write_response::of(&applied, id)).await;
+    let mut answer = with_warnings(&api, &write.caller, write_response::of(&applied, id)).await;
+    answer.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::CREATED, &answer))
 }
 
@@ -220,11 +221,14 @@ pub(super) async fn update(
 ) -> Result<Response, ApiError> {
     let version = params.allow(&["version", GUARD])?.version()?;
     let caller = change.write().caller.clone();
-    let spec = image_pins::pin(&api, &caller, declared(spec)?).await?;
+    let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
+    let before = before.as_ref().map(|service| &*service.spec);
+    let (spec, fallbacks) = image_pins::pin(&api, &caller, declared(spec)?, before).await?;
     let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
     let spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };
-    let answer = with_warnings(&api, &caller, change.service(op).await?).await;
+    let mut answer = with_warnings(&api, &caller, change.service(op).await?).await;
+    answer.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::OK, &answer))
 }
 

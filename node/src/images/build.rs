@@ -26,7 +26,7 @@ impl NodeImages {
         platform: &Platform,
         how: &Pull,
     ) -> Result<Digest, Error> {
-        let digest = self.resolve(name, how).await?;
+        let (digest, _warning) = self.resolve(name, how, None).await?;
         self.here().pull_base(name, digest, platform, how).await?;
         let (here, name, platform) = (self.here().clone(), name.clone(), platform.clone());
         let keep = move || here.keep_base(&name, digest, &platform).map_err(Box::new);

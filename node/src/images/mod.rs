@@ -218,35 +218,39 @@ impl NodeImages {
 
     /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
     /// this node or a manager takes precedence. Otherwise the registry is asked, with the login in `how`. If the
-    /// registry fails or does not respond in time, an image that this node or a manager already has is used. The
-    /// last resort is the image that an existing service runs under this name.
+    /// registry fails or does not respond in time, `fallback` chooses the image, and a warning is returned too.
+    /// `running` is the image that the service to be updated runs under this name.
     ///
     /// # Errors
     /// The registry's error, if no node has the image.
-    pub async fn resolve(&self, name: &Reference, how: &Pull) -> Result<Digest, Error> {
+    pub async fn resolve(
+        &self,
+        name: &Reference,
+        how: &Pull,
+        running: Option<Digest>,
+    ) -> Result<(Digest, Option<String>), Error> {
         if let Some(digest) = name.digest() {
-            return Ok(digest);
+            return Ok((digest, None));
         }
         let known = self.known(name).await;
         if let Some(Named { digest, is_pulled: false }) = known {
-            return Ok(digest);
+            return Ok((digest, None));
         }
         let asked = self.here().resolve(name, how);
         let known = known.map(|named| named.digest);
-        let Some(digest) = known.or_else(|| self.in_services(name)) else {
-            return Ok(asked.await?.digest);
+        let here = Named::find(self.here(), name).map(|named| named.digest);
+        let retagged = here.filter(|digest| self.here().is_from_elsewhere(name, *digest));
+        let Some(digest) = fallback(retagged, running, known.or_else(|| self.in_services(name)))
+        else {
+            return Ok((asked.await?.digest, None));
         };
-        match timeout(REGISTRY_PATIENCE, asked).await {
-            Ok(Ok(resolved)) => Ok(resolved.digest),
-            Ok(Err(error)) => {
-                tracing::warn!(image = %name, %error, "cannot resolve the tag: using a node's copy of the image");
-                Ok(digest)
-            }
-            Err(_elapsed) => {
-                tracing::warn!(image = %name, "the registry does not answer: using a node's copy of the image");
-                Ok(digest)
-            }
-        }
+        let why = match timeout(REGISTRY_PATIENCE, asked).await {
+            Ok(Ok(resolved)) => return Ok((resolved.digest, None)),
+            Ok(Err(error)) => error.to_string(),
+            Err(_elapsed) => format!("no answer within {} s", REGISTRY_PATIENCE.as_secs()),
+        };
+        tracing::warn!(image = %name, error = %why, "cannot resolve the tag: using a node's copy of the image");
+        Ok((digest, Some(fallback_warning(name, &why, running == Some(digest)))))
     }
 
     /// The image that a service of the cluster runs under this name.
@@ -267,6 +271,27 @@ impl NodeImages {
         let loaded = there.clone().find(|named| !named.is_pulled);
         loaded.or(here).or_else(|| there.min())
     }
+}
+
+/// The image to use if the registry fails. `retagged` is an image that a user has given the name on this node, and
+/// comes first. `running` comes before any other `copy`: tasks pull by digest and do not move a node's tag, so
+/// that tag may be older than the image that the service runs.
+fn fallback(
+    retagged: Option<Digest>,
+    running: Option<Digest>,
+    copy: Option<Digest>,
+) -> Option<Digest> {
+    retagged.or(running).or(copy)
+}
+
+/// The warning that the registry did not resolve `name`. `is_kept` means that the service's image is unchanged.
+fn fallback_warning(name: &Reference, why: &str, is_kept: bool) -> String {
+    let outcome = if is_kept {
+        "the service keeps the image that it runs"
+    } else {
+        "the service uses a node's copy, which may be outdated"
+    };
+    format!("cannot look up {} in its registry ({why}): {outcome}", name.familiar())
 }
 
 /// Explains why an image is available neither from a node nor from the registry.
@@ -333,6 +358,17 @@ mod tests {
         };
         assert_eq!(find("app:1"), Some(digest(7)));
         assert_eq!(find("app:3"), None);
+    }
+
+    #[test]
+    fn a_service_keeps_its_image_while_the_registry_fails() {
+        let (old, running, new) = (Digest::of(b"old"), Digest::of(b"running"), Digest::of(b"new"));
+        assert_eq!(fallback(None, Some(running), Some(old)), Some(running));
+        assert_eq!(fallback(Some(new), Some(running), Some(new)), Some(new), "a user set the tag");
+        assert_eq!(fallback(None, None, Some(old)), Some(old), "a new service takes the copy");
+        let name: Reference = "app:1".parse().expect("a name");
+        assert!(fallback_warning(&name, "down", true).contains("(down): the service keeps"));
+        assert!(fallback_warning(&name, "down", false).contains("may be outdated"));
     }
 
     #[test]

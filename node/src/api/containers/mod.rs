@@ -121,7 +121,10 @@ pub(super) async fn create(
     let id = ServiceId::from_raw(api.backend.draw_id());
     let spec =
         services::declared_new(job(id, &api.backend.view(), api.backend.node_id(), request)?)?;
-    let spec = Box::new(image_pins::pin(&api, &write.caller, spec).await?);
+    let (spec, fallbacks) = image_pins::pin(&api, &write.caller, spec, None).await?;
+    let spec = Box::new(spec);
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
-    Ok(answer::json(StatusCode::CREATED, &write_response::of(&applied, id)))
+    let mut written = write_response::of(&applied, id);
+    written.warnings.extend(fallbacks);
+    Ok(answer::json(StatusCode::CREATED, &written))
 }
