@@ -210,8 +210,8 @@ impl Ends {
 /// never wait for the disk.
 fn put(mut pipe: &File, text: &str) {
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    // The write cannot block: `poll` reports a pipe as writable only if it has space for a page, and no other
-    // process writes to this pipe now.
+    // `poll` reports a pipe as writable only if it has space for a page. The write can still block if another
+    // process fills the pipe in between: a program of the same user can reopen the pipe through `/proc`.
     if poll(&mut [PollFd::new(pipe, PollFlags::OUT)], Some(&at_once)) == Ok(1) {
         pipe.write_all(text.as_bytes()).ok();
     }
