@@ -79,6 +79,19 @@ pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
     reply::ok(&to_docker(&object, &data_dir(&call.node).await?))
 }
 
+/// Refuses the driver options that make a volume a bind mount, and names the alternatives.
+fn refuse_bind(options: &BTreeMap<String, String>) -> Result<(), Error> {
+    let is_bind = |flags: &String| flags.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
+    match options.get("device") {
+        Some(directory) if options.get("o").is_some_and(is_bind) => Err(Error::invalid(format!(
+            "a volume cannot be bound to the directory {directory}: use a bind mount like \
+             `-v {directory}:/data`, or run the Compose file with `swarm stack deploy`, \
+             which accepts `o: bind`"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Creates a volume, unless it exists already.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let mut spec = call.body::<Spec>().await?.value;
@@ -88,6 +101,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
             ": volumes are directories of the nodes, so leave out options like --type and --scope",
         ));
     }
+    refuse_bind(&spec.driver_opts)?;
     if spec.name.is_empty() {
         spec.name = format!("{:032x}", rand::random::<u128>());
         spec.labels.insert(ANONYMOUS.to_owned(), String::new());
@@ -126,5 +140,28 @@ pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
     match call.node.delete(&local_path(volume), &[]).await {
         Err(error) if !(error.is_not_found() && call.query.flag("force")) => Err(error),
         _removed => Ok(reply::empty(StatusCode::NO_CONTENT)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::refuse_bind;
+
+    #[test]
+    fn volume_bound_to_a_directory_is_refused_with_the_remedies() {
+        let check = |flags: &str| {
+            let options = [("type", "none"), ("o", flags), ("device", "/srv/data")];
+            let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            refuse_bind(&BTreeMap::from(options))
+        };
+        for flags in ["bind", "rw,rbind"] {
+            let message = check(flags).expect_err("is refused").message;
+            assert!(message.contains("-v /srv/data:/data"), "{message}");
+            assert!(message.contains("swarm stack deploy"), "{message}");
+        }
+        assert_eq!(check("addr=10.0.0.1"), Ok(()));
+        assert_eq!(refuse_bind(&BTreeMap::new()), Ok(()));
     }
 }
