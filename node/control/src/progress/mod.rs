@@ -17,7 +17,9 @@ pub use drain::drain;
 pub use report::{Cause, Ended, Ending, Expect, Phase, Progress, Reason, Seen, Unread};
 pub use run::tally;
 
+use swarm_model::node::Reachability;
 use swarm_model::service::{Service, ServiceMode};
+use swarm_model::slot::Slot;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
@@ -44,7 +46,7 @@ pub fn progress(
     let mut progress = if service.spec.mode.is_job() {
         run::progress(view, service, &tasks, expect, seen, now)
     } else {
-        of_service(service, counts(view, service), &tasks, expect, seen)
+        of_service(view, service, &tasks, expect, seen)
     };
     progress.unread = unread(&progress, &tasks, seen);
     progress
@@ -52,8 +54,8 @@ pub fn progress(
 
 /// The progress of a service that is not a job.
 fn of_service(
+    view: &View,
     service: &Service,
-    counts: Counts,
     tasks: &[TaskSummary],
     expect: Expect,
     seen: &mut Seen,
@@ -65,7 +67,8 @@ fn of_service(
         );
         return Progress::new(Phase::Ended(Ending::Replaced), message);
     }
-    let verdict = judge(service, counts, tasks, expect, seen);
+    let counts = counts(view, service);
+    let verdict = judge(service, counts, &awaited(view, tasks), expect, seen);
     let mut said = Vec::new();
     match update_progress(service, counts, expect) {
         UpdateProgress::Free => {}
@@ -112,6 +115,16 @@ fn of_service(
         progress.look_again = settles_in(service, expect, seen);
     }
     progress
+}
+
+/// The tasks that a client waits for. A global service needs no task on a node that is down, so the tasks of that
+/// node are left out.
+fn awaited(view: &View, tasks: &[TaskSummary]) -> Vec<TaskSummary> {
+    let is_away = |summary: &TaskSummary| {
+        let Slot::Node(id) = summary.task.slot else { return false };
+        view.nodes.get(&id).is_some_and(|node| node.status.reachability == Reachability::Down)
+    };
+    tasks.iter().filter(|summary| !is_away(summary)).cloned().collect()
 }
 
 /// The newest task whose program failed, among the tasks of the update that the caller waits for and of later

@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarm_model::command::Op;
 use swarm_model::id::ServiceId;
 use swarm_model::meta::Version;
+use swarm_model::node::Reachability;
 use swarm_model::restart::RestartCondition;
 use swarm_model::share::Share;
 use swarm_model::task_state::ObservedState;
@@ -165,4 +166,18 @@ fn a_task_without_a_node_says_why_it_waits() {
     assert_eq!((told.phase, told.reasons.len()), (Phase::Starting, 1), "{told:?}");
     assert_eq!(told.reasons[0].cause, Cause::Pending);
     assert!(cluster.active(web)[0].status.state <= ObservedState::Pending);
+}
+
+#[test]
+fn the_wait_for_a_global_service_ignores_a_node_that_is_down() {
+    let mut cluster = Cluster::new(3);
+    let agent = cluster.create(spec("agent", None, template("ok")));
+    cluster.settle();
+    cluster.reach(cluster.nodes[2], Reachability::Down);
+    let converged = (Ending::Converged, "converged: 2 of 2 tasks run".to_owned());
+    assert_eq!(Waiter::new(agent, None).end(&cluster), converged);
+    cluster.update(agent, |spec| spec.task_template = template("new"));
+    let mut waiter = Waiter::of_last_change(&cluster, agent);
+    cluster.settle();
+    assert_eq!(waiter.end(&cluster), converged);
 }
