@@ -20,6 +20,7 @@ use super::update_monitor::unproven_until;
 use super::{Round, by_slot, template_choice};
 use crate::enforcer::{is_left_behind, meets_constraints, takes};
 use crate::lifecycle;
+use crate::round_context::Host;
 use crate::scheduler::Wish;
 
 /// Decides for a global service.
@@ -116,7 +117,21 @@ fn assess<'a>(round: &Round<'a, '_>, node: &Node, slot: Slot, tasks: &[&'a Task]
         heed(node, turn);
     }
     heed(node, &mut plan);
+    if matches!(round.facts.host(Some(node.id)), Host::Down(_)) {
+        leave_update(round.service, &mut plan);
+    }
     plan
+}
+
+/// Takes a slot whose node is down out of an unfinished update, by stopping a new task that still waits for the
+/// node. That task would hold a permit, and would fail after the start time-out. The slot gets another task when
+/// its node returns. A task that records a failure of the new version stays, so that the failure still counts.
+fn leave_update(service: &Service, plan: &mut SlotPlan<'_>) {
+    let Some(update) = service.update.as_ref().filter(|update| update.is_open()) else { return };
+    let waits = |task: &Task| task.node.is_none() && task.restart.failed_update != Some(update.id);
+    if plan.turn.is_none() && plan.keep.is_some_and(waits) {
+        plan.stop.extend(plan.keep.take());
+    }
 }
 
 /// Adjusts a slot's plan for the availability and the taints of the slot's node.

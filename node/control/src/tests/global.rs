@@ -1,8 +1,13 @@
 //! Global services.
 
-use swarm_model::command::Op;
-use swarm_model::node::{Availability, Reachability};
+use std::time::Duration;
 
+use swarm_model::command::Op;
+use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::node::{Availability, Reachability};
+use swarm_model::update::{UpdateKind, UpdatePhase};
+
+use super::update_policies::{running_of, set_program};
 use crate::testing::{Cluster, OFFERED_CPU, OFFERED_MEMORY, program, spec, template};
 
 #[test]
@@ -156,4 +161,51 @@ fn task_that_was_reported_as_running_stays_on_an_unreachable_node_with_two_tasks
     cluster.check();
     let left = cluster.active(agent);
     assert_eq!((left.len(), program(left[0])), (1, "ok"));
+}
+
+/// Begins an update in a cluster of `nodes` nodes. The first node to be updated goes down while its new task waits
+/// for the room of the old task. Returns that node as well.
+fn update_that_loses_a_node(nodes: usize) -> (Cluster, ServiceId, NodeId) {
+    let mut cluster = Cluster::new(nodes);
+    let mut heavy = template("ok");
+    heavy.resources.reservations.memory = OFFERED_MEMORY;
+    let agent = cluster.create(spec("agent", None, heavy));
+    cluster.settle();
+    set_program(&mut cluster, agent, "new");
+    cluster.round();
+    cluster.round();
+    assert!(cluster.active(agent).iter().any(|task| task.node.is_none()), "a new task waits");
+    let away = *cluster.nodes.iter().min().expect("the cluster has a node");
+    assert_eq!(cluster.running_on(agent, away), 0);
+    cluster.reach(away, Reachability::Down);
+    (cluster, agent, away)
+}
+
+#[test]
+fn node_that_goes_down_leaves_the_update_and_is_updated_when_it_returns() {
+    let (mut cluster, agent, away) = update_that_loses_a_node(3);
+    cluster.round();
+    assert_eq!(cluster.plan().changes, [], "a second round has nothing to do");
+    cluster.settle_now();
+    assert_eq!(running_of(&cluster, agent, "new"), 2, "the other nodes do not wait");
+    // An hour is longer than the start timeout, and too short for the old task to be given up.
+    cluster.now = cluster.now.after(Duration::from_secs(3600));
+    cluster.settle_now();
+    let update = cluster.view().services[&agent].update.clone().expect("an update began");
+    assert_eq!((update.kind, update.phase), (UpdateKind::Update, UpdatePhase::Completed));
+    assert_eq!(update.reason, "");
+    cluster.reach(away, Reachability::Ready);
+    cluster.round();
+    let is_placed = cluster.active(agent).iter().any(|task| task.node == Some(away));
+    assert!(!is_placed, "the old task has to end first");
+    cluster.settle();
+    assert_eq!(running_of(&cluster, agent, "new"), 3);
+}
+
+#[test]
+fn version_is_not_proven_if_its_only_node_goes_down() {
+    let (mut cluster, agent, _) = update_that_loses_a_node(1);
+    cluster.settle();
+    let update = cluster.view().services[&agent].update.clone().expect("an update began");
+    assert_eq!(update.reason, "no task ran the new version");
 }
