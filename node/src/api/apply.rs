@@ -16,6 +16,7 @@ use swarm_model::config::Data;
 use swarm_model::edit::{EDITS_MAX, Edit};
 use swarm_model::id::{ObjectId, RequestId};
 use swarm_model::kind::{Kind, Named as _};
+use swarm_model::labels::STACK_LABEL;
 use swarm_model::meta::{Revision, Version};
 use swarm_model::name::Name;
 use swarm_model::object::{NEWEST, ObjectSpec};
@@ -42,6 +43,8 @@ use crate::clock::RandomIds;
 const BODY_MAX: usize = 16 << 20;
 /// How many times the change is recomputed if other users change the same objects at the same time.
 const TRIES: usize = 5;
+/// The label in which Docker Compose records the project of an object.
+const COMPOSE_LABEL: &str = "com.docker.compose.project";
 
 /// A validated request. Its services have been converted to the form in which the cluster stores them.
 struct Complete {
@@ -91,6 +94,9 @@ pub(super) async fn apply(
             "prune needs a set of objects: name it with the parameter set or stack",
         ));
     }
+    if let Some(Set::Stack(stack)) = &set {
+        check_compose_networks(&read.view, stack, &request)?;
+    }
     let mut complete =
         complete(&api, &read.view, &write.caller, request, is_asked("pull")?).await?;
     (complete.declared.set, complete.declared.prune) = (set, prune);
@@ -110,6 +116,28 @@ pub(super) async fn apply(
     let mut answer = make(&api, &write, &read, &complete).await?;
     answer.warnings.extend(complete.fallbacks);
     Ok(answer::json(StatusCode::OK, &answer))
+}
+
+/// Refuses a stack that would take over a network of a Docker Compose project. The containers of both would write
+/// to the same volumes. A volume alone may be taken over, because users move their data to a stack that way.
+fn check_compose_networks(
+    view: &View,
+    stack: &Name,
+    request: &ApplyRequest,
+) -> Result<(), ApiError> {
+    for network in &request.networks {
+        let Some(there) = view.object_named(Kind::Network, &network.name) else { continue };
+        let labels = there.spec.labels();
+        let is_own = labels.get(STACK_LABEL).is_some_and(|owner| owner == stack.as_str());
+        if !is_own && let Some(project) = labels.get(COMPOSE_LABEL) {
+            return Err(ApiError::conflict(format!(
+                "network {} belongs to the Docker Compose project {project}; nothing was changed: run \
+                 `docker compose down` first, or choose another name for the stack or the network",
+                network.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Computes the change and proposes it. Repeats both steps if another user has changed the objects meanwhile.

@@ -312,6 +312,34 @@ async fn objects_outside_of_the_set_and_an_empty_set_get_a_warning() {
 }
 
 #[tokio::test]
+async fn a_stack_takes_over_a_volume_of_a_compose_project_but_no_network() {
+    let it = Fixture::new(1);
+    let objects = |labels: Value| {
+        json!({
+            "Networks": [{"Name": "shop_default", "Labels": labels}],
+            "Volumes": [{"Name": "shop_db", "Labels": labels}],
+        })
+    };
+    let project = objects(json!({"com.docker.compose.project": "shop"}));
+    let stack = objects(json!({"com.docker.stack.namespace": "shop"}));
+    apply(&it, "", &project).await;
+    for query in ["stack=shop", "stack=shop&dry-run=true"] {
+        let refused = it.client.post(&format!("/v1/apply?{query}"), &stack).await;
+        assert_eq!(refused.status, 409, "{refused:?}");
+        assert!(refused.body.to_string().contains("`docker compose down`"), "{refused:?}");
+    }
+    let volume = json!({"Volumes": stack["Volumes"]});
+    assert_eq!(apply(&it, "?stack=shop", &volume).await, ["volume shop_db updated"]);
+
+    // The stack's own network may have the label of Compose.
+    let labels =
+        json!({"com.docker.compose.project": "shop", "com.docker.stack.namespace": "shop"});
+    let own = json!({"Networks": [{"Name": "shop_own", "Labels": labels}]});
+    apply(&it, "?stack=shop", &own).await;
+    apply(&it, "?stack=shop", &own).await;
+}
+
+#[tokio::test]
 async fn a_renamed_service_keeps_its_port() {
     let it = Fixture::new(1);
     let file = |name: &str| {
