@@ -34,7 +34,7 @@ pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error>
 }
 
 /// The name of an image without its tag and digest.
-fn repository(name: &str) -> &str {
+pub(crate) fn repository(name: &str) -> &str {
     let name = name.split_once('@').map_or(name, |it| it.0);
     name.rsplit_once(':').filter(|it| !it.1.contains('/')).map_or(name, |it| it.0)
 }

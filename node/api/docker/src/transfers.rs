@@ -3,17 +3,19 @@
 //! A pull or a push uses the login that the client sends. If the client sends none, the cluster's logins are used.
 
 use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _};
 use http::header::CONTENT_LENGTH;
-use http::{Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
+use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
-use swarm_node::api::types::{ImageLine, ImageName};
+use swarm_node::api::types::{ImageEntry, ImageLine, ImageName};
 
 use super::call::Call;
 use super::error::Error;
-use super::images::{find, missing, tagged};
+use super::images::{find, missing, repository, tagged};
 use super::lines::{failure, translated};
 use super::logins;
-use super::node::{Pairs, read};
+use super::node::{Node, Pairs, read};
 use super::reply::{self, Reply};
 
 /// Pulls an image, or imports one from the body.
@@ -30,7 +32,9 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         ));
     }
     match (call.query.text("fromImage"), call.query.text("fromSrc")) {
-        (Some(name), _) => transfer(call, Transfer::Pull, tagged(call, name)).await,
+        (Some(name), _) => {
+            transfer(&call.node, &call.headers, Transfer::Pull, tagged(call, name)).await
+        }
         (None, Some("-")) => import(call).await,
         (None, _) => {
             Err(Error::unsupported("an import from a URL", ": download the archive first"))
@@ -38,14 +42,63 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     }
 }
 
-/// Pushes an image.
-pub(crate) async fn push(call: &Call, repository: &str) -> Result<Reply, Error> {
-    let name = tagged(call, repository);
-    let manifest = format!("/v1/images/blobs/{}", find(&call.node, &name).await?.image.id);
-    let manifest = call.node.send(Method::GET, &manifest, &[], Bytes::new()).await.ok();
+/// Pushes an image. If the request has no tag, pushes all tags of the repository, one after another.
+pub(crate) async fn push(call: &Call, name: &str) -> Result<Reply, Error> {
+    let name = tagged(call, name);
+    if repository(&name) != name.as_str() {
+        return push_one(call.node.clone(), call.headers.clone(), name).await;
+    }
+    let images: Vec<ImageEntry> = call.node.get("/v1/images", &[]).await?;
+    let mut known = Vec::new();
+    for image in images {
+        known.extend(image.repo_tags);
+    }
+    let mut names = names_in(&name, &known).into_iter();
+    let Some(first) = names.next() else {
+        return Err(Error::not_found(format!("No such image: {name}")));
+    };
+    // The first push starts before the response, so that a refusal gets its HTTP status.
+    let first = push_one(call.node.clone(), call.headers.clone(), first).await?;
+    let mut messages = first.into_body().into_data_stream().boxed();
+    for name in names {
+        let next = push_one(call.node.clone(), call.headers.clone(), name).boxed();
+        let next =
+            next.map(|pushed| pushed.unwrap_or_else(error_line).into_body().into_data_stream());
+        messages = messages.chain(next.flatten_stream()).boxed();
+    }
+    Ok(reply::stream("application/json", messages))
+}
+
+/// The names in `known` that belong to the repository `wanted`, sorted and spelled like `wanted`.
+fn names_in(wanted: &str, known: &[String]) -> Vec<String> {
+    // Clients may send the full name of a repository on Docker Hub.
+    fn short(name: &str) -> &str {
+        let name = name.strip_prefix("docker.io/").unwrap_or(name);
+        name.strip_prefix("library/").filter(|rest| !rest.contains('/')).unwrap_or(name)
+    }
+    let mut names = Vec::new();
+    for name in known {
+        let (own, tag) = name.split_at(repository(name).len());
+        if short(own) == short(wanted) {
+            names.push(format!("{wanted}{tag}"));
+        }
+    }
+    names.sort();
+    names
+}
+
+/// Reports an error as a message of a stream that has already begun.
+fn error_line(Error { message, .. }: Error) -> Reply {
+    let line = json!({ "errorDetail": { "message": message }, "error": message });
+    reply::with_body(StatusCode::OK, "application/json", format!("{line}\r\n"))
+}
+
+async fn push_one(node: Node, headers: HeaderMap, name: String) -> Result<Reply, Error> {
+    let manifest = format!("/v1/images/blobs/{}", find(&node, &name).await?.image.id);
+    let manifest = node.send(Method::GET, &manifest, &[], Bytes::new()).await.ok();
     let size =
         manifest.and_then(|it| it.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok());
-    transfer(call, Transfer::Push { size: size.unwrap_or_default() }, name).await
+    transfer(&node, &headers, Transfer::Push { size: size.unwrap_or_default() }, name).await
 }
 
 /// The direction of a transfer.
@@ -58,15 +111,19 @@ enum Transfer {
     },
 }
 
-async fn transfer(call: &Call, transfer: Transfer, name: String) -> Result<Reply, Error> {
-    let body = Bytes::from(
-        json!({ "Name": name, "Login": logins::sent(&call.headers, &name) }).to_string(),
-    );
+async fn transfer(
+    node: &Node,
+    headers: &HeaderMap,
+    transfer: Transfer,
+    name: String,
+) -> Result<Reply, Error> {
+    let body =
+        Bytes::from(json!({ "Name": name, "Login": logins::sent(headers, &name) }).to_string());
     let (path, query): (_, Pairs<'_>) = match transfer {
         Transfer::Pull => ("/v1/images/pull", &[("fresh", "true")]),
         Transfer::Push { .. } => ("/v1/images/push", &[]),
     };
-    let answer = call.node.send(Method::POST, path, query, body).await?;
+    let answer = node.send(Method::POST, path, query, body).await?;
     let messages = translated(answer.into_body(), move |line, out| {
         let lines = line.map(|line| progress(line, transfer)).unwrap_or_default();
         lines.iter().for_each(|line| out.extend_from_slice(format!("{line}\r\n").as_bytes()));
@@ -233,6 +290,15 @@ mod tests {
         let lines = progress(done, Transfer::Push { size: 7 });
         assert_eq!(lines[0]["status"], "1: digest: sha256:1 size: 7");
         assert_eq!(lines[1]["aux"], json!({ "Tag": "1", "Digest": "sha256:1", "Size": 7 }));
+    }
+
+    #[test]
+    fn a_push_without_a_tag_covers_all_tags_of_the_repository() {
+        let known = ["node:5000/web:2", "node:5000/web:1", "node:5000/web2:1", "web:latest"]
+            .map(String::from);
+        assert_eq!(names_in("node:5000/web", &known), ["node:5000/web:1", "node:5000/web:2"]);
+        assert_eq!(names_in("docker.io/library/web", &known), ["docker.io/library/web:latest"]);
+        assert!(names_in("node:5000/db", &known).is_empty());
     }
 
     #[test]
