@@ -9,6 +9,7 @@ mod attachments;
 mod body;
 mod build;
 mod call;
+mod canonical;
 mod cleanup;
 mod cluster;
 mod containers;

@@ -20,7 +20,7 @@ use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
 use crate::volumes::ANONYMOUS;
-use crate::{images, networks};
+use crate::{canonical, images, networks};
 
 /// Parses the name of a container.
 pub(super) fn name(text: &str) -> Result<Name, Error> {
@@ -118,9 +118,10 @@ pub(super) fn add_volumes<'a>(
 ) {
     let mounts = &mut container.program.mounts;
     for target in targets {
-        if !is_mounted(mounts, target) {
+        let target = canonical::path(target);
+        if !is_mounted(mounts, &target) {
             let source = MountSource::Volume(VolumeSource::default());
-            mounts.push(Mount { target: target.clone(), source });
+            mounts.push(Mount { target, source });
         }
     }
     if container.standalone.as_ref().is_some_and(|it| it.auto_remove) {

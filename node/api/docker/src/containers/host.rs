@@ -14,7 +14,7 @@ use swarm_model::units::{Bytes, MilliCpu};
 
 use super::request::{Binding, Host, Restart};
 use crate::error::Error;
-use crate::spec;
+use crate::{canonical, spec};
 
 /// The annotation that stores the name of the restart policy, as the client has sent it.
 pub(super) const RESTART_NAME: &str = "HostConfig.RestartPolicy.Name";
@@ -93,6 +93,12 @@ fn all_mounts(host: &Host) -> Result<Vec<Mount>, Error> {
     for (target, options) in &host.tmpfs {
         let mount = mounts::tmpfs(&format!("{target}:noexec,{options}"));
         all.push(mount.map_err(|reason| Error::invalid(format!("tmpfs {target}: {reason}")))?);
+    }
+    for mount in &mut all {
+        mount.target = canonical::path(&mount.target);
+        if let MountSource::Bind(bind) = &mut mount.source {
+            bind.path = canonical::path(&bind.path);
+        }
     }
     Ok(all)
 }

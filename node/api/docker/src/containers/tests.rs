@@ -251,3 +251,29 @@ fn inspect_has_the_keys_that_scripts_read() {
         assert_eq!(shown.pointer(pointer), Some(&expected), "{pointer}");
     }
 }
+
+#[test]
+fn the_paths_of_mounts_are_cleaned() {
+    let bind = json!({ "Type": "bind", "Source": "/a/b/../c/", "Target": "/x/./y" });
+    for (host, source, target) in [
+        (json!({ "Binds": ["/a/b/..://x/"] }), "/a", "/x"),
+        (json!({ "Binds": ["/../..:/x/y/../z"] }), "/", "/x/z"),
+        (json!({ "Binds": ["/a/..b:/x"] }), "/a/..b", "/x"),
+        (json!({ "Mounts": [bind] }), "/a/c", "/x/y"),
+        (json!({ "Tmpfs": { "/x/../run": "" } }), "", "/run"),
+    ] {
+        let shown = details::to_docker(&entry(json!({ "HostConfig": host })));
+        assert_eq!(shown["Mounts"][0]["Source"], source, "{host}");
+        assert_eq!(shown["Mounts"][0]["Destination"], target, "{host}");
+    }
+    assert_eq!(crate::canonical::path("a/../b"), "a/../b");
+}
+
+#[test]
+fn two_spellings_of_a_path_get_one_anonymous_volume() {
+    let mut container = swarm_model::container::ContainerSpec::default();
+    let targets = ["/a/../data", "//data/"].map(String::from);
+    super::create::add_volumes(&mut container, targets.iter(), &[]);
+    let mounts = &container.program.mounts;
+    assert_eq!(mounts.iter().map(|it| it.target.as_str()).collect::<Vec<_>>(), ["/data"]);
+}
