@@ -18,3 +18,14 @@ pub(crate) fn path(text: &str) -> String {
     }
     format!("/{}", parts.join("/"))
 }
+
+/// Reads `USER[:GROUP]`; `None` if the text is empty. As in Docker, an empty user is root, and an empty group is
+/// the user's own group.
+pub(crate) fn user(text: &str) -> Option<String> {
+    if text.is_empty() {
+        return None;
+    }
+    let (name, group) = text.split_once(':').unwrap_or((text, ""));
+    let name = if name.is_empty() { "0" } else { name };
+    Some(if group.is_empty() { name.to_owned() } else { format!("{name}:{group}") })
+}

@@ -11,12 +11,12 @@ use swarm_runtime::chunk::Size;
 use tokio::sync::watch;
 
 use super::call::Call;
-use super::containers;
 use super::detach::DetachKeys;
 use super::error::Error;
 use super::execs::{Config, Exec};
 use super::reply::{self, Reply};
 use super::session::{self, InputRelay, Streams};
+use super::{canonical, containers};
 
 /// Creates an exec instance for a running container.
 pub(crate) async fn create(call: &mut Call, container: &str) -> Result<Reply, Error> {
@@ -115,7 +115,7 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
         command: config.cmd,
         // A name without `=` is a variable that is unset on the client.
         env: config.env.into_iter().filter(|text| text.contains('=')).collect(),
-        user: Some(config.user).filter(|user| !user.is_empty()),
+        user: canonical::user(&config.user),
         work_dir: Some(config.working_dir).filter(|dir| !dir.is_empty()),
         terminal: config.tty.then(|| *sizes.borrow()),
         input: streams.stdin,

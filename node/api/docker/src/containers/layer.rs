@@ -8,6 +8,7 @@ use swarm_node::api::types::{ChangeKind, CommitRequest, ContainerEntry, FileChan
 use super::{details, find, missing, route};
 use crate::body::{self, is_set};
 use crate::call::Call;
+use crate::canonical;
 use crate::error::Error;
 use crate::images::tagged;
 use crate::node::Node;
@@ -67,6 +68,9 @@ pub(super) fn config(entry: &ContainerEntry, given: &Value) -> Value {
     }
     if let Value::Array(env) = &mut config["Env"] {
         env.retain(|text| text.as_str().is_some_and(|text| text.contains('=')));
+    }
+    if let Some(user) = config["User"].as_str().and_then(canonical::user) {
+        config["User"] = json!(user);
     }
     config
 }

@@ -18,6 +18,7 @@ use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::Request;
 use super::{host, options};
+use crate::canonical;
 use crate::error::Error;
 use crate::spec::types::Healthcheck;
 use crate::spec::{health_probe, millis, non_empty};
@@ -47,7 +48,7 @@ pub(super) fn from_request(
     let program = Program {
         command,
         env: environment(&config.env, &request.env, warnings),
-        user: non_empty(&request.user).or_else(|| non_empty(&config.user)),
+        user: canonical::user(&request.user).or_else(|| canonical::user(&config.user)),
         groups: host.group_add.clone(),
         workdir: non_empty(&request.working_dir).or_else(|| non_empty(&config.working_dir)),
         hostname: non_empty(&request.hostname).map(|name| literal(&name)),
@@ -176,7 +177,9 @@ fn standalone(
     let volumes = request.volumes.keys().chain(&image.config.volumes);
     let volumes: BTreeMap<_, _> = volumes.map(|path| (path, json!({}))).collect();
     let unset: Vec<_> = request.env.iter().filter(|text| !text.contains('=')).collect();
+    let is_rewritten = canonical::user(&request.user).is_some_and(|user| user != request.user);
     let annotations = [
+        ("Config.User", json!(is_rewritten.then_some(&request.user))),
         ("Config.Volumes", json!(volumes)),
         (UNSET_VARIABLES, json!(unset)),
         ("HostConfig.PidMode", json!(host.pid_mode)),

@@ -277,3 +277,13 @@ fn two_spellings_of_a_path_get_one_anonymous_volume() {
     let mounts = &container.program.mounts;
     assert_eq!(mounts.iter().map(|it| it.target.as_str()).collect::<Vec<_>>(), ["/data"]);
 }
+
+#[test]
+fn an_empty_user_or_group_is_the_default() {
+    for (given, used) in [("1000:", "1000"), (":1000", "0:1000"), (":", "0"), ("a:b", "a:b")] {
+        let entry = entry(json!({ "User": given }));
+        assert_eq!(entry.task_template.runtime.program().user.as_deref(), Some(used));
+        assert_eq!(details::to_docker(&entry)["Config"]["User"], given);
+        assert_eq!(layer::config(&entry, &json!({}))["User"], used);
+    }
+}
