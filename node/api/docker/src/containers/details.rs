@@ -55,16 +55,21 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
         "StartedAt": time(entry.started_at),
         "FinishedAt": time(status.exit.map(|_exit| status.since)),
     });
-    // As in Docker, an exited container with a health check is unhealthy.
-    let stopped = entry.task_template.health.as_ref().and(status.exit).map(|_exit| "unhealthy");
-    if let Some(health) = health(entry).or(stopped) {
+    // As in Docker, a container with a health check has a health status from its first start on.
+    let probe = entry.task_template.health.as_ref();
+    let assumed = match entry.state {
+        ContainerState::Created | ContainerState::Starting => None,
+        ContainerState::Running => Some("starting"),
+        ContainerState::Restarting | ContainerState::Exited => Some("unhealthy"),
+    };
+    if let Some(health) = health(entry).or(probe.and(assumed)) {
         let said = status.health.map(|it| it.message).filter(|message| !message.is_empty());
         let log = said.map(
             |it| json!({ "Start": status.since, "End": status.since, "ExitCode": 1, "Output": it }),
         );
         // Failures are not counted beyond the number that makes a container unhealthy.
-        let probe = entry.task_template.health.as_ref();
-        let failing = probe.filter(|_| health == "unhealthy" && status.exit.is_none());
+        let is_running = entry.state == ContainerState::Running;
+        let failing = probe.filter(|_| health == "unhealthy" && is_running);
         let streak = failing.map_or(0, |probe| probe.retries);
         shown["Health"] =
             json!({ "Status": health, "FailingStreak": streak, "Log": Vec::from_iter(log) });

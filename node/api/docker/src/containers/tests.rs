@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::{ContainerEntry, ImageDetails};
+use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
 
 use super::request::Request;
 use super::{details, ignored, layer, links, list, template};
@@ -286,4 +286,21 @@ fn an_empty_user_or_group_is_the_default() {
         assert_eq!(details::to_docker(&entry)["Config"]["User"], given);
         assert_eq!(layer::config(&entry, &json!({}))["User"], used);
     }
+}
+
+#[test]
+fn a_restarting_container_keeps_its_health() {
+    let mut entry = entry(json!({}));
+    assert!(details::to_docker(&entry)["State"]["Health"].is_null());
+    for (state, status) in [
+        (ContainerState::Running, "starting"),
+        (ContainerState::Restarting, "unhealthy"),
+        (ContainerState::Exited, "unhealthy"),
+    ] {
+        entry.state = state;
+        let expected = json!({ "Status": status, "FailingStreak": 0, "Log": [] });
+        assert_eq!(details::to_docker(&entry)["State"]["Health"], expected);
+    }
+    entry.task_template.health = None;
+    assert!(details::to_docker(&entry)["State"]["Health"].is_null());
 }
