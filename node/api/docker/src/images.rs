@@ -101,6 +101,12 @@ async fn filtered(
     Ok(found)
 }
 
+/// Removes the digests of the repositories in which `image` has no tag.
+fn keep_tagged_digests(image: &mut ImageEntry) {
+    let tags = &image.repo_tags;
+    image.repo_digests.retain(|name| tags.iter().any(|tag| repository(tag) == repository(name)));
+}
+
 /// Lists images.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
@@ -108,7 +114,14 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     if let Some(name) = call.query.text("filter") {
         filters.add("reference", name);
     }
+    let is_by_name = !filters.clone().take("reference").is_empty();
     let mut found = filtered(&call.node, filters).await?;
+    if is_by_name {
+        // The native API filters only the tags, but clients also print a row for the repository of each digest.
+        for (image, _labels) in &mut found {
+            keep_tagged_digests(image);
+        }
+    }
     found.sort_by_key(|(image, _)| std::cmp::Reverse(image.created_at));
     let shown = found.iter().map(|(image, labels)| {
         let mut shown = to_docker(image);
@@ -283,6 +296,15 @@ mod tests {
         let names = ["ab", "sha256:abc1", "app:1", "abc"];
         assert_eq!(names.map(|name| needs_force(&shared, name)), [true, true, false, false]);
         assert!(!needs_force(&image(&["app:1", "app:2"]), "ab"));
+    }
+
+    #[test]
+    fn a_list_by_name_has_no_digests_of_other_repositories() {
+        for (tag, count) in [("host:5000/app:2", 1), ("app:1", 0)] {
+            let mut found = image(&[tag]);
+            keep_tagged_digests(&mut found);
+            assert_eq!(found.repo_digests.len(), count, "{tag}");
+        }
     }
 
     #[test]
