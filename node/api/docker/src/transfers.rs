@@ -123,16 +123,21 @@ async fn transfer(
         Transfer::Pull => ("/v1/images/pull", &[("fresh", "true")]),
         Transfer::Push { .. } => ("/v1/images/push", &[]),
     };
+    let old_id = match transfer {
+        Transfer::Pull => find(node, &name).await.ok().map(|it| it.image.id),
+        Transfer::Push { .. } => None,
+    };
     let answer = node.send(Method::POST, path, query, body).await?;
     let messages = translated(answer.into_body(), move |line, out| {
-        let lines = line.map(|line| progress(line, transfer)).unwrap_or_default();
+        let lines =
+            line.map(|line| progress(line, transfer, old_id.as_deref())).unwrap_or_default();
         lines.iter().for_each(|line| out.extend_from_slice(format!("{line}\r\n").as_bytes()));
     });
     Ok(reply::stream("application/json", messages))
 }
 
-/// Translates a progress line into Docker's messages.
-fn progress(line: &[u8], transfer: Transfer) -> Vec<Value> {
+/// Translates a progress line into Docker's messages. `old_id` is the image that had the name before a pull.
+fn progress(line: &[u8], transfer: Transfer, old_id: Option<&str>) -> Vec<Value> {
     let is_pull = transfer == Transfer::Pull;
     match serde_json::from_slice::<ImageLine>(line) {
         Ok(ImageLine::Progress(part)) => {
@@ -152,9 +157,11 @@ fn progress(line: &[u8], transfer: Transfer) -> Vec<Value> {
         Ok(ImageLine::Done(ImageName { name, id })) => {
             let name = name.unwrap_or_default();
             let Transfer::Push { size } = transfer else {
+                let is_same = old_id == Some(id.as_str());
+                let result = if is_same { "Image is up to date" } else { "Downloaded newer image" };
                 return vec![
                     json!({ "status": format!("Digest: {id}") }),
-                    json!({ "status": format!("Status: Downloaded image {name}") }),
+                    json!({ "status": format!("Status: {result} for {name}") }),
                 ];
             };
             let tag = name.rsplit_once(':').map(|it| it.1).filter(|tag| !tag.contains('/'));
@@ -274,20 +281,33 @@ mod tests {
             "id": "0123456789ab",
             "progressDetail": { "current": 1, "total": 2 },
         });
-        assert_eq!(progress(part, Transfer::Pull), [expected]);
+        assert_eq!(progress(part, Transfer::Pull, None), [expected]);
         let failed =
-            &progress(br#"{"Message":"no such image","Code":"not_found"}"#, Transfer::Pull)[0];
+            &progress(br#"{"Message":"no such image","Code":"not_found"}"#, Transfer::Pull, None)
+                [0];
         assert_eq!([&failed["errorDetail"]["message"], &failed["error"]], ["no such image"; 2]);
         assert_eq!(
-            progress(br#"{"Name":"app:1","ID":"sha256:1"}"#, Transfer::Pull)[0]["status"],
+            progress(br#"{"Name":"app:1","ID":"sha256:1"}"#, Transfer::Pull, None)[0]["status"],
             "Digest: sha256:1"
         );
     }
 
     #[test]
+    fn a_pull_says_whether_the_image_has_changed() {
+        let done = br#"{"Name":"app:1","ID":"sha256:1"}"#;
+        for (old_id, status) in [
+            (None, "Status: Downloaded newer image for app:1"),
+            (Some("sha256:0"), "Status: Downloaded newer image for app:1"),
+            (Some("sha256:1"), "Status: Image is up to date for app:1"),
+        ] {
+            assert_eq!(progress(done, Transfer::Pull, old_id)[1]["status"], status);
+        }
+    }
+
+    #[test]
     fn a_push_ends_with_the_tag_and_the_digest() {
         let done = br#"{"Name":"node:5000/app:1","ID":"sha256:1"}"#;
-        let lines = progress(done, Transfer::Push { size: 7 });
+        let lines = progress(done, Transfer::Push { size: 7 }, None);
         assert_eq!(lines[0]["status"], "1: digest: sha256:1 size: 7");
         assert_eq!(lines[1]["aux"], json!({ "Tag": "1", "Digest": "sha256:1", "Size": 7 }));
     }
