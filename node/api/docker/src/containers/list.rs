@@ -77,14 +77,21 @@ async fn add_sizes(node: &Node, entry: &ContainerEntry, shown: &mut Value) {
     }
 }
 
-/// The containers that match the filters of a request, newest first.
-async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
-    let mut filters = Filters::of(&call.query)?;
+/// Refuses filters and states that Docker does not know.
+pub(super) fn check_filters(filters: &Filters) -> Result<(), Error> {
     let known = [
         "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "label!",
         "name", "network", "publish", "since", "status", "until", "volume",
     ];
     filters.allow(&known)?;
+    let states = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
+    filters.only("status", &states).map(drop)
+}
+
+/// The containers that match the filters of a request, newest first.
+async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
+    let mut filters = Filters::of(&call.query)?;
+    check_filters(&filters)?;
     let mut all: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
     for (key, order) in [("before", Ordering::Less), ("since", Ordering::Greater)] {
         for other in filters.take(key) {

@@ -9,6 +9,7 @@ use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
 use super::request::Request;
 use super::{details, ignored, layer, links, list, template};
 use crate::body::{self, Parsed};
+use crate::filters::Filters;
 
 fn made(mut request: Value) -> Result<(TaskTemplate, Vec<String>), String> {
     request["Image"] = json!("app");
@@ -303,4 +304,11 @@ fn a_restarting_container_keeps_its_health() {
     }
     entry.task_template.health = None;
     assert!(details::to_docker(&entry)["State"]["Health"].is_null());
+}
+
+#[test]
+fn an_unknown_state_in_a_filter_is_refused() {
+    let check = |state: &str| list::check_filters(&Filters::one("status", state));
+    assert!(check("dead").is_ok());
+    assert!(check("foo").is_err_and(|error| error.message.contains("invalid filter 'status=foo'")));
 }
