@@ -9,6 +9,7 @@ mod container;
 mod from_docker;
 mod merge;
 mod mounts;
+mod order;
 pub(crate) mod round_trip;
 #[cfg(test)]
 mod tests;

@@ -26,7 +26,13 @@ impl ServiceSpec {
     /// Docker's form of a spec.
     pub(crate) fn of(spec: &service::ServiceSpec) -> Self {
         let is_job = spec.mode.is_job();
-        let update = |policy, action| (!is_job).then(|| UpdateConfig::of(policy, action));
+        // A service that writes to a volume stops first, unless it has chosen an order.
+        let mounts = &spec.task_template.runtime.program().mounts;
+        let writes = mounts.iter().filter_map(|it| it.volume()).any(|volume| !volume.read_only);
+        let update = |policy: &UpdatePolicy, action: FailureAction| {
+            let order = policy.order.or(writes.then_some(Order::StopFirst));
+            (!is_job).then(|| UpdateConfig::of(&UpdatePolicy { order, ..*policy }, action))
+        };
         Self {
             name: spec.name.to_string(),
             labels: spec.labels.clone(),
