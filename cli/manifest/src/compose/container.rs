@@ -11,7 +11,7 @@ use super::host::Host;
 use super::item::{Field, Item, Value};
 use super::section::Section;
 use crate::docker::capability;
-use crate::docker::templates::expanded;
+use crate::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use crate::quantity;
 
 /// The container of a service, without its mounts, networks and files.
@@ -28,6 +28,9 @@ pub(super) fn container(
     program.groups = service.texts("group_add", notes);
     program.workdir = service.text("working_dir", notes).filter(|path| !path.is_empty());
     program.hostname = service.parsed("hostname", notes, expanded);
+    if service.item("hostname").and_then(Item::scalar).is_some_and(is_unexpanded) {
+        notes.warn(service.place_of("hostname"), format!("hostname: {UNEXPANDED}"));
+    }
     spec.entrypoint = service.read("entrypoint", notes, command::words);
     let is_cleared = service.item("command").is_some() && spec.program.command.is_empty();
     if is_cleared && spec.entrypoint.is_none() {

@@ -8,7 +8,7 @@ use super::dotenv;
 use super::item::{Item, Value};
 use super::objects::Scope;
 use super::section::Section;
-use crate::docker::templates::expanded;
+use crate::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 
 impl Scope<'_> {
     /// The variables of a service. `environment` takes precedence over `env_file`.
@@ -31,6 +31,9 @@ impl Scope<'_> {
         all.extend(own);
         let place = service.place_of("environment");
         let expand = |(name, text): (String, String)| {
+            if is_unexpanded(&text) {
+                notes.warn(place, format!("{name}: {UNEXPANDED}"));
+            }
             let value = expanded(&text).map_err(|reason| Fault::new(place, reason).within(&name));
             notes.kept(value).map(|value| (name, value))
         };

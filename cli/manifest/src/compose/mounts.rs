@@ -10,7 +10,7 @@ use super::paths::is_path;
 use super::section::Section;
 use crate::docker::mounts::{Options, file_mode, tmpfs};
 use crate::docker::parse_propagation;
-use crate::docker::templates::expanded;
+use crate::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use crate::quantity;
 
 /// The end of the path of Docker's socket, which many Compose files mount.
@@ -54,6 +54,9 @@ fn settled(mut mount: Mount, item: &Item, notes: &mut Notes) -> Result<Mount, Fa
                 bind.path
             );
             notes.warn(&item.place, reason);
+        }
+        if is_unexpanded(&bind.path) {
+            notes.warn(&item.place, format!("volumes: {UNEXPANDED}"));
         }
         bind.path = expanded(&bind.path).map_err(|reason| item.fault(reason))?;
     }

@@ -293,6 +293,7 @@ fn what_is_different_is_said_with_its_line() {
         ("exclude_from_hc: true", "exclude_from_hc is unknown and has no effect"),
         ("command: a && b", "the command ends before &"),
         ("volumes: ['/var/run/docker.sock:/s.sock']", "line 4: volumes: /var/run/docker.sock only"),
+        ("environment: {N: '{{- .Task.Slot -}}'}", "line 4: N: the template is not expanded"),
         ("healthcheck: {interval: 5s}", "healthcheck has no effect without test"),
     ] {
         let said: Vec<&str> = [said].into_iter().filter(|said| !said.is_empty()).collect();

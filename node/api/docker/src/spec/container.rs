@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use swarm_manifest::docker::capability;
 use swarm_manifest::docker::health::{self, Timing};
-use swarm_manifest::docker::templates::expanded;
+use swarm_manifest::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use swarm_model::container::{self, Dns, HostEntry};
 use swarm_model::probe::Probe;
 use swarm_model::runtime::{ConfigReference, Program, RuntimeSpec, SecretReference, Signal};
@@ -124,7 +124,15 @@ fn change_program(
     if wanted.env != shown.env {
         program.env = environment(&wanted.env, warnings)?;
     }
+    for mount in wanted.mounts.iter().filter(|it| !shown.mounts.contains(it)) {
+        if mount.kind == "bind" && is_unexpanded(&mount.source) {
+            warnings.push(format!("mount {}: {UNEXPANDED}", mount.target));
+        }
+    }
     if wanted.hostname != shown.hostname {
+        if is_unexpanded(&wanted.hostname) {
+            warnings.push(format!("Hostname: {UNEXPANDED}"));
+        }
         let name = non_empty(&wanted.hostname).map(|name| expanded(&name)).transpose();
         program.hostname = name.map_err(|reason| Error::invalid(format!("Hostname: {reason}")))?;
     }
@@ -158,6 +166,9 @@ fn environment(
     for text in wanted {
         match text.split_once('=') {
             Some((name, value)) => {
+                if is_unexpanded(value) {
+                    warnings.push(format!("Env {name}: {UNEXPANDED}"));
+                }
                 let value = expanded(value);
                 let value = value.map_err(|it| Error::invalid(format!("Env {name}: {it}")))?;
                 env.insert(name.to_owned(), value);

@@ -359,3 +359,14 @@ fn a_spec_that_needs_no_rounding_gets_no_label() {
         assert_eq!(after, before);
     }
 }
+
+#[test]
+fn index_on_labels_is_translated_and_other_expressions_cause_a_warning() {
+    let body = r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"app:1",
+        "Env":["A={{index .Service.Labels \"a.b\"}}","B={{- .Task.Slot -}}"]}}}"#;
+    let (spec, warnings) = created(body);
+    assert_eq!(spec.task_template.runtime.program().env["A"], "{{.Service.Labels.a.b}}");
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].starts_with("Env B: the template is not expanded"), "{warnings:?}");
+    assert_eq!(sent(&spec, body, NEWEST).expect("is valid").0, spec);
+}
