@@ -294,6 +294,8 @@ fn what_is_different_is_said_with_its_line() {
         ("command: a && b", "the command ends before &"),
         ("volumes: ['/var/run/docker.sock:/s.sock']", "line 4: volumes: /var/run/docker.sock only"),
         ("environment: {N: '{{- .Task.Slot -}}'}", "line 4: N: the template is not expanded"),
+        ("healthcheck: {test: a, interval: 2s}", "line 4: healthcheck.interval is raised"),
+        ("healthcheck: {test: a, interval: 30s}", ""),
         ("healthcheck: {interval: 5s}", "healthcheck has no effect without test"),
     ] {
         let said: Vec<&str> = [said].into_iter().filter(|said| !said.is_empty()).collect();
