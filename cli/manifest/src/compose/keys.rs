@@ -323,7 +323,7 @@ pub(super) const FILE_USE: &[Key] =
 
 /// In `networks.NAME`.
 pub(super) const NETWORK: &[Key] = &[
-    ("attachable", Without("only services join networks")),
+    ("attachable", Without("containers can join every network")),
     ("driver", Differs("`bridge` and `overlay` are the same; others are refused")),
     ("driver_opts", Without("the driver has no options, and always encrypts")),
     ("enable_ipv4", Differs("`false` is refused")),
