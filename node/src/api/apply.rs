@@ -62,7 +62,8 @@ struct Complete {
 /// volumes.
 #[utoipa::path(post, path = "/v1/apply", tag = "services", request_body = ApplyRequest,
     params(("set" = Option<String>, Query, description = "name of the set that new objects belong to"),
-        ("stack" = Option<String>, Query, description = "name of the Compose stack that new objects belong to; an alternative to set"),
+        ("stack" = Option<String>, Query,
+            description = "name of the Compose stack that new objects belong to; an alternative to set"),
         ("prune" = Option<bool>, Query, description = "remove the objects of the set that are not declared"),
         ("pull" = Option<bool>, Query, description = "resolve the tags of images again"),
         ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan"),

@@ -34,7 +34,8 @@ fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
 /// The pull is cancelled when the client disconnects; the next pull reuses the downloaded parts.
 #[utoipa::path(post, path = "/v1/images/pull", tag = "images", request_body = ImageRequest,
     params(("fresh" = Option<bool>, Query,
-        description = "if the registry does not provide the image, fail instead of using an image that was loaded on this node")),
+        description = "if the registry does not provide the image, fail instead of using \
+            an image that was loaded on this node")),
     responses((status = 200, description = "progress; the last line is the image, or an error",
             body = ImageLine, content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]

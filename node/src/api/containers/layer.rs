@@ -48,7 +48,8 @@ where
 /// Lists the files of a standalone container that differ from its image.
 #[utoipa::path(get, path = "/v1/containers/{ref}/changes", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 200, description = "the changes; a directory is listed before its entries", body = [FileChange]),
+    responses((status = 200, description = "the changes; a directory is listed before its entries",
+            body = [FileChange]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(in crate::api) async fn changes(params: Params, target: Target) -> Result<Response, ApiError> {
     params.allow(&[])?;
