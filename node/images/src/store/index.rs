@@ -1,14 +1,13 @@
 //! Index of unpacked layers: a table in the embedded database sled. The table only duplicates data from the
 //! layers' directories.
 //!
-//! sled does not detect all damage, so each value has a checksum. If a checksum is wrong, the store rebuilds the
-//! table.
+//! sled does not detect all damage, and panics on some. It therefore never opens the files of an earlier process:
+//! each start creates an empty table, which needs no syncs. Each value has a checksum. If a checksum is wrong, the
+//! store rebuilds the table.
 
 use std::fs;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::io::ErrorKind;
 use std::path::Path;
-
-use crate::Error;
 
 /// The size of sled's page cache, in bytes. The table has only a few hundred short values.
 const CACHE: u64 = 1 << 20;
@@ -26,24 +25,19 @@ fn sum(key: &[u8], value: &[u8]) -> [u8; 4] {
 }
 
 impl Index {
-    /// Opens the table; a damaged one is replaced by an empty one.
-    pub(super) fn open(dir: &Path) -> Result<Self, Error> {
-        let open = || {
-            let config = sled::Config::new().path(dir).cache_capacity(CACHE).flush_every_ms(None);
-            config.mode(sled::Mode::LowSpace).open()
+    /// Creates an empty table in `dir`, and removes an earlier one. The index has no table if that fails, for
+    /// example on a full disk.
+    pub(super) fn create(dir: &Path) -> Self {
+        let removed = match fs::remove_dir_all(dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
         };
-        // sled panics on some kinds of damage.
-        if let Ok(Ok(db)) = catch_unwind(open) {
-            return Ok(Self(Some(db)));
-        }
-        tracing::warn!(path = %dir.display(), "the index of layers is damaged: creating a new one");
-        match fs::remove_dir_all(dir) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Error::io("remove", dir)(error));
-            }
-            _ => {}
-        }
-        open().map(|db| Self(Some(db))).map_err(|error| Error::io("open", dir)(error.into()))
+        let config = sled::Config::new().path(dir).cache_capacity(CACHE).flush_every_ms(None);
+        let config = config.mode(sled::Mode::LowSpace);
+        let created = removed.and_then(|()| Ok(config.open()?)).inspect_err(|error| {
+            tracing::warn!(path = %dir.display(), %error, "cannot create the index of layers");
+        });
+        Self(created.ok())
     }
 
     /// An index without a table.
@@ -51,17 +45,16 @@ impl Index {
         Self(None)
     }
 
-    fn guarded<T>(&self, work: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, Unreadable> {
-        let db = self.0.as_ref().ok_or(Unreadable)?;
-        match catch_unwind(AssertUnwindSafe(|| work(db))) {
-            Ok(Ok(done)) => Ok(done),
-            Ok(Err(_)) | Err(_) => Err(Unreadable),
-        }
+    fn with_table<T>(
+        &self,
+        work: impl FnOnce(&sled::Db) -> sled::Result<T>,
+    ) -> Result<T, Unreadable> {
+        work(self.0.as_ref().ok_or(Unreadable)?).map_err(|_error| Unreadable)
     }
 
     /// The value of `key`.
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Unreadable> {
-        let Some(stored) = self.guarded(|db| db.get(key))? else { return Ok(None) };
+        let Some(stored) = self.with_table(|db| db.get(key))? else { return Ok(None) };
         let (found, value) = stored.split_at_checked(4).ok_or(Unreadable)?;
         if found == sum(key, value) { Ok(Some(value.to_vec())) } else { Err(Unreadable) }
     }
@@ -69,21 +62,16 @@ impl Index {
     /// Sets the value of `key`.
     pub(super) fn put(&self, key: &[u8], value: &[u8]) -> Result<(), Unreadable> {
         let stored = [&sum(key, value), value].concat();
-        self.guarded(|db| db.insert(key, stored).and_then(|_old| db.flush())).map(drop)
+        self.with_table(|db| db.insert(key, stored)).map(drop)
     }
 
     /// Removes `key`.
     pub(super) fn remove(&self, key: &[u8]) -> Result<(), Unreadable> {
-        self.guarded(|db| db.remove(key).and_then(|_old| db.flush())).map(drop)
-    }
-
-    /// Number of values.
-    pub(super) fn count(&self) -> Result<usize, Unreadable> {
-        self.guarded(|db| db.iter().map(|pair| pair.map(|_pair| 1)).sum())
+        self.with_table(|db| db.remove(key)).map(drop)
     }
 
     /// Removes all values.
     pub(super) fn clear(&self) -> Result<(), Unreadable> {
-        self.guarded(|db| db.clear())
+        self.with_table(|db| db.clear())
     }
 }

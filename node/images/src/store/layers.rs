@@ -113,7 +113,7 @@ impl Layers {
     pub(crate) fn open(dir: &Path, reserve: u64, read_only: Option<String>) -> Result<Self, Error> {
         let index = match &read_only {
             Some(_why) => Index::none(),
-            None => Index::open(&dir.join("index"))?,
+            None => Index::create(&dir.join("index")),
         };
         let dir = dir.join("layers");
         if read_only.is_none() {
@@ -138,13 +138,7 @@ impl Layers {
             read_only,
             is_unsettled: AtomicBool::new(true),
         };
-        let known = layers.with_index(|index| Ok((index.count()?, index.get(BOOT.as_bytes())?)));
-        let boot = layers.boot.clone().unwrap_or_default().into_bytes();
-        // The index has one entry per layer, plus one for the boot id.
-        let expected = (layers.numbers()?.len() + 1, Some(boot));
-        if known.ok() != Some(expected) {
-            layers.rebuild()?;
-        }
+        layers.rebuild()?;
         Ok(layers)
     }
 
@@ -185,14 +179,13 @@ impl Layers {
                 ),
             }
         }
-        let boot = self.boot.clone().unwrap_or_default();
         let made = self.with_index(|index| {
             index.clear()?;
             for layer in &found {
                 let key = key(layer.record.diff_id, layer.record.on);
                 index.put(&key, &layer.number.to_le_bytes())?;
             }
-            index.put(BOOT.as_bytes(), boot.as_bytes())
+            Ok(())
         });
         if made.is_err() {
             tracing::warn!(
