@@ -52,6 +52,7 @@ mod tests {
     use swarm_model::edit::Edit;
     use swarm_model::fuzz::sample;
     use swarm_model::meta::{Revision, Term};
+    use swarm_model::probe::{Check, Probe};
     use swarm_model::task_template::TaskTemplate;
 
     use crate::codec;
@@ -127,6 +128,17 @@ mod tests {
         let all =
             |other| all_read(cluster(&["0.6.0", other]).view(), NodeId::from_raw(1), &template);
         assert!(all(env!("CARGO_PKG_VERSION")) && !all("0.5.2"));
+    }
+
+    #[test]
+    fn dockers_timing_of_a_probe_needs_the_seventh_format() {
+        let all = |docker_timing, other| {
+            let health = Some(Probe { docker_timing, ..Probe::new(Check::Tcp { port: 80 }) });
+            let template = TaskTemplate { health, ..TaskTemplate::default() };
+            all_read(cluster(&["0.6.0", other]).view(), NodeId::from_raw(1), &template)
+        };
+        assert!(all(true, env!("CARGO_PKG_VERSION")) && !all(true, "0.5.2"));
+        assert!(all(false, "0.5.2"));
     }
 
     #[test]

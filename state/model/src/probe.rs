@@ -49,7 +49,7 @@ pub enum Check {
 pub struct Probe {
     /// The check.
     pub check: Check,
-    /// Time from the start of one probe to the start of the next.
+    /// Time from the start of one probe to the start of the next. With `DockerTiming`, it counts from the end.
     #[serde(default = "default_interval")]
     pub interval_ms: u64,
     /// Time limit of a probe. A probe that exceeds it fails, and its processes are killed.
@@ -64,6 +64,11 @@ pub struct Probe {
     /// Until a probe succeeds for the first time, the interval between two probes is at most this long.
     #[serde(default = "default_start_interval")]
     pub start_interval_ms: u64,
+    /// Whether probes run when Docker would run them. The first probe waits for one interval, or for one start
+    /// interval if there is a start period. Each pause counts from the end of the previous probe, so the timeout
+    /// may be longer than the interval.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub docker_timing: bool,
 }
 
 fn default_interval() -> u64 {
@@ -92,6 +97,7 @@ impl Probe {
             retries: default_retries(),
             start_period_ms: 0,
             start_interval_ms: default_start_interval(),
+            docker_timing: false,
         }
     }
 
@@ -132,7 +138,10 @@ impl Probe {
         if self.timeout_ms == 0 {
             return refused("TimeoutMs", "must be above 0".to_owned());
         }
-        if self.timeout_ms > self.interval_ms {
+        if self.docker_timing && self.timeout_ms > PROBE_TIME_MAX_MS {
+            return refused("TimeoutMs", "must be at most 24 h".to_owned());
+        }
+        if !self.docker_timing && self.timeout_ms > self.interval_ms {
             let (timeout, interval) = (self.timeout_ms, self.interval_ms);
             let reason = format!(
                 "{timeout} ms is longer than the interval of {interval} ms: a probe has to end \
@@ -247,6 +256,9 @@ mod tests {
         check(&|_| {}, None);
         check(&|it| it.timeout_ms = 10_000, None);
         check(&|it| it.timeout_ms = 10_001, Some("HealthCheck.TimeoutMs"));
+        check(&|it| (it.docker_timing, it.timeout_ms) = (true, 10_001), None);
+        let too_long = (true, PROBE_TIME_MAX_MS + 1);
+        check(&|it| (it.docker_timing, it.timeout_ms) = too_long, Some("HealthCheck.TimeoutMs"));
         check(&|it| it.timeout_ms = 0, Some("HealthCheck.TimeoutMs"));
         check(&|it| it.retries = 0, Some("HealthCheck.Retries"));
         check(&|it| it.interval_ms = 99, Some("HealthCheck.IntervalMs"));

@@ -159,7 +159,7 @@ impl Given {
             retries: retries.unwrap_or(old.retries),
             start_period_ms: millis(start_period).unwrap_or(old.start_period_ms),
             start_interval_ms: millis(start_interval).unwrap_or(old.start_interval_ms),
-            check: old.check,
+            ..old
         });
         Ok(())
     }

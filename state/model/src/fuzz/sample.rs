@@ -148,6 +148,7 @@ pub fn template() -> TaskTemplate {
             retries: 5,
             start_period_ms: 60_000,
             start_interval_ms: 500,
+            docker_timing: false,
             check: Check::Http { path: "/healthz".to_owned(), port: 8080 },
         }),
         ready: Some(Probe::new(Check::Command(vec!["test".to_owned(), "{{.Task.ID}}".to_owned()]))),
