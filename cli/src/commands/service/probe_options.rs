@@ -151,11 +151,13 @@ impl Given {
         };
         let millis = |span: Option<Duration>| span.map(duration::millis);
         let interval_ms = millis(interval).unwrap_or(old.interval_ms);
+        // If the user shortened the interval but gave no timeout, the timeout is shortened to match the interval.
+        // Docker's timing allows a longer timeout.
+        let kept_timeout_ms =
+            if old.docker_timing { old.timeout_ms } else { old.timeout_ms.min(interval_ms) };
         *probe = Some(Probe {
             interval_ms,
-            // If the user shortened the interval but gave no timeout, the timeout is shortened to match the
-            // interval.
-            timeout_ms: millis(timeout).unwrap_or(old.timeout_ms.min(interval_ms)),
+            timeout_ms: millis(timeout).unwrap_or(kept_timeout_ms),
             retries: retries.unwrap_or(old.retries),
             start_period_ms: millis(start_period).unwrap_or(old.start_period_ms),
             start_interval_ms: millis(start_interval).unwrap_or(old.start_interval_ms),

@@ -555,6 +555,11 @@ mod tests {
         let faster = probed(&["--health-interval", "1s"], &first).expect("is valid");
         let probe = faster.task_template.health.as_ref().expect("is kept");
         assert_eq!((probe.interval_ms, probe.timeout_ms, probe.retries), (1000, 1000, 3));
+        let mut of_stack = first.clone();
+        of_stack.task_template.health.as_mut().expect("is set").docker_timing = true;
+        let of_stack = probed(&["--health-interval", "1s"], &of_stack).expect("is valid");
+        let probe = of_stack.task_template.health.as_ref().expect("is kept");
+        assert_eq!((probe.interval_ms, probe.timeout_ms, probe.docker_timing), (1000, 5000, true));
         let other = probed(&["--health-cmd", "check me"], &faster).expect("is valid");
         let probe = other.task_template.health.as_ref().expect("is kept");
         let words = ["/bin/sh", "-c", "check me"].map(str::to_owned).to_vec();

@@ -62,8 +62,11 @@ pub(super) fn time_alone(task: &Task) -> Option<Duration> {
     match probe.check {
         Check::Command(_) => {
             let interval = Duration::from_millis(probe.interval_ms);
-            let failures = interval.saturating_mul(probe.retries);
-            Some(failures.saturating_add(Duration::from_millis(probe.timeout_ms)))
+            let timeout = Duration::from_millis(probe.timeout_ms);
+            // With Docker's timing, every probe that hangs delays the next one.
+            let delays = if probe.docker_timing { probe.retries } else { 1 };
+            let pauses = interval.saturating_mul(probe.retries);
+            Some(pauses.saturating_add(timeout.saturating_mul(delays)))
         }
         Check::Http { .. } | Check::Tcp { .. } => None,
     }

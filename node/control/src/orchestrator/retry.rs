@@ -5,8 +5,6 @@
 //! A slot without a running task does not wait for a permit. The restart policy alone decides when such a slot
 //! gets a new task.
 
-use std::time::Duration;
-
 use swarm_model::meta::Version;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
@@ -18,7 +16,7 @@ use super::permits::{PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
 use super::rule::{SlotState, Step, step};
 use super::slot::{self, Next, SlotPlan};
-use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};
+use super::stage::{Stage, holds_permit, is_served_as_before, stage, start_timeout, waits};
 
 /// The state of the slots, after the current `reconcile` has given out the permits for first attempts.
 #[derive(Default)]
@@ -108,7 +106,7 @@ fn look<'p, 'a>(
         Stage::Failed if holds_permit(plan) => {
             found.taken += 1;
             let Some(keep) = plan.keep.filter(|keep| !slot::runs(keep)) else { return };
-            let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
+            let patience = start_timeout(service, keep);
             match over_at(facts, keep.meta.updated_at, patience) {
                 Some(at) => found.later.push(at),
                 None => found.stuck.push(plan),
@@ -122,7 +120,7 @@ fn look<'p, 'a>(
         }
         Stage::Failed => {
             let Some(keep) = plan.keep.filter(|_| follows_at_last(update, plan)) else { return };
-            let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
+            let patience = start_timeout(service, keep);
             // If the task does not start within the update's start timeout, the other slots stop waiting for it.
             if let Some(at) = over_at(facts, keep.meta.updated_at, patience) {
                 found.taken += 1;

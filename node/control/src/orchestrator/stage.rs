@@ -9,6 +9,7 @@ use swarm_model::node::Availability;
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_model::update::{UpdateKind, UpdateState};
 
@@ -197,7 +198,7 @@ fn start(
             None => Stage::Unplaced,
         };
     }
-    let mut timeout = Duration::from_millis(service.update_policy().start_timeout_ms);
+    let mut timeout = start_timeout(service, task);
     if update.kind == UpdateKind::Update && task.node.is_none() && are_all_closed(facts, service) {
         timeout = timeout.min(ALL_CLOSED);
     }
@@ -206,6 +207,15 @@ fn start(
         return Stage::Failed;
     }
     Stage::Moving { until: Some(due.min(facts.now.after(timeout))), proven: false }
+}
+
+/// How long an update of `service` waits for `task` to run. A health probe with Docker's timing gets one more
+/// interval, because the task cannot become healthy before its first probe.
+pub(super) fn start_timeout(service: &Service, task: &Task) -> Duration {
+    let is_starting = task.status.state == ObservedState::Starting;
+    let late = task.template.health.as_ref().filter(|probe| probe.docker_timing && is_starting);
+    let extra = late.map_or(0, |probe| probe.interval_ms);
+    Duration::from_millis(service.update_policy().start_timeout_ms.saturating_add(extra))
 }
 
 /// Whether users have drained, paused or tainted every node that meets the constraints of `service`. Waiting does
@@ -227,7 +237,7 @@ fn falling_back(facts: RoundContext<'_>, service: &Service, plan: &SlotPlan<'_>)
         (Some(keep), _) if slot::runs(keep) || fails(keep.restart) => Stage::Failed,
         (Some(keep), _) => {
             let made_at = keep.not_before.unwrap_or_default().max(keep.meta.created_at);
-            let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
+            let patience = start_timeout(service, keep);
             let until = over_at(facts, made_at, patience);
             until.map_or(Stage::Failed, |at| Stage::FallingBack { until: Some(at) })
         }

@@ -9,6 +9,7 @@ use swarm_model::command::Op;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Reachability;
 use swarm_model::plan::Change;
+use swarm_model::probe::{Check, Probe};
 use swarm_model::service::ServiceSpec;
 use swarm_model::share::Share;
 use swarm_model::slot::Slot;
@@ -175,6 +176,23 @@ fn version_that_does_not_reach_running_in_time_has_failed() {
     assert_eq!(cluster.now.since(begun), Duration::from_secs(60));
     cluster.settle();
     assert_eq!(running_of(&cluster, web, "ok"), 3);
+}
+
+#[test]
+fn start_timeout_leaves_room_for_the_first_probe_of_dockers_timing() {
+    let mut cluster = Cluster::new(1);
+    let mut template = template("ok");
+    let probe = Probe::new(Check::Tcp { port: 80 });
+    template.health = Some(Probe { interval_ms: 90_000, docker_timing: true, ..probe });
+    let mut spec = spec("web", Some(1), template);
+    (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
+    spec.update.start_timeout_ms = 60_000;
+    let web = cluster.create(spec);
+    cluster.settle();
+    let begun = cluster.now;
+    set_program(&mut cluster, web, "slow");
+    assert_eq!(until_over(&mut cluster, web).kind, UpdateKind::Rollback);
+    assert_eq!(cluster.now.since(begun), Duration::from_secs(150));
 }
 
 #[test]

@@ -103,8 +103,8 @@ impl Health {
         }
     }
 
-    /// The time from the start of the last probe to the start of the next probe. Before the first probe, the time
-    /// counts from the start of monitoring.
+    /// The time until the next probe. It counts from the start of the last probe, or with Docker's timing from its
+    /// end. Before the first probe, it counts from the start of monitoring.
     pub(super) fn pause(&self, probe: &Probe) -> Duration {
         let interval = Duration::from_millis(probe.interval_ms);
         let start_interval = Duration::from_millis(probe.start_interval_ms);

@@ -42,20 +42,25 @@ pub(super) struct Probes {
     /// The readiness probe.
     pub(super) ready: Option<Probe>,
     /// Whether health is only reported. If so, the task counts as running at once, and is never stopped for being
-    /// unhealthy. This applies to standalone containers, which are also probed at Docker's pace.
+    /// unhealthy. This applies to standalone containers.
     pub(super) only_report: bool,
     /// Whether the task only counts as running once its readiness probe has succeeded, too.
     pub(super) wait_for_ready: bool,
 }
 
 impl Probes {
-    /// The pace of the probes. `recorded` is the status of an adopted task. An adopted container that has
-    /// finished starting is probed at once, so that it does not show as starting for a whole interval.
-    fn pace(&self, recorded: Option<&TaskStatus>) -> Pace {
+    /// Whether `probe` runs when Docker would run it. The probes of a standalone container always do.
+    fn has_docker_timing(&self, probe: &Probe) -> bool {
+        probe.docker_timing || self.only_report
+    }
+
+    /// The pace of `probe`. `recorded` is the status of an adopted task. An adopted task that has finished
+    /// starting is probed at once, so that it does not show as starting for a whole interval.
+    fn pace(&self, probe: &Probe, recorded: Option<&TaskStatus>) -> Pace {
         let is_starting = recorded.is_none_or(|status| {
             status.health.as_ref().is_some_and(|health| health.status == HealthState::Starting)
         });
-        if self.only_report && is_starting { Pace::Docker } else { Pace::Fast }
+        if self.has_docker_timing(probe) && is_starting { Pace::Docker } else { Pace::Fast }
     }
 }
 
@@ -124,9 +129,9 @@ impl Watcher {
             let running = || TaskStatus::new(ObservedState::Running, started.at, "");
             views.borrow().tasks.get(&task).map_or_else(running, |it| it.status.clone())
         });
-        let pace = probes.pace(recorded.as_ref());
-        let fresh =
-            |probe: &Option<Probe>| probe.as_ref().map(|it| Health::new(it, head_start, pace));
+        let fresh = |probe: &Option<Probe>| {
+            probe.as_ref().map(|it| Health::new(it, head_start, probes.pace(it, recorded.as_ref())))
+        };
         let seen = Seen {
             companions: CompanionHealth::new(&probes.companions, recorded.as_ref()),
             health: fresh(&probes.health),
@@ -204,14 +209,15 @@ impl Watcher {
         };
         let check = Arc::new(probe.check.clone());
         let within = Duration::from_millis(probe.timeout_ms);
-        let mut began = Instant::now();
+        let mut pause_from = Instant::now();
         loop {
-            sleep_until(began + health.pause(probe)).await;
-            began = Instant::now();
+            sleep_until(pause_from + health.pause(probe)).await;
+            let began = Instant::now();
             let at = self.head_start + (began - self.began);
             let asked = self.runtime.probe(self.task, check.clone(), within);
             let late = || Answer::Unknown("the probe did not finish".to_owned());
             let answer = timeout(within + SLACK, asked).await.unwrap_or_else(|_late| late());
+            pause_from = if self.probes.has_docker_timing(probe) { Instant::now() } else { began };
             if let Answer::Unknown(error) = &answer {
                 tracing::warn!(task_id = %self.task, error, "cannot probe the task");
             }
@@ -375,17 +381,23 @@ impl Watcher {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_model::probe::Check;
 
     #[test]
-    fn only_standalone_containers_that_are_starting_get_dockers_pace() {
+    fn dockers_pace_applies_only_while_a_task_is_starting() {
         let recorded = |status: HealthState| TaskStatus {
             health: Some(Said { status, ready: false, message: String::new() }),
             ..TaskStatus::new(ObservedState::Running, Timestamp::default(), "")
         };
         let standalone = Probes { only_report: true, ..Probes::default() };
-        assert_eq!(standalone.pace(None), Pace::Docker);
-        assert_eq!(standalone.pace(Some(&recorded(HealthState::Starting))), Pace::Docker);
-        assert_eq!(standalone.pace(Some(&recorded(HealthState::Healthy))), Pace::Fast);
-        assert_eq!(Probes::default().pace(None), Pace::Fast);
+        let service = Probes::default();
+        let native = Probe::new(Check::Tcp { port: 80 });
+        let docker = Probe { docker_timing: true, ..native.clone() };
+        for (probes, probe) in [(&standalone, &native), (&service, &docker)] {
+            assert_eq!(probes.pace(probe, None), Pace::Docker);
+            assert_eq!(probes.pace(probe, Some(&recorded(HealthState::Starting))), Pace::Docker);
+            assert_eq!(probes.pace(probe, Some(&recorded(HealthState::Healthy))), Pace::Fast);
+        }
+        assert_eq!(service.pace(&native, None), Pace::Fast);
     }
 }

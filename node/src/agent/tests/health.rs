@@ -107,6 +107,32 @@ async fn a_program_that_succeeds_before_its_first_probe_does_is_complete() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn with_dockers_timing_the_first_probe_waits_for_one_interval() {
+    let machine = Machine::new();
+    let mut daemon = machine.boot().await;
+    let began = Instant::now();
+    let health = Probe { interval_ms: 10_000, docker_timing: true, ..probe() };
+    daemon.assign(vec![with("web", |template| template.health = Some(health))]).await;
+    daemon.until(1, RUNNING).await;
+    assert!((10_000..12_000).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+    assert_eq!(machine.runtime.probes(id(1)), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_dockers_timing_the_interval_counts_from_the_end_of_a_probe() {
+    let machine = Machine::new();
+    machine.runtime.condition("web", Condition::Hangs);
+    let mut daemon = machine.boot().await;
+    let began = Instant::now();
+    let health = Probe { timeout_ms: 3000, docker_timing: true, ..probe() };
+    daemon.assign(vec![with("web", |template| template.health = Some(health))]).await;
+    daemon.until(1, FAILED).await;
+    // Each of the three probes takes 3 s and follows a pause of 1 s.
+    assert!((12_000..15_000).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+    assert_eq!(machine.runtime.probes(id(1)), 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn failures_in_the_start_period_do_not_count() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::WellAfter(Duration::from_secs(50)));
