@@ -44,13 +44,7 @@ pub(super) fn health(service: &Section<'_>, notes: &mut Notes) -> Health {
         start_interval: given("start_interval", notes),
         retries: section.number("retries", notes).unwrap_or_default(),
     };
-    let probe = timing.probe(command);
-    if timing.timeout == 0 && (1..probe.interval_ms).contains(&timing.interval) {
-        let reason = "healthcheck.interval is raised to the default timeout of 30s: set a timeout that is \
-                      not longer than the interval";
-        notes.warn(section.place_of("interval"), reason);
-    }
-    Health::Own(probe)
+    Health::Own(timing.probe(command))
 }
 
 /// The command in `healthcheck.test`; `None` for `NONE`.

@@ -248,10 +248,7 @@ pub(super) const HEALTH: &[Key] = &[
     ("start_interval", Same),
     ("start_period", Same),
     ("test", Same),
-    (
-        "timeout",
-        Differs("a timeout longer than the interval extends the interval. The default is 30 s"),
-    ),
+    ("timeout", Same),
 ];
 
 /// In `services.NAME.ports`.

@@ -164,8 +164,12 @@ const TASKS: &[(&str, &str, &str)] = &[
     (
         "healthcheck: {test: [CMD, a], interval: 5s, timeout: 10s}",
         "/TaskTemplate/HealthCheck/IntervalMs",
-        "10000",
+        "5000",
     ),
+    ("healthcheck: {test: a, interval: 10s}", "/TaskTemplate/HealthCheck/TimeoutMs", "30000"),
+    ("healthcheck: {test: a, interval: 10ms}", "/TaskTemplate/HealthCheck/IntervalMs", "100"),
+    ("healthcheck: {test: a}", "/TaskTemplate/HealthCheck/StartIntervalMs", "5000"),
+    ("healthcheck: {test: a}", "/TaskTemplate/HealthCheck/DockerTiming", "true"),
     ("stop_signal: SIGINT", "/TaskTemplate/StopSignal", r#""SIGINT""#),
     ("stop_grace_period: 1m30s", "/TaskTemplate/StopGraceMs", "90000"),
     ("restart: no", "/TaskTemplate/RestartPolicy/Condition", r#""none""#),
@@ -294,8 +298,7 @@ fn what_is_different_is_said_with_its_line() {
         ("command: a && b", "the command ends before &"),
         ("volumes: ['/var/run/docker.sock:/s.sock']", "line 4: volumes: /var/run/docker.sock only"),
         ("environment: {N: '{{- .Task.Slot -}}'}", "line 4: N: the template is not expanded"),
-        ("healthcheck: {test: a, interval: 2s}", "line 4: healthcheck.interval is raised"),
-        ("healthcheck: {test: a, interval: 30s}", ""),
+        ("healthcheck: {test: a, interval: 2s}", ""),
         ("healthcheck: {interval: 5s}", "healthcheck has no effect without test"),
     ] {
         let said: Vec<&str> = [said].into_iter().filter(|said| !said.is_empty()).collect();

@@ -1,11 +1,12 @@
 //! Health checks in Docker's form.
 
-use swarm_model::probe::{Check, Probe};
+use swarm_model::probe::{Check, PROBE_INTERVAL_MIN_MS, Probe};
 use swarm_model::template::literal;
 
 /// Docker's defaults in milliseconds.
 const INTERVAL: u64 = 30_000;
 const TIMEOUT: u64 = 30_000;
+const START_INTERVAL: u64 = 5000;
 
 /// The timing of a health check in milliseconds. 0 selects the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -16,25 +17,24 @@ pub struct Timing {
     pub timeout: u64,
     /// Failures within this time after the start do not count.
     pub start_period: u64,
-    /// Time between two checks before the first success.
+    /// Time between two checks during the start period, until the first success.
     pub start_interval: u64,
     /// Number of consecutive failures after which the container is unhealthy.
     pub retries: u32,
 }
 
 impl Timing {
-    /// The probe that runs `command`.
+    /// The probe that runs `command` with Docker's timing. Intervals are raised to the shortest one allowed.
     pub fn probe(self, command: Vec<String>) -> Probe {
-        let mut probe = Probe::new(Check::Command(command));
-        probe.timeout_ms = if self.timeout > 0 { self.timeout } else { TIMEOUT };
-        // Docker measures the interval from the end of a check, whereas swarm measures it from the start. The
-        // interval is therefore raised to at least the timeout.
-        let interval = if self.interval > 0 { self.interval } else { INTERVAL };
-        probe.interval_ms = interval.max(probe.timeout_ms);
-        probe.start_period_ms = self.start_period;
-        if self.start_interval > 0 {
-            probe.start_interval_ms = self.start_interval;
-        }
+        let or = |given: u64, default: u64| if given > 0 { given } else { default };
+        let mut probe = Probe {
+            interval_ms: or(self.interval, INTERVAL).max(PROBE_INTERVAL_MIN_MS),
+            timeout_ms: or(self.timeout, TIMEOUT),
+            start_period_ms: self.start_period,
+            start_interval_ms: or(self.start_interval, START_INTERVAL).max(PROBE_INTERVAL_MIN_MS),
+            docker_timing: true,
+            ..Probe::new(Check::Command(command))
+        };
         if self.retries > 0 {
             probe.retries = self.retries;
         }

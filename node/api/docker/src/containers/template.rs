@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 use swarm_model::container::ContainerSpec;
 use swarm_model::labels::validate_labels;
-use swarm_model::probe::PROBE_INTERVAL_MIN_MS;
 use swarm_model::runtime::{Program, RuntimeSpec, Signal};
 use swarm_model::standalone::{Input, StandaloneSpec};
 use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
@@ -21,12 +20,8 @@ use super::{host, options};
 use crate::canonical;
 use crate::error::Error;
 use crate::spec::types::Healthcheck;
-use crate::spec::{health_probe, millis, non_empty};
+use crate::spec::{health_probe, non_empty};
 
-/// Docker's default interval of health checks.
-const INTERVAL_MS: u64 = 30_000;
-/// Docker's default time between two health checks during the start period.
-const START_INTERVAL_MS: u64 = 5000;
 /// The annotation with the variables that the client named without a value.
 pub(super) const UNSET_VARIABLES: &str = "UnsetEnv";
 
@@ -56,14 +51,9 @@ pub(super) fn from_request(
     };
     let wanted = health(request, image);
     let (mut health, no_healthcheck) = health_probe(wanted.as_ref(), warnings)?;
-    if let Some((probe, wanted)) = health.as_mut().zip(wanted) {
-        // `health_probe` raises the interval to at least the timeout, which is the rule for services. A standalone
-        // container keeps the requested interval, so restore it.
-        let interval = if wanted.interval > 0 { millis(wanted.interval) } else { INTERVAL_MS };
-        probe.interval_ms = interval.max(PROBE_INTERVAL_MIN_MS);
-        if wanted.start_interval == 0 {
-            probe.start_interval_ms = START_INTERVAL_MS;
-        }
+    if let Some(probe) = &mut health {
+        // A standalone container has Docker's timing anyway. Without the field, older nodes can read its spec.
+        probe.docker_timing = false;
     }
     let is_valid = |(key, value): &(String, String)| {
         validate_labels("", &[(key.clone(), value.clone())].into()).is_ok()

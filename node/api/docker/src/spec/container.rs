@@ -74,14 +74,7 @@ pub(super) fn change(
     }
     if wanted.healthcheck != shown.healthcheck {
         let check = wanted.healthcheck.as_ref().filter(|it| **it != Healthcheck::default());
-        let checked = health_probe(check, warnings)?;
-        if let (Some(check), Some(probe)) = (check, &checked.0)
-            && (1..probe.interval_ms).contains(&millis(check.interval))
-        {
-            let millis = probe.interval_ms;
-            warnings.push(format!("Healthcheck.Interval is raised to the timeout of {millis} ms"));
-        }
-        (template.health, container.no_healthcheck) = checked;
+        (template.health, container.no_healthcheck) = health_probe(check, warnings)?;
     }
     change_program(&mut container.program, shown, &wanted, warnings)?;
     isolate(container, shown, wanted)

@@ -86,6 +86,19 @@ fn the_options_of_a_new_service_are_translated() {
 }
 
 #[test]
+fn a_health_check_keeps_an_interval_that_is_shorter_than_its_timeout() {
+    let (spec, warnings) = created(
+        r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"app:1",
+        "Healthcheck":{"Test":["CMD","check"],"Interval":10000000000}}}}"#,
+    );
+    assert!(warnings.is_empty(), "{warnings:?}");
+    let health = spec.task_template.health.as_ref().expect("a probe");
+    assert_eq!((health.interval_ms, health.timeout_ms), (10_000, 30_000));
+    assert!(health.docker_timing);
+    assert_eq!(spec.validate(), Ok(()));
+}
+
+#[test]
 fn a_service_without_options_has_the_defaults_of_swarm_but_pauses_a_failed_update() {
     let (spec, warnings) = created(
         r#"{"Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"app:1","Init":false,"DNSConfig":{}},
