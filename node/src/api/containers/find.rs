@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarm_control::{Outlook, outlook};
 use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::job::RunPhase;
 use swarm_model::restart::RestartCondition;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -84,6 +85,19 @@ fn is_restarting(
     if state.is_terminal() { condition != RestartCondition::None && !is_last } else { attempts > 0 }
 }
 
+/// The state of a container whose program is about to start. `previous` is the phase of the run before the active
+/// one. A restart replaces that run, whereas a start follows its end.
+fn starting_state(has_exited: bool, previous: Option<&RunPhase>) -> ContainerState {
+    if !has_exited {
+        ContainerState::Starting
+    } else if previous.is_some_and(|phase| *phase != RunPhase::Replaced) {
+        ContainerState::Relaunching
+    } else {
+        // Docker Compose stops following a container that is neither running nor restarting after its exit.
+        ContainerState::Restarting
+    }
+}
+
 impl Container {
     /// The task, if this is the container of a service's task.
     pub(super) fn of_service(&self) -> Option<&Arc<Task>> {
@@ -148,9 +162,9 @@ impl Container {
             is_restarting(task.status.state, task.restart.attempts, &outlook, condition)
         };
         let has_exited = self.tasks.iter().any(|task| task.status.exit.is_some());
-        // Docker Compose stops following a container that is neither running nor restarting after its exit.
-        let starting =
-            if has_exited { ContainerState::Restarting } else { ContainerState::Starting };
+        let previous =
+            run.and_then(|run| view.runs.get(&(run.service, run.number.saturating_sub(1))));
+        let starting = starting_state(has_exited, previous.map(|run| &run.phase));
         match self.tasks.last().filter(of_run) {
             Some(task) if restarts(task) => ContainerState::Restarting,
             None if run.is_some() => starting,
@@ -201,6 +215,17 @@ mod tests {
         assert!(!is_restarting(ObservedState::Rejected, 3, open, RestartCondition::None));
         assert!(!is_restarting(ObservedState::Assigned, 0, open, RestartCondition::Any));
         assert!(is_restarting(ObservedState::Rejected, 0, open, RestartCondition::Any));
+    }
+
+    #[test]
+    fn starting_a_stopped_container_is_not_a_restart() {
+        for ended in
+            [RunPhase::Complete, RunPhase::Stopped, RunPhase::Failed { reason: String::new() }]
+        {
+            assert_eq!(starting_state(true, Some(&ended)), ContainerState::Relaunching);
+        }
+        assert_eq!(starting_state(true, Some(&RunPhase::Replaced)), ContainerState::Restarting);
+        assert_eq!(starting_state(false, None), ContainerState::Starting);
     }
 
     #[test]

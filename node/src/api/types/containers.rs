@@ -64,8 +64,10 @@ pub enum ContainerState {
     Starting,
     /// Its program runs.
     Running,
-    /// The program has exited, and a request or the restart policy is about to start it again.
+    /// The program has exited, and a restart request or the restart policy is about to start it again.
     Restarting,
+    /// The container had stopped and was started again, but its program is not running yet.
+    Relaunching,
     /// The program has exited.
     Exited,
 }
@@ -74,7 +76,7 @@ impl ContainerState {
     /// Whether the container's program is running, or will start without another request.
     pub fn is_active(self) -> bool {
         match self {
-            Self::Starting | Self::Running | Self::Restarting => true,
+            Self::Starting | Self::Running | Self::Restarting | Self::Relaunching => true,
             Self::Created | Self::Exited => false,
         }
     }

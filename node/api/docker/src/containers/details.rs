@@ -59,7 +59,7 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
     let probe = entry.task_template.health.as_ref();
     let assumed = match entry.state {
         ContainerState::Created | ContainerState::Starting => None,
-        ContainerState::Running => Some("starting"),
+        ContainerState::Running | ContainerState::Relaunching => Some("starting"),
         ContainerState::Restarting | ContainerState::Exited => Some("unhealthy"),
     };
     if let Some(health) = health(entry).or(probe.and(assumed)) {

@@ -38,7 +38,7 @@ pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<
         "label" => Filters::has_label(&summary::labels(entry), value),
         "label!" => !Filters::has_label(&summary::labels(entry), value),
         "status" => summary::state(entry) == value,
-        "exited" => entry.state == ContainerState::Exited && entry.exit_code.to_string() == value,
+        "exited" => summary::state(entry) == "exited" && entry.exit_code.to_string() == value,
         "health" => summary::health(entry).unwrap_or("none") == value,
         "is-task" => entry.task_template.standalone().is_none().to_string() == value,
         "ancestor" => {

@@ -31,7 +31,7 @@ pub(crate) fn state(entry: &ContainerEntry) -> &'static str {
         ContainerState::Running if entry.paused => "paused",
         ContainerState::Running => "running",
         ContainerState::Restarting => "restarting",
-        ContainerState::Exited => "exited",
+        ContainerState::Exited | ContainerState::Relaunching => "exited",
     }
 }
 
@@ -67,7 +67,9 @@ fn status(entry: &ContainerEntry, now: Timestamp) -> String {
         (ContainerState::Running, Some("starting")) => format!("Up {since} (health: starting)"),
         (ContainerState::Running, Some(health)) => format!("Up {since} ({health})"),
         (ContainerState::Restarting, _) => format!("Restarting ({}) {since} ago", entry.exit_code),
-        (ContainerState::Exited, _) => format!("Exited ({}) {since} ago", entry.exit_code),
+        (ContainerState::Exited | ContainerState::Relaunching, _) => {
+            format!("Exited ({}) {since} ago", entry.exit_code)
+        }
     }
 }
 

@@ -307,6 +307,16 @@ fn a_restarting_container_keeps_its_health() {
 }
 
 #[test]
+fn a_stopped_container_stays_exited_until_its_program_runs_again() {
+    let mut entry = entry(json!({}));
+    entry.state = ContainerState::Relaunching;
+    let shown = details::to_docker(&entry);
+    assert_eq!(shown["State"]["Status"], "exited");
+    assert_eq!(shown["State"]["Restarting"], false);
+    assert_eq!(shown["State"]["Health"]["Status"], "starting");
+}
+
+#[test]
 fn an_unknown_state_in_a_filter_is_refused() {
     let check = |state: &str| list::check_filters(&Filters::one("status", state));
     assert!(check("dead").is_ok());
