@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use swarm_file::RESERVE_BYTES;
+use swarm_model::clock::Clock;
+use swarm_model::units::Timestamp;
 
 use crate::contents::stacked;
 use crate::last_needed::LastNeeded;
 use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
 use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
-use crate::store::{Blobs, Layer, Layers, Lease, Leases, Names};
+use crate::store::{Blobs, ByUser, Layer, Layers, Lease, Leases, Names};
 use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
 
 /// Settings of a node's images.
@@ -25,13 +27,15 @@ pub struct Settings {
     pub tasks: Option<Arc<dyn Tasks>>,
     /// How registries are reached.
     pub registries: RegistrySettings,
+    /// The clock for [`Images::tagged_at`]. Without a clock, no times are recorded.
+    pub clock: Option<Arc<dyn Clock>>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let registries = RegistrySettings::default();
         let (platform, reserve_bytes) = (Platform::here(), RESERVE_BYTES);
-        Self { platform, reserve_bytes, tasks: None, registries }
+        Self { platform, reserve_bytes, tasks: None, registries, clock: None }
     }
 }
 
@@ -236,6 +240,16 @@ impl Images {
         let Some(known) = self.names().images().remove(&digest) else { return false };
         let is_its_source = known.source.is_none_or(|source| source.shares_repository(name));
         known.is_pulled && (is_its_source || !name.is_bare())
+    }
+
+    /// The record for a tag that a user sets now.
+    pub(crate) fn by_user(&self) -> ByUser {
+        ByUser { at: self.settings().clock.as_ref().map(|clock| clock.now()), upload: None }
+    }
+
+    /// When a user set the tag `name`, for example with a load or a build. `None` if a pull set the tag.
+    pub fn tagged_at(&self, name: &Reference) -> Option<Timestamp> {
+        self.names().by_user(name).at
     }
 
     /// Whether the image `digest` came to this node from another repository than that of `name`. If the image has

@@ -8,7 +8,7 @@ use crate::collect::Freed;
 use crate::config::ConfigFile;
 use crate::manifest::Document;
 use crate::pull::Resolved;
-use crate::store::Way;
+use crate::store::{ByUser, Way};
 use crate::{Digest, Error, ImageConfig, Images, Platform, Reference};
 
 /// One entry in a list of images.
@@ -132,6 +132,18 @@ impl Images {
     /// # Errors
     /// [`Error::Unknown`], [`Error::BadReference`] for a name with a digest, or errors of the disk.
     pub fn tag(&self, source: &Reference, name: &Reference) -> Result<(), Error> {
+        self.set_tag(source, name, self.by_user())
+    }
+
+    /// Like [`Images::tag`], but for an image that a pull has copied: the tag does not count as set by a user.
+    ///
+    /// # Errors
+    /// The same as for [`Images::tag`].
+    pub fn tag_copy(&self, source: &Reference, name: &Reference) -> Result<(), Error> {
+        self.set_tag(source, name, ByUser::default())
+    }
+
+    fn set_tag(&self, source: &Reference, name: &Reference, by_user: ByUser) -> Result<(), Error> {
         self.need_writes("name an image")?;
         if name.digest().is_some() {
             let why = "a new name must not contain a digest";
@@ -139,7 +151,7 @@ impl Images {
         }
         let mut lease = self.lease();
         lease.add(self.find(source)?);
-        self.names().tag(name, self.find(source)?)
+        self.names().tag(name, self.find(source)?, by_user)
     }
 
     /// Removes a tag. If it was the image's last tag, the image is removed too. A name with a digest removes the
@@ -204,6 +216,6 @@ impl Images {
         let name = |digest: &Digest| format!("recovered/{}", &digest.hex()[..12]).parse().ok();
         let whole = found.keys().filter(|digest| !inner.contains(digest));
         let images: Vec<_> = whole.map(|digest| (name(digest), *digest)).collect();
-        self.names().add(&images, Way::Loaded)
+        self.names().add(&images, Way::Loaded(ByUser::default()))
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use crate::manifest::Document;
-use crate::store::Way;
+use crate::store::{ByUser, Way};
 use crate::{Digest, Error, Images, Reference};
 
 impl Images {
@@ -40,7 +40,8 @@ impl Images {
             return Err(Error::Incomplete { what, digest });
         }
         self.blobs().sync()?;
+        let by_user = ByUser { upload: tags.first().cloned(), ..self.by_user() };
         let names: Vec<_> = tags.iter().map(|tag| (Some(tag.clone()), digest)).collect();
-        self.names().add(&names, Way::Loaded)
+        self.names().add(&names, Way::Loaded(by_user))
     }
 }

@@ -98,6 +98,7 @@ fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
     let home = std::env::var_os("HOME").map(PathBuf::from).or_else(of_root);
     settings.registries.docker_config = home.map(|home| home.join(".docker/config.json"));
     settings.registries.proxies = Proxies::from_env();
+    settings.clock = Some(Arc::new(SystemClock));
     settings.tasks = Some(Arc::new(RunDirs::of(data_dir)));
     settings
 }
@@ -210,7 +211,7 @@ impl NodeImages {
         let pinned = name.pinned(digest);
         let pulled = self.here().pull(&pinned, how).await?;
         let (here, name) = (self.here().clone(), name.clone());
-        let tag = move || here.tag(&pinned, &name).map_err(Box::new);
+        let tag = move || here.tag_copy(&pinned, &name).map_err(Box::new);
         // The blocking task fails to finish only while the daemon shuts down.
         let tagged = tokio::task::spawn_blocking(tag).await.unwrap_or(Ok(()));
         tagged.map(|()| pulled.digest).map_err(|error| *error)

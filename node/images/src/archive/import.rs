@@ -95,7 +95,7 @@ impl Images {
         let manifest = serde_json::to_vec(&manifest).expect("serializes to JSON");
         let digest = document(OCI_MANIFEST, &manifest)?.digest;
         self.blobs().sync()?;
-        self.names().add(&[(Some(name.clone()), digest)], Way::Loaded)?;
+        self.names().add(&[(Some(name.clone()), digest)], Way::Loaded(self.by_user()))?;
         Ok(digest)
     }
 

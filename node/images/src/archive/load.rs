@@ -109,7 +109,7 @@ impl Images {
         }
         self.blobs().sync()?;
         let names: Vec<_> = loaded.iter().map(|image| (image.name.clone(), image.digest)).collect();
-        self.names().add(&names, Way::Loaded)?;
+        self.names().add(&names, Way::Loaded(self.by_user()))?;
         Ok(loaded)
     }
 

@@ -142,6 +142,6 @@ impl Workspace {
         self.images.blobs().sync()?;
         let mut names: Vec<_> = tags.iter().map(|tag| (Some(tag.clone()), digest)).collect();
         names.extend(tags.is_empty().then_some((None, digest)));
-        self.images.names().add(&names, Way::Loaded).map(|()| digest)
+        self.images.names().add(&names, Way::Loaded(self.images.by_user())).map(|()| digest)
     }
 }

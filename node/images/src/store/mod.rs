@@ -11,4 +11,4 @@ pub(crate) use blobs::{BlobWriter, Blobs};
 pub(crate) use layers::{Layer, Layers};
 pub use lease::Lease;
 pub(crate) use lease::Leases;
-pub(crate) use names::{Known, Names, Way};
+pub(crate) use names::{ByUser, Known, Names, Way};

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarm_model::units::Timestamp;
 use swarm_state::store::Error::Damaged;
 use swarm_state::store::disk::{Disk, Overlay, RealDisk};
 use swarm_state::store::{DiskFault, Kv, Table, Write};
@@ -22,14 +23,24 @@ const IMAGE: u8 = b'i';
 const PINS: &[u8] = b"p";
 
 /// The origin of an image.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Way {
     /// Pulled from a registry that resolved the image's name, or pushed to a registry.
     Pulled,
     /// Fetched by digest from any source. An image that was loaded here earlier still counts as loaded.
     Copied,
     /// Loaded or imported from a file, built here, or uploaded to this node blob by blob.
-    Loaded,
+    Loaded(ByUser),
+}
+
+/// When and how a user set a tag. The default stands for a tag that no user set, such as the tag of a pull.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct ByUser {
+    /// The time, by the clock of this node.
+    pub(crate) at: Option<Timestamp>,
+    /// If an upload to this node set the tag: the first name of that upload.
+    pub(crate) upload: Option<Reference>,
 }
 
 /// The value of a tag.
@@ -37,6 +48,8 @@ pub(crate) enum Way {
 #[serde(rename_all = "PascalCase")]
 struct Tag {
     digest: Digest,
+    #[serde(default)]
+    by_user: ByUser,
 }
 
 /// The stored data about an image.
@@ -95,10 +108,18 @@ impl Names {
         }
     }
 
+    fn read_tag(&self, name: &Reference) -> Option<Tag> {
+        serde_json::from_slice(&self.0.get(&tag_key(name))?).ok()
+    }
+
     /// The digest of the tag `name`.
     pub(crate) fn get(&self, name: &Reference) -> Option<Digest> {
-        let tag: Tag = serde_json::from_slice(&self.0.get(&tag_key(name))?).ok()?;
-        Some(tag.digest)
+        self.read_tag(name).map(|tag| tag.digest)
+    }
+
+    /// When and how a user set the tag `name`.
+    pub(crate) fn by_user(&self, name: &Reference) -> ByUser {
+        self.read_tag(name).map(|tag| tag.by_user).unwrap_or_default()
     }
 
     /// All tags.
@@ -140,25 +161,36 @@ impl Names {
                 && match way {
                     Way::Pulled => is_bare(&before) && !is_bare(&source),
                     Way::Copied => true,
-                    Way::Loaded => false,
+                    Way::Loaded(_) => false,
                 };
             let source = if stays { before.or(source) } else { source.or(before) };
             let is_pulled = match way {
                 Way::Pulled => true,
                 Way::Copied => known.is_none_or(|known| known.is_pulled),
-                Way::Loaded => false,
+                Way::Loaded(_) => false,
             };
             writes.push(put(image_key(*digest), &Known { source, is_pulled }));
             if let Some(tag) = name.as_ref().filter(|name| name.digest().is_none()) {
-                writes.push(put(tag_key(tag), &Tag { digest: *digest }));
+                let by_user = match &way {
+                    Way::Loaded(by_user) => by_user.clone(),
+                    // A pull that does not move the tag leaves it as it is.
+                    Way::Pulled | Way::Copied if self.get(tag) == Some(*digest) => continue,
+                    Way::Pulled | Way::Copied => ByUser::default(),
+                };
+                writes.push(put(tag_key(tag), &Tag { digest: *digest, by_user }));
             }
         }
         Ok(self.0.apply_durably(&writes)?)
     }
 
     /// Sets a tag of a known image, durably.
-    pub(crate) fn tag(&self, name: &Reference, digest: Digest) -> Result<(), Error> {
-        let mut writes = vec![put(tag_key(name), &Tag { digest })];
+    pub(crate) fn tag(
+        &self,
+        name: &Reference,
+        digest: Digest,
+        by_user: ByUser,
+    ) -> Result<(), Error> {
+        let mut writes = vec![put(tag_key(name), &Tag { digest, by_user })];
         if self.0.get(&image_key(digest)).is_none() {
             writes.push(put(image_key(digest), &Known::default()));
         }
@@ -183,5 +215,31 @@ impl Names {
         let tags = tags.iter().map(tag_key);
         let keys = tags.chain(images.iter().copied().map(image_key));
         Ok(self.0.apply_durably(&keys.map(Write::Remove).collect::<Vec<_>>())?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_belongs_to_its_user_until_a_pull_moves_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (names, _were_lost) = Names::open(dir.path(), false).unwrap();
+        let name: Reference = "host:5000/app:1".parse().unwrap();
+        let (own, other) = (Digest::of(b"own"), Digest::of(b"other"));
+        let by_user = ByUser { at: Some(Timestamp::from_millis(7)), upload: None };
+        names.add(&[(Some(name.clone()), own)], Way::Loaded(by_user.clone())).unwrap();
+        names.add(&[(Some(name.clone()), own)], Way::Pulled).unwrap();
+        assert_eq!(names.by_user(&name), by_user);
+        names.add(&[(Some(name.clone()), other)], Way::Pulled).unwrap();
+        assert_eq!((names.get(&name), names.by_user(&name)), (Some(other), ByUser::default()));
+    }
+
+    #[test]
+    fn a_tag_with_only_a_digest_is_read() {
+        let digest = Digest::of(b"image");
+        let tag: Tag = serde_json::from_value(serde_json::json!({ "Digest": digest })).unwrap();
+        assert_eq!((tag.digest, tag.by_user), (digest, ByUser::default()));
     }
 }
