@@ -252,13 +252,6 @@ impl Images {
         self.names().by_user(name).at
     }
 
-    /// Whether the image `digest` came to this node from another repository than that of `name`. If the image has
-    /// the tag `name`, a user has set that tag.
-    pub fn is_from_elsewhere(&self, name: &Reference, digest: Digest) -> bool {
-        let source = self.names().images().remove(&digest).and_then(|known| known.source);
-        source.is_some_and(|source| !source.shares_repository(name))
-    }
-
     /// Unpacks the image `digest`; layers that are already unpacked are reused. May be called concurrently.
     ///
     /// # Errors

@@ -352,7 +352,7 @@ async fn service(
     if let Some(there) = there.filter(|_| !pull) {
         image_pins::keep_pins(&mut spec, &there.spec);
     }
-    let before = there.map(|there| &*there.spec);
+    let before = there.map(|there| &**there);
     let (spec, warnings) = image_pins::pin(api, caller, spec, before).await?;
     let name = there.map(|there| there.spec.name.as_str());
     Ok((node_ids::completed(view, api.backend.node_id(), spec, name)?, warnings))

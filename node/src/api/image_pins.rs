@@ -5,22 +5,25 @@ use std::time::Duration;
 use futures::future::join_all;
 use swarm_images::{Digest, Error, Reference};
 use swarm_model::actor::Actor;
-use swarm_model::service::ServiceSpec;
+use swarm_model::history::SpecRecord;
+use swarm_model::service::{Service, ServiceSpec};
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 use tokio::time::timeout;
 
 use super::errors::ApiError;
 use super::image_names::{failed, images};
 use super::registry_access::Access;
 use super::state::Api;
-use crate::images::not_provided;
+use crate::images::{Running, not_provided};
 
 /// Time limit for resolving a name. The limit must stay below 20 s, because the CLI reports after 20 s that the
 /// node does not respond.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
-/// registries are asked with the logins that `caller` may use. `before` is the current spec of a service that
-/// is being updated. Also returns a warning for each name that its registry failed to resolve.
+/// registries are asked with the logins that `caller` may use. `before` is the service that is being updated. Also
+/// returns a warning for each name that its registry failed to resolve.
 ///
 /// # Errors
 /// When a name is invalid, or neither a node nor the registry has the image.
@@ -28,14 +31,14 @@ pub(super) async fn pin(
     api: &Api,
     caller: &Actor,
     mut spec: ServiceSpec,
-    before: Option<&ServiceSpec>,
+    before: Option<&Service>,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let mut warnings = Vec::new();
     for image in spec.task_template.runtime.images_mut() {
         let name: Reference = image.parse().map_err(failed)?;
         if name.digest().is_none() {
             let (images, access) = (images(api)?, Access::of(api, caller));
-            let running = before.and_then(|before| pinned_in(before, &name));
+            let running = before.and_then(|before| running_in(&api.backend.view(), before, &name));
             let resolve =
                 async { images.resolve(&name, &access.pull(&images, &name).await, running).await };
             let resolved = timeout(PATIENCE, resolve).await;
@@ -49,6 +52,21 @@ pub(super) async fn pin(
         }
     }
     Ok((spec, warnings))
+}
+
+/// The image that `service` runs under `name`.
+fn running_in(view: &View, service: &Service, name: &Reference) -> Option<Running> {
+    let digest = pinned_in(&service.spec, name)?;
+    let history = view.histories.get(&service.id);
+    let since = history.and_then(|history| pinned_since(history.records(), name, digest));
+    // A service has no history before its first update.
+    Some(Running { digest, since: since.unwrap_or(service.meta.created_at) })
+}
+
+/// The time of the last change in `records` that gave the image `name` its current `digest`.
+fn pinned_since(records: &[SpecRecord], name: &Reference, digest: Digest) -> Option<Timestamp> {
+    let same = records.iter().rev().take_while(|it| pinned_in(&it.spec, name) == Some(digest));
+    same.map(|record| record.at).min()
 }
 
 /// The digest that `spec` has for the image `name`.
@@ -90,8 +108,12 @@ pub(super) fn keep_pins(spec: &mut ServiceSpec, before: &ServiceSpec) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use swarm_model::container::ContainerSpec;
     use swarm_model::fuzz::sample;
+    use swarm_model::history::Cause;
+    use swarm_model::meta::Version;
     use swarm_model::runtime::RuntimeSpec;
     use swarm_model::service::ServiceMode;
 
@@ -104,14 +126,31 @@ mod tests {
         assert!(told.contains("registry localhost:5000 cannot be reached: no answer"), "{told}");
     }
 
+    fn spec(image: &str) -> ServiceSpec {
+        let mut spec = sample::service(ServiceMode::Global {});
+        let container = ContainerSpec { image: image.to_owned(), ..Default::default() };
+        spec.task_template.runtime = RuntimeSpec::Container(Box::new(container));
+        spec
+    }
+
+    #[test]
+    fn a_service_has_its_image_since_the_digest_last_changed() {
+        let name: Reference = "app:1".parse().expect("a name");
+        let (one, two) = (Digest::of(b"one"), Digest::of(b"two"));
+        let records = [(1, one), (2, two), (3, one), (4, one)].map(|(at, digest)| SpecRecord {
+            version: Version(at),
+            template_version: Version(at),
+            spec: Arc::new(spec(&name.pinned(digest).familiar())),
+            at: Timestamp::from_millis(at),
+            by: None,
+            cause: Cause::Updated,
+            proven: false,
+        });
+        assert_eq!(pinned_since(&records, &name, one), Some(Timestamp::from_millis(3)));
+    }
+
     #[test]
     fn a_digest_stays_while_the_name_is_the_same() {
-        let spec = |image: &str| {
-            let mut spec = sample::service(ServiceMode::Global {});
-            let container = ContainerSpec { image: image.to_owned(), ..Default::default() };
-            spec.task_template.runtime = RuntimeSpec::Container(Box::new(container));
-            spec
-        };
         let digest = format!("@sha256:{}", "a".repeat(64));
         let pinned = |name: &str| format!("{name}{digest}");
         for (new, before, expected) in [

@@ -222,8 +222,8 @@ pub(super) async fn update(
     let version = params.allow(&["version", GUARD])?.version()?;
     let caller = change.write().caller.clone();
     let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
-    let before = before.as_ref().map(|service| &*service.spec);
-    let (spec, fallbacks) = image_pins::pin(&api, &caller, declared(spec)?, before).await?;
+    let (spec, fallbacks) =
+        image_pins::pin(&api, &caller, declared(spec)?, before.as_deref()).await?;
     let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
     let spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };

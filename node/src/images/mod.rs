@@ -36,6 +36,7 @@ use swarm_model::id::NodeId;
 use swarm_model::meta::Version;
 use swarm_model::node::Role;
 use swarm_model::runtime::RuntimeSpec;
+use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::late::Late;
 use swarm_net::transport::Transport;
@@ -76,6 +77,15 @@ pub(crate) trait Cluster: Send + Sync {
 /// Access to the other nodes, once this node has started. The reference is weak to avoid a cycle, because the
 /// node's shared state owns the images.
 type Connection = Late<Weak<dyn Cluster>>;
+
+/// The image that a service runs under some name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Running {
+    /// The image.
+    pub digest: Digest,
+    /// When the service got the image.
+    pub since: Timestamp,
+}
 
 /// All images that are available to this node. Clones of this handle share the images.
 #[derive(Debug, Clone)]
@@ -219,8 +229,11 @@ impl NodeImages {
 
     /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
     /// this node or a manager takes precedence. Otherwise the registry is asked, with the login in `how`. If the
-    /// registry fails or does not respond in time, `fallback` chooses the image, and a warning is returned too.
-    /// `running` is the image that the service to be updated runs under this name.
+    /// registry fails or does not respond in time, a known image is used, and a warning is returned too.
+    ///
+    /// `running` is the image that the service to be updated runs under this name. If the registry fails, the
+    /// service keeps that image, unless a user has set the tag on this node since the service got the image. Other
+    /// tags may be outdated, because tasks pull by digest and do not move them.
     ///
     /// # Errors
     /// The registry's error, if no node has the image.
@@ -228,7 +241,7 @@ impl NodeImages {
         &self,
         name: &Reference,
         how: &Pull,
-        running: Option<Digest>,
+        running: Option<Running>,
     ) -> Result<(Digest, Option<String>), Error> {
         if let Some(digest) = name.digest() {
             return Ok((digest, None));
@@ -238,11 +251,10 @@ impl NodeImages {
             return Ok((digest, None));
         }
         let asked = self.here().resolve(name, how);
-        let known = known.map(|named| named.digest);
-        let here = Named::find(self.here(), name).map(|named| named.digest);
-        let retagged = here.filter(|digest| self.here().is_from_elsewhere(name, *digest));
-        let Some(digest) = fallback(retagged, running, known.or_else(|| self.in_services(name)))
-        else {
+        let tagged_at = self.here().tagged_at(name);
+        let kept = running.filter(|running| tagged_at.is_none_or(|at| at <= running.since));
+        let fallback = kept.map(|kept| kept.digest).or(known.map(|named| named.digest));
+        let Some(digest) = fallback.or_else(|| self.in_services(name)) else {
             return Ok((asked.await?.digest, None));
         };
         let why = match timeout(REGISTRY_PATIENCE, asked).await {
@@ -250,8 +262,15 @@ impl NodeImages {
             Ok(Err(error)) => error.to_string(),
             Err(_elapsed) => format!("no answer within {} s", REGISTRY_PATIENCE.as_secs()),
         };
-        tracing::warn!(image = %name, error = %why, "cannot resolve the tag: using a node's copy of the image");
-        Ok((digest, Some(fallback_warning(name, &why, running == Some(digest)))))
+        let outcome = if running.is_some_and(|running| running.digest == digest) {
+            "the service keeps the image that it runs"
+        } else {
+            "the service uses a node's copy, which may be outdated"
+        };
+        tracing::warn!(image = %name, error = %why, %digest, outcome, "cannot resolve the tag");
+        let warning =
+            format!("cannot look up {} in its registry ({why}): {outcome}", name.familiar());
+        Ok((digest, Some(warning)))
     }
 
     /// The image that a service of the cluster runs under this name.
@@ -272,27 +291,6 @@ impl NodeImages {
         let loaded = there.clone().find(|named| !named.is_pulled);
         loaded.or(here).or_else(|| there.min())
     }
-}
-
-/// The image to use if the registry fails. `retagged` is an image that a user has given the name on this node, and
-/// comes first. `running` comes before any other `copy`: tasks pull by digest and do not move a node's tag, so
-/// that tag may be older than the image that the service runs.
-fn fallback(
-    retagged: Option<Digest>,
-    running: Option<Digest>,
-    copy: Option<Digest>,
-) -> Option<Digest> {
-    retagged.or(running).or(copy)
-}
-
-/// The warning that the registry did not resolve `name`. `is_kept` means that the service's image is unchanged.
-fn fallback_warning(name: &Reference, why: &str, is_kept: bool) -> String {
-    let outcome = if is_kept {
-        "the service keeps the image that it runs"
-    } else {
-        "the service uses a node's copy, which may be outdated"
-    };
-    format!("cannot look up {} in its registry ({why}): {outcome}", name.familiar())
 }
 
 /// Explains why an image is available neither from a node nor from the registry.
@@ -342,6 +340,8 @@ fn is_starting(view: &View, node: NodeId, image: &Reference) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_images::Platform;
+    use swarm_model::clock::Clock as _;
     use swarm_model::container::ContainerSpec;
     use swarm_model::fuzz::sample;
 
@@ -361,15 +361,39 @@ mod tests {
         assert_eq!(find("app:3"), None);
     }
 
-    #[test]
-    fn a_service_keeps_its_image_while_the_registry_fails() {
-        let (old, running, new) = (Digest::of(b"old"), Digest::of(b"running"), Digest::of(b"new"));
-        assert_eq!(fallback(None, Some(running), Some(old)), Some(running));
-        assert_eq!(fallback(Some(new), Some(running), Some(new)), Some(new), "a user set the tag");
-        assert_eq!(fallback(None, None, Some(old)), Some(old), "a new service takes the copy");
-        let name: Reference = "app:1".parse().expect("a name");
-        assert!(fallback_warning(&name, "down", true).contains("(down): the service keeps"));
-        assert!(fallback_warning(&name, "down", false).contains("may be outdated"));
+    #[tokio::test(start_paused = true)]
+    async fn only_a_newer_tag_of_a_user_replaces_an_image_while_the_registry_fails() {
+        // This registry never answers.
+        let registry = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let host = registry.local_addr().unwrap();
+        let name = |path: &str| format!("{host}/{path}").parse::<Reference>().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let images = NodeImages::open(dir.path()).unwrap();
+        let pulled = |path: &str| {
+            let digest = Digest::of(path.as_bytes());
+            images.here().keep_base(&name(path), digest, &Platform::here()).unwrap();
+            digest
+        };
+        let (stable, how) = (name("app:stable"), Pull { login: Login::Nobody, ..Pull::default() });
+        let resolve = async |running: Option<Running>| {
+            let (digest, warning) = Box::pin(images.resolve(&stable, &how, running)).await.unwrap();
+            (digest, warning.unwrap().contains("the service keeps"))
+        };
+        let runs = Digest::of(b"running");
+        let since = |since: Timestamp| Some(Running { digest: runs, since });
+        let long_ago = Timestamp::from_millis(0);
+
+        let left = pulled("app:stable");
+        assert_eq!(resolve(since(long_ago)).await, (runs, true), "a pull left the tag");
+        assert_eq!(resolve(None).await, (left, false), "a new service takes the copy");
+        for source in ["app:2", "other:1"] {
+            let tagged = pulled(source);
+            images.here().tag(&name(source), &stable).unwrap();
+            assert_eq!(resolve(since(long_ago)).await, (tagged, false), "{source} is newer");
+            assert_eq!(resolve(since(SystemClock.now())).await, (runs, true), "{source} is older");
+        }
+        images.here().tag_copy(&name("app:2"), &stable).unwrap();
+        assert_eq!(resolve(since(long_ago)).await, (runs, true), "a pull moved the tag");
     }
 
     #[test]
