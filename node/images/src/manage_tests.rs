@@ -154,6 +154,29 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
 }
 
 #[test]
+fn an_upload_moves_the_tags_of_earlier_uploads_through_other_addresses() {
+    let (_dir, images) = images();
+    let [one, two] = ["one", "two"].map(|author| {
+        let config = json!({
+            "architecture": "amd64", "os": "linux", "author": author,
+            "rootfs": {"type": "layers", "diff_ids": []},
+        });
+        let (digest, size) = images.receive_blob(&mut config.to_string().as_bytes()).unwrap();
+        let kind = "application/vnd.oci.image.config.v1+json";
+        let config = json!({"mediaType": kind, "digest": digest, "size": size});
+        let manifest = json!({"schemaVersion": 2, "config": config, "layers": []});
+        images.receive_blob(&mut manifest.to_string().as_bytes()).unwrap().0
+    });
+    images.receive_image(one, &["app:1", "a:5000/app:1"].map(name)).unwrap();
+    images.receive_image(one, &["app:2", "a:5000/app:2"].map(name)).unwrap();
+    images.tag(&name("app:1"), &name("other.example/app:1")).unwrap();
+    images.receive_image(two, &["app:1", "b:5000/app:1"].map(name)).unwrap();
+    let find = |text: &str| images.find(&name(text)).unwrap();
+    assert_eq!(["app:1", "a:5000/app:1", "b:5000/app:1"].map(find), [two; 3]);
+    assert_eq!(["a:5000/app:2", "other.example/app:1"].map(find), [one; 2]);
+}
+
+#[test]
 fn removing_an_image_keeps_the_parts_that_others_need() {
     if !is_root() {
         return;

@@ -27,6 +27,9 @@ impl Images {
     /// Gives the names `tags` to the image whose manifest or index is the stored blob `digest`. The image then
     /// counts as loaded rather than pulled.
     ///
+    /// The first tag identifies the upload. The image also takes over the tags of earlier uploads with the same
+    /// first tag, because clients may reach one registry through several addresses.
+    ///
     /// # Errors
     /// [`Error::Incomplete`] if a part of the image is not stored here.
     pub fn receive_image(&self, digest: Digest, tags: &[Reference]) -> Result<(), Error> {
@@ -41,7 +44,11 @@ impl Images {
         }
         self.blobs().sync()?;
         let by_user = ByUser { upload: tags.first().cloned(), ..self.by_user() };
-        let names: Vec<_> = tags.iter().map(|tag| (Some(tag.clone()), digest)).collect();
+        let is_earlier = |tag: &Reference| {
+            by_user.upload.is_some() && self.names().by_user(tag).upload == by_user.upload
+        };
+        let all = self.names().tags().into_keys().filter(is_earlier).chain(tags.iter().cloned());
+        let names: Vec<_> = all.map(|tag| (Some(tag), digest)).collect();
         self.names().add(&names, Way::Loaded(by_user))
     }
 }

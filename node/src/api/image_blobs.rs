@@ -39,7 +39,8 @@ pub(super) async fn read(
 }
 
 /// Stores a blob. If names are given, the blob must be the manifest or index of an image, and that image gets the
-/// names. The image's other blobs must already be stored.
+/// names. The image's other blobs must already be stored. The image also takes over the names from earlier
+/// requests with the same first name.
 #[utoipa::path(post, path = "/v1/images/blobs", tag = "images",
     params(("name" = Option<Vec<String>>, Query, description = "a name for the image; may be repeated")),
     request_body(content = Vec<u8>, description = "the blob", content_type = "application/octet-stream"),
