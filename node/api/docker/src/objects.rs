@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::config::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::meta::Meta;
+use swarm_model::secret::REGISTRY_LABEL;
 use swarm_model::subnet::Subnet;
 use swarm_node::api::types::{ApplyAnswer, NetworkAddresses, ObjectChange, Written};
 
@@ -123,12 +124,18 @@ fn to_docker(object: &Object) -> Value {
     })
 }
 
+/// Whether lists show a secret or config with this spec. The cluster's own settings are left out, because clean-up
+/// scripts remove everything that is listed and that no service refers to.
+fn is_listed(spec: &Value) -> bool {
+    [record::LABEL, REGISTRY_LABEL].into_iter().all(|label| spec["Labels"].get(label).is_none())
+}
+
 /// Lists secrets or configs.
 pub(crate) async fn list(call: &Call, kind: &str) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
     let target = format!("/v1/{kind}");
     let objects: Vec<Object> = call.node.get(&target, &[("filters", &filters)]).await?;
-    let objects = objects.iter().filter(|it| it.spec["Labels"].get(record::LABEL).is_none());
+    let objects = objects.iter().filter(|it| is_listed(&it.spec));
     reply::ok(&objects.map(to_docker).collect::<Vec<_>>())
 }
 
@@ -188,6 +195,13 @@ pub(crate) async fn remove(call: &Call, kind: &str, name: &str) -> Result<Reply,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn registry_logins_and_mirrors_are_not_listed() {
+        let check = |label: &str| is_listed(&json!({ "Labels": { label: "host:5000" } }));
+        assert_eq!([REGISTRY_LABEL, record::LABEL, "team"].map(check), [false, false, true]);
+        assert!(is_listed(&json!({ "Name": "registry-password" })));
+    }
 
     #[test]
     fn an_ipv6_address_ends_with_the_ipv4_address() {
