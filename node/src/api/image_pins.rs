@@ -43,10 +43,19 @@ pub(super) async fn pin(
                 async { images.resolve(&name, &access.pull(&images, &name).await, running).await };
             let resolved = timeout(PATIENCE, resolve).await;
             let resolved = resolved.unwrap_or(Err(silent(&name)));
-            let (digest, warning) = resolved.map_err(|error| match error {
+            let resolved = resolved.map_err(|error| match error {
                 Error::Unreachable { .. } => ApiError::unavailable(not_provided(&name, &error)),
                 error => access.failed(&name, error),
-            })?;
+            });
+            let (digest, warning) = match resolved {
+                Ok(resolved) => resolved,
+                Err(mut error) => {
+                    if let Some(hint) = Box::pin(images.on_worker(&name)).await {
+                        error.message = format!("{}; {hint}", error.message);
+                    }
+                    return Err(error);
+                }
+            };
             *image = name.pinned(digest).familiar();
             warnings.extend(warning);
         }

@@ -21,6 +21,7 @@ mod scrub;
 pub(crate) mod serve;
 mod suspect_layers;
 mod tasks;
+mod workers;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
