@@ -32,6 +32,27 @@ pub struct Reference {
 }
 
 impl Reference {
+    /// Splits `text` into the name of the repository, the tag and the digest, each as it is written. Nothing is
+    /// validated, and no default is added.
+    pub fn split(text: &str) -> (&str, Option<&str>, Option<&str>) {
+        let (rest, digest) = text.split_once('@').map_or((text, None), |it| (it.0, Some(it.1)));
+        // A colon before the last slash belongs to the port of the registry.
+        match rest.rsplit_once(':') {
+            Some((name, tag)) if !tag.contains('/') => (name, Some(tag), digest),
+            _ => (rest, None, digest),
+        }
+    }
+
+    /// The registry at `address`, as it is written in image names. `address` is a host or a URL. An empty address
+    /// means Docker Hub.
+    pub fn registry_at(address: &str) -> &str {
+        let rest = address.trim_start_matches("https://").trim_start_matches("http://");
+        match rest.split('/').next().unwrap_or(rest) {
+            "" | "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB,
+            host => host,
+        }
+    }
+
     /// The registry's host, with its port if the name has one.
     pub fn registry(&self) -> &str {
         &self.registry
@@ -44,7 +65,7 @@ impl Reference {
     }
 
     /// Whether both names have the same registry and repository.
-    pub(crate) fn shares_repository(&self, other: &Self) -> bool {
+    pub fn shares_repository(&self, other: &Self) -> bool {
         (self.registry(), self.repository()) == (other.registry(), other.repository())
     }
 
@@ -107,19 +128,9 @@ impl FromStr for Reference {
 }
 
 fn read(text: &str) -> Result<Reference, &'static str> {
-    let (rest, digest) = match text.split_once('@') {
-        Some((rest, digest)) => {
-            let digest =
-                digest.parse().map_err(|_bad| "@ must be followed by sha256: and 64 hex digits")?;
-            (rest, Some(digest))
-        }
-        None => (text, None),
-    };
-    // A colon before the last slash belongs to the port of the registry.
-    let (name, tag) = match rest.rsplit_once(':') {
-        Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
-        _ => (rest, None),
-    };
+    let (name, tag, digest) = Reference::split(text);
+    let digest = digest.map(str::parse::<Digest>).transpose();
+    let digest = digest.map_err(|_bad| "@ must be followed by sha256: and 64 hex digits")?;
     if tag.is_some_and(|tag| !is_tag(tag)) {
         return Err(
             "a tag has up to 128 letters, digits, _, . and -, and begins with neither . nor -",
@@ -242,6 +253,12 @@ mod tests {
             assert_eq!(full.parse::<Reference>().unwrap(), reference);
             assert_eq!(short.parse::<Reference>().unwrap(), reference);
         }
+    }
+
+    #[test]
+    fn a_name_is_split_as_it_is_written() {
+        assert_eq!(Reference::split("host:5000/app"), ("host:5000/app", None, None));
+        assert_eq!(Reference::split("app:1@sha256:ab"), ("app", Some("1"), Some("sha256:ab")));
     }
 
     #[test]

@@ -65,11 +65,7 @@ fn fits(pattern: &str, text: &str) -> bool {
 
 /// Whether `tag` matches `reference=PATTERN`. A pattern without a tag matches all tags.
 fn refers(pattern: &str, tag: &str) -> bool {
-    let repository = match tag.rsplit_once(':') {
-        Some((repository, behind)) if !behind.contains('/') => repository,
-        _ => tag,
-    };
-    fits(pattern, tag) || fits(pattern, repository)
+    fits(pattern, tag) || fits(pattern, Reference::split(tag).0)
 }
 
 /// The image with only the names that match `filters`; `None` if the image does not match.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use swarm_images::Reference;
 use swarm_model::clock::Clock as _;
 use swarm_model::service::Service;
 use swarm_node::api::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
@@ -34,16 +35,15 @@ pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error>
 }
 
 /// The name of an image without its tag and digest.
-pub(crate) fn repository(name: &str) -> &str {
-    let name = name.split_once('@').map_or(name, |it| it.0);
-    name.rsplit_once(':').filter(|it| !it.1.contains('/')).map_or(name, |it| it.0)
+fn repository(name: &str) -> &str {
+    Reference::split(name).0
 }
 
 /// The digests of an image in Docker's form, which has no tag.
 fn repo_digests(image: &ImageEntry) -> Vec<String> {
-    let shown = |name: &String| match name.split_once('@') {
-        Some((_name, digest)) => format!("{}@{digest}", repository(name)),
-        None => name.clone(),
+    let shown = |name: &String| match Reference::split(name) {
+        (repository, _tag, Some(digest)) => format!("{repository}@{digest}"),
+        (_, _, None) => name.clone(),
     };
     image.repo_digests.iter().map(shown).collect()
 }

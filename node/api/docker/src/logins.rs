@@ -8,6 +8,7 @@ use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
+use swarm_images::Reference;
 use swarm_model::secret::REGISTRY_LABEL;
 use swarm_node::api::types::RegistryLogin;
 
@@ -38,7 +39,7 @@ impl AuthConfig {
         let (username, identity_token) = (given(self.username), given(self.identitytoken));
         let address = given(self.serveraddress);
         (username.is_some() || identity_token.is_some()).then(|| RegistryLogin {
-            registry: host(address.as_deref().unwrap_or(registry)).to_owned(),
+            registry: Reference::registry_at(address.as_deref().unwrap_or(registry)).to_owned(),
             username: username.unwrap_or_default(),
             password: self.password.unwrap_or_default(),
             identity_token,
@@ -46,22 +47,13 @@ impl AuthConfig {
     }
 }
 
-/// The registry at `address`, as it is written in image names.
-fn host(address: &str) -> &str {
-    let rest = address.trim_start_matches("https://").trim_start_matches("http://");
-    match rest.split('/').next().unwrap_or(rest) {
-        "" | "index.docker.io" | "registry-1.docker.io" => "docker.io",
-        host => host,
-    }
-}
-
 /// The login that a client has sent with a request about `image`. A malformed one is ignored, as in Docker.
 pub(crate) fn sent(headers: &HeaderMap, image: &str) -> Option<RegistryLogin> {
     let text = headers.get("x-registry-auth")?.to_str().ok()?.trim_end_matches('=');
     let text = URL_SAFE_NO_PAD.decode(text.replace('+', "-").replace('/', "_")).ok()?;
-    let first = image.split_once('/').map(|(first, _)| first);
-    let registry = first.filter(|it| it.contains(['.', ':']) || *it == "localhost");
-    serde_json::from_slice::<AuthConfig>(&text).ok()?.into_native(registry.unwrap_or_default())
+    let image = image.parse::<Reference>().ok();
+    let registry = image.as_ref().map_or("", Reference::registry);
+    serde_json::from_slice::<AuthConfig>(&text).ok()?.into_native(registry)
 }
 
 /// Asks a registry whether it accepts a login.

@@ -8,11 +8,12 @@ use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
+use swarm_images::Reference;
 use swarm_node::api::types::{ImageEntry, ImageLine, ImageName};
 
 use super::call::Call;
 use super::error::Error;
-use super::images::{find, missing, repository, tagged};
+use super::images::{find, missing, tagged};
 use super::lines::{failure, translated};
 use super::logins;
 use super::node::{Node, Pairs, read};
@@ -45,7 +46,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
 /// Pushes an image. If the request has no tag, pushes all tags of the repository, one after another.
 pub(crate) async fn push(call: &Call, name: &str) -> Result<Reply, Error> {
     let name = tagged(call, name);
-    if repository(&name) != name.as_str() {
+    if !matches!(Reference::split(&name), (_, None, None)) {
         return push_one(call.node.clone(), call.headers.clone(), name).await;
     }
     let images: Vec<ImageEntry> = call.node.get("/v1/images", &[]).await?;
@@ -71,18 +72,12 @@ pub(crate) async fn push(call: &Call, name: &str) -> Result<Reply, Error> {
 
 /// The names in `known` that belong to the repository `wanted`, sorted and spelled like `wanted`.
 fn names_in(wanted: &str, known: &[String]) -> Vec<String> {
-    // Clients may send the full name of a repository on Docker Hub.
-    fn short(name: &str) -> &str {
-        let name = name.strip_prefix("docker.io/").unwrap_or(name);
-        name.strip_prefix("library/").filter(|rest| !rest.contains('/')).unwrap_or(name)
-    }
-    let mut names = Vec::new();
-    for name in known {
-        let (own, tag) = name.split_at(repository(name).len());
-        if short(own) == short(wanted) {
-            names.push(format!("{wanted}{tag}"));
-        }
-    }
+    let Ok(repository) = wanted.parse::<Reference>() else { return Vec::new() };
+    let spelled = |name: &String| {
+        let name = name.parse::<Reference>().ok().filter(|it| it.shares_repository(&repository))?;
+        Some(format!("{wanted}:{}", name.tag()?))
+    };
+    let mut names: Vec<String> = known.iter().filter_map(spelled).collect();
     names.sort();
     names
 }
@@ -164,8 +159,7 @@ fn progress(line: &[u8], transfer: Transfer, old_id: Option<&str>) -> Vec<Value>
                     json!({ "status": format!("Status: {result} for {name}") }),
                 ];
             };
-            let tag = name.rsplit_once(':').map(|it| it.1).filter(|tag| !tag.contains('/'));
-            let tag = tag.unwrap_or("latest");
+            let tag = Reference::split(&name).1.unwrap_or("latest");
             vec![
                 json!({ "status": format!("{tag}: digest: {id} size: {size}") }),
                 json!({ "progressDetail": {}, "aux": { "Tag": tag, "Digest": id, "Size": size } }),
