@@ -173,3 +173,28 @@ async fn follow(lines: &mut Lines, show: &mut dyn FnMut(String)) -> Result<Strin
         "the daemon stopped before the image was complete: build it again",
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rules_beside_a_dockerfile_replace_those_of_the_context() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("app.Dockerfile", "FROM scratch"),
+            ("app.Dockerfile.dockerignore", "first*"),
+            (".dockerignore", "second*"),
+            ("first-file", ""),
+            ("second-file", ""),
+        ] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        let (context, file) = (dir.path().to_owned(), Some(dir.path().join("app.Dockerfile")));
+        let mut request = Request { options: Options::default(), context, file };
+        let (write, mut archive) = (request.read_directory().unwrap(), Vec::<u8>::new());
+        write(&mut archive).unwrap();
+        let archive = String::from_utf8_lossy(&archive);
+        assert!(!archive.contains("first-file") && archive.contains("second-file"));
+    }
+}
