@@ -28,6 +28,7 @@ mod session;
 pub mod setup;
 mod sockets;
 pub mod standalone;
+pub mod standalone_addresses;
 pub mod standalone_options;
 pub mod volume_users;
 mod volumes;

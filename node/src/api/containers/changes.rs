@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use http::StatusCode;
 use swarm_model::command::Op;
+use swarm_model::endpoint::EndpointMode;
 use swarm_model::event::Event;
-use swarm_model::id::{RequestId, TaskId};
+use swarm_model::id::{NodeId, RequestId, TaskId};
 use swarm_model::runtime::Signal;
-use swarm_model::service::ServiceSpec;
+use swarm_model::service::{Service, ServiceSpec};
+use swarm_model::view::View;
+use swarm_state::readers::all_read;
 use tokio::time::{sleep, timeout};
 
 use super::find;
@@ -19,6 +22,7 @@ use crate::api::errors::ApiError;
 use crate::api::replace;
 use crate::api::request::Write;
 use crate::api::state::write_deadline;
+use crate::standalone_addresses;
 use crate::standalone_options::StandaloneOptions;
 
 /// How many times a port is checked, and the pause between the checks. Several checks are needed because the data
@@ -27,6 +31,22 @@ const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
 
 /// How long to wait until the cluster shows the exit of a task that has ended.
 const EXIT_SHOWN: Duration = Duration::from_secs(5);
+
+/// How many times a start is proposed again because another container has taken the selected address.
+const ADDRESS_RETRIES: u32 = 16;
+
+/// The spec that starts a new run of the container `service`.
+fn start_spec(view: &View, node: NodeId, service: &Service) -> Box<ServiceSpec> {
+    let mut spec = Box::new(ServiceSpec::clone(&service.spec));
+    spec.task_template.force_update += 1;
+    let mut template = spec.task_template.clone();
+    standalone_addresses::assign_all(view, service.id, &mut template);
+    // An address in the template needs this endpoint mode, and members of version 0.6.0 or later.
+    if spec.endpoint.mode == EndpointMode::Dnsrr && all_read(view, node, &template) {
+        spec.task_template = template;
+    }
+    spec
+}
 
 /// The value of the event's attribute `name`.
 pub(super) fn attribute<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
@@ -174,19 +194,39 @@ impl Target {
         Ok(())
     }
 
+    /// Proposes a new run. Returns the events up to the view that includes the run.
+    async fn propose_run(
+        &mut self,
+        write: &Write,
+        stop: Stop,
+    ) -> Result<Vec<Arc<Event>>, ApiError> {
+        let service = self.found.service.clone();
+        let (id, version) = (service.id, Some(service.meta.version));
+        let mut spec = start_spec(&self.view, self.node, &service);
+        let mut retries = 0..ADDRESS_RETRIES;
+        loop {
+            let op = Op::UpdateService { id, version, spec: spec.clone(), steered: true };
+            let refusal = match self.change(write, stop, op).await {
+                Err(error) if error.status == StatusCode::BAD_REQUEST => error,
+                other => return other,
+            };
+            // If the newest view leads to the same addresses, the refusal has another cause.
+            let next = start_spec(&self.api.backend.view(), self.node, &service);
+            if next == spec || retries.next().is_none() {
+                return Err(refusal);
+            }
+            spec = next;
+        }
+    }
+
     /// Starts a new run, and waits for its program. Returns the reason if the program does not start.
     pub(super) async fn launch(
         &mut self,
         write: &Write,
         stop: Stop,
     ) -> Result<Option<String>, ApiError> {
-        let service = self.found.service.clone();
-        let run = self.view.newest_run(service.id).map_or(1, |run| run.number + 1);
-        let mut spec = Box::new(ServiceSpec::clone(&service.spec));
-        spec.task_template.force_update += 1;
-        let version = Some(service.meta.version);
-        let op = Op::UpdateService { id: service.id, version, spec, steered: true };
-        let mut events = self.change(write, stop, op).await?;
+        let run = self.view.newest_run(self.found.service.id).map_or(1, |run| run.number + 1);
+        let mut events = Box::pin(self.propose_run(write, stop)).await?;
         loop {
             for event in events.iter().filter(|event| event.name.ends_with(&format!(".run{run}.1")))
             {

@@ -13,6 +13,7 @@ use swarm_model::probe::HealthState;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_node::standalone_addresses;
 use swarm_node::standalone_options::StandaloneOptions;
 
 use crate::networks::{BRIDGE, name};
@@ -154,7 +155,7 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
         let has_links = !links.is_empty() && ![BRIDGE, "host", "none"].contains(&name);
         let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
         let member = joined.iter().find(|it| it.name == name);
-        let chosen = member.and_then(|it| it.address);
+        let chosen = member.and_then(|it| standalone_addresses::chosen(&entry.task_template, it));
         let names = member.filter(|_member| entry.task_template.standalone().is_some()).map(|it| {
             let aliases = it.aliases.iter().map(|alias| json!(alias));
             let aliases = aliases.filter(|alias| alias.as_str() != Some(entry.name.as_str()));

@@ -8,6 +8,7 @@ use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_node::standalone_addresses;
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
@@ -215,6 +216,7 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     if joins && !wanted.endpoint_config.links.is_empty() {
         link(&call.node, &mut draft.spec, &member, &wanted.endpoint_config.links).await?;
     }
+    standalone_addresses::assign(&mut draft.spec.task_template, member.network, None);
     if let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime {
         use swarm_model::container::Network;
         let networks = &mut container.program.networks;
@@ -226,7 +228,7 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
             )));
         }
         networks.retain(|it| it.network != member.network);
-        networks.extend(joins.then_some(member));
+        networks.extend(joins.then(|| member.clone()));
         // A container without networks must not fall back to the network of its node.
         container.network = networks.is_empty().then_some(Network::None);
         if container.network.is_some() && !draft.spec.task_template.ports.is_empty() {
@@ -238,5 +240,21 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     let endpoint = if joins { wanted.endpoint_config } else { Endpoint::default() };
     choose_mac(&call.node, &mut draft, &endpoint).await?;
     draft.store(&call.node).await?;
+    if joins && draft.is_active && member.address.is_none() {
+        // The container is connected even if this step fails. Its next restart then changes the address.
+        drop(Box::pin(keep_address(&call.node, &wanted.container, &member)).await);
+    }
     Ok(reply::empty(StatusCode::OK))
+}
+
+/// Stores the address that a running container has just got in the network `joined`, so that a restart keeps it.
+async fn keep_address(
+    node: &Node,
+    container: &str,
+    joined: &NetworkReference,
+) -> Result<(), Error> {
+    let mut draft = Draft::of(node, container).await?;
+    let address = find(node, container).await?.addresses.get(&joined.name).copied();
+    standalone_addresses::assign(&mut draft.spec.task_template, joined.network, address);
+    draft.store(node).await
 }

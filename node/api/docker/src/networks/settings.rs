@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use swarm_node::standalone_addresses::NETWORK_LABEL;
 
 use crate::objects::Object;
 
 /// The label that stores the settings. Docker's clients do not see it.
-pub(super) const LABEL: &str = "swarm.docker.network";
+pub(super) const LABEL: &str = NETWORK_LABEL;
 /// The default network of containers. It is a cluster network, created when a container first needs it.
 pub(crate) const BRIDGE: &str = "bridge";
 
@@ -21,7 +22,7 @@ pub(crate) struct Declared {
     /// Whether the scope is `local` instead of `swarm`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) local: bool,
-    /// The fields of the address pool besides its subnet. They have no effect.
+    /// The fields of the address pool besides its subnet. Only `IPRange` has an effect, on standalone containers.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub(super) pool: Map<String, Value>,
     /// The options of the driver. They have no effect.
@@ -41,8 +42,11 @@ impl Declared {
 
     /// A warning for each setting that has no effect.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let pool = self.pool.keys().map(|field| {
-            format!("IPAM.Config.{field} has no effect: containers get any address of the subnet")
+        let pool = self.pool.keys().map(|field| match field.as_str() {
+            "IPRange" => "IPAM.Config.IPRange has no effect on the tasks of services".to_owned(),
+            _ => format!(
+                "IPAM.Config.{field} has no effect: containers get any address of the subnet"
+            ),
         });
         // Networks are always encrypted.
         let options = self.options.keys().filter(|name| *name != "encrypted");

@@ -1,0 +1,179 @@
+//! Lets a standalone container keep its addresses across restarts. Pure.
+//!
+//! The cluster gives each new task another address, unless the template has a chosen address. The container's node
+//! therefore writes an address into the template, as if the user had chosen it. An annotation marks that address
+//! as assigned. The node replaces an assigned address when a user chooses it for another container.
+
+use std::net::Ipv4Addr;
+
+use serde_json::Value;
+use swarm_model::address::Holder;
+use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::ingress::INGRESS_ID;
+use swarm_model::runtime::{NetworkReference, RuntimeSpec};
+use swarm_model::subnet::{ParseSubnetError, Subnet};
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
+
+/// The label of a network that holds the settings from Docker's API as JSON. One of them is `--ip-range`.
+pub const NETWORK_LABEL: &str = "swarm.docker.network";
+
+/// The key of the annotation that holds the assigned address in `network`.
+fn key(network: ObjectId) -> String {
+    format!("swarm.assigned.{network}")
+}
+
+/// The address that a user has chosen in `joined`, which is one of the networks of `template`.
+pub fn chosen(template: &TaskTemplate, joined: &NetworkReference) -> Option<Ipv4Addr> {
+    let assigned = template.standalone().and_then(|it| it.annotations.get(&key(joined.network)));
+    joined.address.filter(|address| assigned != Some(&address.to_string()))
+}
+
+/// Sets the container's address in `network`, and marks the address as assigned. `None` removes the address and
+/// the mark.
+pub fn assign(template: &mut TaskTemplate, network: ObjectId, address: Option<Ipv4Addr>) {
+    let RuntimeSpec::Container(container) = &mut template.runtime else { return };
+    let Some(standalone) = &mut container.standalone else { return };
+    standalone.annotations.remove(&key(network));
+    standalone.annotations.extend(address.map(|it| (key(network), it.to_string())));
+    for joined in container.program.networks.iter_mut().filter(|it| it.network == network) {
+        joined.address = address;
+    }
+}
+
+/// Assigns an address to the container `id` in each network in which the user has chosen none.
+pub(crate) fn assign_all(view: &View, id: ServiceId, template: &mut TaskTemplate) {
+    for joined in template.runtime.program().networks.clone() {
+        if joined.network != INGRESS_ID && chosen(template, &joined).is_none() {
+            assign(template, joined.network, select(view, id, &joined));
+        }
+    }
+}
+
+/// The address for the next start. The container keeps its current address, unless that address has another holder
+/// or is outside of the network's range. If the range is full, any address of the subnet is used.
+fn select(view: &View, id: ServiceId, joined: &NetworkReference) -> Option<Ipv4Addr> {
+    let network = joined.network;
+    let subnet = view.subnet(network)?;
+    let range = ip_range(view, network, subnet).unwrap_or(subnet);
+    let own_holders: Vec<Holder> =
+        view.tasks_of(id).map(|task| Holder::Task(task.id)).chain([Holder::Service(id)]).collect();
+    let held = own_holders.iter().find_map(|holder| view.addresses.get(&(network, *holder)));
+    let current = joined.address.or(held.copied());
+    let is_available =
+        |it: &Ipv4Addr| view.holders(network, *it).all(|holder| own_holders.contains(&holder));
+    let search = |part: Subnet| candidates(subnet, part, id).find(is_available);
+    let kept = current.filter(is_available);
+    let in_range = kept.filter(|it| range.contains(*it)).or_else(|| search(range));
+    in_range.or(kept).or_else(|| search(subnet)).or(current)
+}
+
+/// The addresses of `part`, except the first and the last address of `subnet`. The order depends on `id`, so that
+/// containers that start at the same time rarely select the same address.
+fn candidates(subnet: Subnet, part: Subnet, id: ServiceId) -> impl Iterator<Item = Ipv4Addr> {
+    let number = |it: Subnet| u64::from(u32::from(it.first()));
+    let reserved = [number(subnet), number(subnet) + subnet.size() - 1];
+    let (first, size) = (number(part), part.size());
+    let offset = u64::try_from(id.raw() % u128::from(size)).unwrap_or_default();
+    let all = (0..size).map(move |step| first + (offset + step) % size);
+    let usable = all.filter(move |it| !reserved.contains(it));
+    usable.filter_map(|it| u32::try_from(it).ok()).map(Ipv4Addr::from)
+}
+
+/// The `--ip-range` of a network; `None` unless that range is a part of `subnet`.
+fn ip_range(view: &View, network: ObjectId, subnet: Subnet) -> Option<Subnet> {
+    let (_id, spec) = view.networks().find(|(id, _spec)| *id == network)?;
+    let settings: Value = serde_json::from_str(spec.labels.get(NETWORK_LABEL)?).ok()?;
+    let range = match settings["Pool"]["IPRange"].as_str()?.parse::<Subnet>() {
+        Ok(range) | Err(ParseSubnetError::Inside { meant: range, .. }) => range,
+        Err(ParseSubnetError::Form(_)) => return None,
+    };
+    (subnet.contains(range.first()) && range.prefix() >= subnet.prefix()).then_some(range)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarm_model::container::ContainerSpec;
+    use swarm_model::meta::{Meta, Revision};
+    use swarm_model::network::NetworkSpec;
+    use swarm_model::object::Object;
+    use swarm_model::standalone::StandaloneSpec;
+    use swarm_model::units::Timestamp;
+
+    use super::*;
+
+    const NETWORK: ObjectId = ObjectId::from_raw(9);
+    const OWN: ServiceId = ServiceId::from_raw(16);
+
+    fn hold(view: &mut View, service: u128, last: u8) {
+        let holder = Holder::Service(ServiceId::from_raw(service));
+        view.set_address(NETWORK, holder, Some(Ipv4Addr::new(172, 30, 0, last)));
+    }
+
+    /// A view with the network 172.30.0.0/28, in which the container's job holds 172.30.0.3.
+    fn view_with(range: &str) -> View {
+        let settings = json!({ "Pool": { "IPRange": range } }).to_string();
+        let spec = NetworkSpec {
+            name: "shop".parse().expect("is a name"),
+            labels: [(NETWORK_LABEL.to_owned(), settings)].into(),
+            driver: String::new(),
+            subnet: "172.30.0.0/28".parse().ok(),
+            internal: false,
+        };
+        let (mut view, meta) = (View::default(), Meta::new(Revision(1), Timestamp::default()));
+        view.put_object(Object { id: NETWORK, meta, spec: spec.into() });
+        hold(&mut view, OWN.raw(), 3);
+        view
+    }
+
+    fn container(address: Option<Ipv4Addr>) -> TaskTemplate {
+        let standalone = Some(StandaloneSpec::default());
+        let mut container = ContainerSpec { standalone, ..ContainerSpec::default() };
+        let name = "shop".to_owned();
+        let joined = NetworkReference { network: NETWORK, name, aliases: Vec::new(), address };
+        container.program.networks.push(joined);
+        let runtime = RuntimeSpec::Container(Box::new(container));
+        TaskTemplate { runtime, ..TaskTemplate::default() }
+    }
+
+    /// The last byte of the container's address at its next start, and whether that address counts as chosen.
+    fn start(view: &View, template: &mut TaskTemplate) -> (Option<u8>, bool) {
+        assign_all(view, OWN, template);
+        let joined = &template.runtime.program().networks[0];
+        (joined.address.map(|it| it.octets()[3]), chosen(template, joined).is_some())
+    }
+
+    #[test]
+    fn a_container_keeps_its_address_until_another_container_chooses_it() {
+        let (mut view, mut template) = (view_with(""), container(None));
+        assert_eq!(start(&view, &mut template), (Some(3), false));
+        assert_eq!(start(&view, &mut template), (Some(3), false));
+        hold(&mut view, 20, 3);
+        assert_eq!(start(&view, &mut template), (Some(1), false));
+    }
+
+    #[test]
+    fn a_chosen_address_is_never_replaced() {
+        let mut view = view_with("172.30.0.8/29");
+        hold(&mut view, 20, 3);
+        let mut template = container(Some(Ipv4Addr::new(172, 30, 0, 3)));
+        assert_eq!(start(&view, &mut template), (Some(3), true));
+    }
+
+    #[test]
+    fn an_address_is_taken_from_the_range_unless_the_range_is_full() {
+        for (range, expected) in [
+            ("172.30.0.8/29", 8),
+            ("172.30.0.9/29", 8),
+            ("172.30.0.12/30", 13),
+            ("172.30.0.14/31", 3),
+            ("10.0.0.0/8", 3),
+        ] {
+            let mut view = view_with(range);
+            hold(&mut view, 20, 12);
+            hold(&mut view, 21, 14);
+            assert_eq!(start(&view, &mut container(None)), (Some(expected), false), "{range}");
+        }
+    }
+}
