@@ -13,6 +13,7 @@ pub(crate) mod layer;
 pub(crate) mod lifecycle;
 mod links;
 pub(crate) mod list;
+mod membership;
 mod options;
 mod request;
 mod sharing;

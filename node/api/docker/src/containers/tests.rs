@@ -7,7 +7,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
 
 use super::request::Request;
-use super::{details, ignored, layer, links, list, template};
+use super::{details, ignored, layer, links, list, membership, template};
 use crate::body::{self, Parsed};
 use crate::filters::Filters;
 
@@ -321,4 +321,21 @@ fn an_unknown_state_in_a_filter_is_refused() {
     let check = |state: &str| list::check_filters(&Filters::one("status", state));
     assert!(check("dead").is_ok());
     assert!(check("foo").is_err_and(|error| error.message.contains("invalid filter 'status=foo'")));
+}
+
+#[test]
+fn published_ports_return_when_a_container_has_a_network_again() {
+    let bindings = json!({ "80/tcp": [{ "HostPort": "8600" }], "53/udp": [{ "HostPort": "" }] });
+    let request = json!({ "HostConfig": { "PortBindings": bindings } });
+    let mut template = made(request).expect("is valid").0;
+    let network = swarm_model::id::ObjectId::from_raw(9);
+    let (name, aliases) = ("shop".to_owned(), Vec::new());
+    let member = swarm_model::runtime::NetworkReference { network, name, aliases, address: None };
+    membership::join(&mut template, member.clone());
+    let connected = template.clone();
+    assert_eq!(connected.ports.len(), 2);
+    membership::leave(&mut template, network);
+    assert!(template.ports.is_empty() && template.runtime.has_own_network());
+    membership::join(&mut template, member);
+    assert_eq!(template, connected);
 }

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarm_model::container::Network;
 use swarm_model::restart::RestartPolicy;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
@@ -12,7 +13,9 @@ use swarm_node::standalone_addresses;
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
-use super::{create, find, host, ignored, links, options, reworded, route, static_addresses};
+use super::{
+    create, find, host, ignored, links, membership, options, reworded, route, static_addresses,
+};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
@@ -216,26 +219,25 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     if joins && !wanted.endpoint_config.links.is_empty() {
         link(&call.node, &mut draft.spec, &member, &wanted.endpoint_config.links).await?;
     }
-    standalone_addresses::assign(&mut draft.spec.task_template, member.network, None);
-    if let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime {
-        use swarm_model::container::Network;
-        let networks = &mut container.program.networks;
-        let is_member = networks.iter().any(|it| it.network == member.network);
-        if container.network == Some(Network::Host) || !joins && !is_member {
-            let name = &wanted.container;
-            return Err(Error::conflict(format!(
-                "container {name} uses the host network, or is not connected to {network}"
-            )));
-        }
-        networks.retain(|it| it.network != member.network);
-        networks.extend(joins.then(|| member.clone()));
-        // A container without networks must not fall back to the network of its node.
-        container.network = networks.is_empty().then_some(Network::None);
-        if container.network.is_some() && !draft.spec.task_template.ports.is_empty() {
-            return Err(Error::conflict(
-                "a container with published ports needs a network: connect another one first",
-            ));
-        }
+    let template = &mut draft.spec.task_template;
+    let is_host = template.runtime.container().is_some_and(|it| it.network == Some(Network::Host));
+    let networks = &template.runtime.program().networks;
+    let is_member = networks.iter().any(|it| it.network == member.network);
+    if is_host || !joins && !is_member {
+        let name = &wanted.container;
+        return Err(Error::conflict(format!(
+            "container {name} uses the host network, or is not connected to {network}"
+        )));
+    }
+    if !joins && draft.is_active && networks.len() == 1 && !template.ports.is_empty() {
+        return Err(Error::conflict(
+            "a running container with published ports needs a network: stop it, or connect another one first",
+        ));
+    }
+    if joins {
+        membership::join(template, member.clone());
+    } else {
+        membership::leave(template, member.network);
     }
     let endpoint = if joins { wanted.endpoint_config } else { Endpoint::default() };
     choose_mac(&call.node, &mut draft, &endpoint).await?;
