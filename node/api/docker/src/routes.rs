@@ -8,7 +8,7 @@ use swarm_node::api::Native;
 
 use super::call::Call;
 use super::cluster::{self, record};
-use super::containers::{archive, create, layer, lifecycle, list, streams, update, usage};
+use super::containers::{archive, create, layer, lifecycle, list, one_off, streams, update, usage};
 use super::error::Error;
 use super::execs::Execs;
 use super::reply::{self, Reply};
@@ -72,7 +72,7 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
         ("GET", ["networks"]) => networks::list(call).await,
         ("POST", ["networks", "create"]) => networks::create(call).await,
         ("GET", ["networks", network]) => networks::inspect(call, network).await,
-        ("DELETE", ["networks", network]) => networks::remove(call, network).await,
+        ("DELETE", ["networks", network]) => one_off::remove_network(call, network).await,
         ("GET", ["volumes"]) => volumes::list(call).await,
         ("POST", ["volumes", "create"]) => volumes::create(call).await,
         ("GET", ["volumes", volume]) => volumes::inspect(call, volume).await,

@@ -14,6 +14,7 @@ pub(crate) mod lifecycle;
 mod links;
 pub(crate) mod list;
 mod membership;
+pub(crate) mod one_off;
 mod options;
 mod request;
 mod sharing;

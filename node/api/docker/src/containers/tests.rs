@@ -7,7 +7,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::{ContainerEntry, ContainerState, ImageDetails};
 
 use super::request::Request;
-use super::{details, ignored, layer, links, list, membership, template};
+use super::{details, ignored, layer, links, list, membership, one_off, template};
 use crate::body::{self, Parsed};
 use crate::filters::Filters;
 
@@ -338,4 +338,13 @@ fn published_ports_return_when_a_container_has_a_network_again() {
     assert!(template.ports.is_empty() && template.runtime.has_own_network());
     membership::join(&mut template, member);
     assert_eq!(template, connected);
+}
+
+#[test]
+fn only_a_stopped_container_of_compose_run_is_a_leftover() {
+    let labelled = |value: &str| entry(json!({ "Labels": { "com.docker.compose.oneoff": value } }));
+    let mut once = labelled("True");
+    assert!(one_off::is_leftover(&once) && !one_off::is_leftover(&labelled("False")));
+    once.state = ContainerState::Running;
+    assert!(!one_off::is_leftover(&once));
 }

@@ -4,6 +4,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::container::Network;
+use swarm_model::id::ObjectId;
 use swarm_model::restart::RestartPolicy;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
@@ -247,6 +248,20 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
         drop(Box::pin(keep_address(&call.node, &wanted.container, &member)).await);
     }
     Ok(reply::empty(StatusCode::OK))
+}
+
+/// Disconnects a container from `network`. Does nothing if the container is running.
+pub(super) async fn disconnect_stopped(
+    node: &Node,
+    container: &str,
+    network: ObjectId,
+) -> Result<(), Error> {
+    let mut draft = Draft::of(node, container).await?;
+    if draft.is_active {
+        return Ok(());
+    }
+    membership::leave(&mut draft.spec.task_template, network);
+    draft.store(node).await
 }
 
 /// Stores the address that a running container has just got in the network `joined`, so that a restart keeps it.
