@@ -37,13 +37,18 @@ pub(crate) async fn data_dir(node: &Node) -> Result<String, Error> {
     Ok(node.get::<Info>("/v1/info", &[]).await?.data_dir)
 }
 
+/// The directory that holds the data of the volume `id` on this node.
+pub(crate) fn mountpoint(data_dir: &str, id: &str) -> String {
+    format!("{data_dir}/volumes/{id}/data")
+}
+
 /// A volume in Docker's form. `Mountpoint` is set even before the directory exists, because scripts would treat an
 /// empty path as `/`.
 pub(crate) fn to_docker(object: &Object, data_dir: &str) -> Value {
     json!({
         "Name": object.spec["Name"],
         "Driver": "local",
-        "Mountpoint": format!("{data_dir}/volumes/{}/data", object.id),
+        "Mountpoint": mountpoint(data_dir, &object.id),
         "CreatedAt": object.meta.created_at,
         "Status": { "Nodes": object.status["Nodes"], "Services": object.status["Services"] },
         "Labels": object.spec["Labels"],

@@ -17,6 +17,7 @@ use swarm_node::standalone_addresses;
 use swarm_node::standalone_options::StandaloneOptions;
 
 use crate::networks::{BRIDGE, name};
+use crate::volumes::mountpoint;
 
 /// The units for ages, each with its length in seconds.
 const UNITS: [(&str, u64); 3] = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
@@ -211,7 +212,7 @@ pub(crate) fn add_volume_paths(entry: &ContainerEntry, data_dir: &str, shown: &m
     for (shown, mount) in all.zip(&entry.task_template.runtime.program().mounts) {
         let id = mount.volume().and_then(|it| it.volume);
         if let Some((id, fields)) = id.zip(shown.as_object_mut()) {
-            fields.insert("Source".to_owned(), json!(format!("{data_dir}/volumes/{id}/data")));
+            fields.insert("Source".to_owned(), json!(mountpoint(data_dir, &id.to_string())));
         }
     }
 }
