@@ -9,10 +9,11 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::mem::take;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode, OFlags};
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{
     Pid, PidfdFlags, Signal, getpid, getppid, pidfd_open, pidfd_send_signal,
@@ -46,7 +47,16 @@ pub(super) struct Ends {
     pub(super) stderr: File,
     /// The program's standard input, if attached clients write to it through a pipe.
     pub(super) stdin: Option<OwnedFd>,
+    /// The supervisor's own descriptors for `stdout` and `stderr`. Empty for the task's own program.
+    inlets: Vec<Inlet>,
 }
+
+/// A descriptor with which the supervisor writes to a pipe without waiting for space.
+///
+/// A program can fill the pipe at any time, and can change the flags of the descriptors that it inherits. The
+/// pipe is therefore opened a second time, and no program gets this descriptor.
+#[derive(Debug)]
+struct Inlet(File);
 
 /// The supervisor's ends of the pipes.
 #[derive(Debug)]
@@ -55,7 +65,7 @@ pub(super) struct Output {
     /// order.
     to: Vec<Ends>,
     /// For messages of the supervisor.
-    notes: Option<File>,
+    notes: Option<Inlet>,
     from: Vec<(Source, File)>,
     writer: Writer,
 }
@@ -84,23 +94,21 @@ impl Output {
             io::Result::Ok(File::from(writing))
         };
         let (out, err) = (LogStream::Stdout, LogStream::Stderr);
-        let mut to = vec![Ends {
-            stdout: pipe(Source::own(out))?,
-            stderr: pipe(Source::own(err))?,
-            stdin: None,
-        }];
+        let mut to = vec![Ends::new(pipe(Source::own(out))?, pipe(Source::own(err))?)];
         let terminal = if on_terminal { Some(terminal::open(TERMINAL_SIZE, None)?) } else { None };
         for name in sidecars {
             let mark = format!("[{name}] ");
             let stdout = pipe(Source::beside(out, &mark))?;
-            to.push(Ends { stdout, stderr: pipe(Source::beside(err, &mark))?, stdin: None });
+            let stderr = pipe(Source::beside(err, &mark))?;
+            let inlets = vec![Inlet::open(&stdout)?, Inlet::open(&stderr)?];
+            to.push(Ends { inlets, ..Ends::new(stdout, stderr) });
         }
-        let mut notes = Some(pipe(Source::beside(err, "[swarm] "))?);
+        let mut notes = Some(Inlet::open(&pipe(Source::beside(err, "[swarm] "))?)?);
         let (console, stdin) = Console::open(launch, terminal.as_ref().map(|it| &it.master))?;
         to[0].stdin = stdin;
         if let Some(Terminal { master, slave }) = terminal {
             from.push((Source::own(out), File::from(master)));
-            to[0] = Ends { stdout: slave.try_clone()?.into(), stderr: slave.into(), stdin: None };
+            to[0] = Ends::new(slave.try_clone()?.into(), slave.into());
         }
         let writer = Writer::start(&mut to, &mut notes, &mut from, console, || Ok(log))?;
         Ok(Self { to, notes, from, writer })
@@ -137,7 +145,7 @@ impl Output {
     /// Writes a line of the supervisor to the log.
     pub(super) fn note(&self, text: &str) {
         if let Some(notes) = &self.notes {
-            put(notes, &format!("{text}\n"));
+            notes.put(&format!("{text}\n"));
         }
     }
 
@@ -161,7 +169,7 @@ impl Output {
 impl Writer {
     fn start(
         to: &mut Vec<Ends>,
-        notes: &mut Option<File>,
+        notes: &mut Option<Inlet>,
         from: &mut Vec<(Source, File)>,
         console: Option<Console>,
         open: impl FnOnce() -> io::Result<LogWriter>,
@@ -194,25 +202,62 @@ impl Writer {
 }
 
 impl Ends {
+    fn new(stdout: File, stderr: File) -> Self {
+        Self { stdout, stderr, stdin: None, inlets: Vec::new() }
+    }
+
     /// Duplicates the descriptors for one more program.
     pub(super) fn again(&self) -> io::Result<(OwnedFd, OwnedFd)> {
         Ok((self.stdout.try_clone()?.into(), self.stderr.try_clone()?.into()))
     }
 
-    /// Completes the unfinished lines of a program, so that its next run starts on a new line.
+    /// Completes the unfinished lines of a sidecar or init container, so that its next run starts on a new line.
     pub(super) fn end_lines(&self) {
-        put(&self.stdout, "\n");
-        put(&self.stderr, "\n");
+        for inlet in &self.inlets {
+            inlet.put("\n");
+        }
     }
 }
 
-/// Writes a short text if the pipe has space for it. The text is dropped otherwise, because a supervisor must
-/// never wait for the disk.
-fn put(mut pipe: &File, text: &str) {
-    let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    // `poll` reports a pipe as writable only if it has space for a page. The write can still block if another
-    // process fills the pipe in between: a program of the same user can reopen the pipe through `/proc`.
-    if poll(&mut [PollFd::new(pipe, PollFlags::OUT)], Some(&at_once)) == Ok(1) {
-        pipe.write_all(text.as_bytes()).ok();
+impl Inlet {
+    /// Call this function before a program gets the pipe, because the program can change the pipe's mode.
+    fn open(pipe: &File) -> io::Result<Self> {
+        let path = format!("/proc/self/fd/{}", pipe.as_raw_fd());
+        let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        Ok(Self(File::from(rustix::fs::open(path, flags, Mode::empty())?)))
+    }
+
+    /// Writes a short text. The text is dropped if the pipe is full.
+    fn put(&self, text: &str) {
+        (&self.0).write_all(text.as_bytes()).ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+
+    use rustix::fs::fcntl_getfl;
+    use rustix::io::ioctl_fionbio;
+
+    use super::*;
+
+    #[test]
+    fn a_program_that_fills_its_pipe_does_not_block_the_supervisor() {
+        let (reading, writing) = pipe_with(PipeFlags::CLOEXEC).unwrap();
+        let (mut reading, mut program) = (File::from(reading), File::from(writing));
+        let inlet = Inlet::open(&program).unwrap();
+        let waits = |file: &File| !fcntl_getfl(file).unwrap().contains(OFlags::NONBLOCK);
+        assert!(waits(&program), "the program's writes must still wait for space");
+        inlet.put("kept\n");
+        ioctl_fionbio(&program, true).unwrap();
+        while program.write_all(b"x").is_ok() {}
+        ioctl_fionbio(&program, false).unwrap();
+        assert!(!waits(&inlet.0), "the program has changed the supervisor's descriptor");
+        inlet.put("dropped\n");
+        drop((inlet, program));
+        let mut text = String::new();
+        reading.read_to_string(&mut text).unwrap();
+        assert_eq!(text.trim_end_matches('x'), "kept\n");
     }
 }
