@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -170,6 +170,8 @@ impl Volumes {
         make(&self.dir, 0o700)
             .and_then(|()| make(&new, 0o700))
             .and_then(|()| make(&new.join(DATA), 0o755))
+            // The mode that containers see must not depend on the daemon's umask.
+            .and_then(|()| fs::set_permissions(new.join(DATA), fs::Permissions::from_mode(0o755)))
             .map_err(Error::io("create", &new))?;
         let about = new.join(ABOUT);
         let text = serde_json::to_vec(&About { name: name.to_owned() }).map_err(io::Error::from);

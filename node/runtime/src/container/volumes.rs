@@ -114,6 +114,7 @@ pub(super) fn attach_all(
     let mut order: Vec<usize> =
         (0..mounts.len()).filter(|it| !is_for_companion(&mounts[*it])).collect();
     order.sort_by_key(|index| depth(&mounts[*index]));
+    fill_all(root, stage, spec, &opened)?;
     for index in order {
         let (part, Mount { target, source }) = (Part::Mount(at(index)), &mounts[index]);
         let mount = match source {
@@ -151,9 +152,6 @@ pub(super) fn attach_all(
             }
             Source::Volume { .. } | Source::Own {} => {
                 let read_only = matches!(source, Source::Volume { read_only: true, .. });
-                if kind == Kind::Directory {
-                    fill(&place, &mount, room(source, spec.memory.is_some())).of(part)?;
-                }
                 change(read_only, Propagation::Private, has_devices)
             }
             Source::File { mode, .. } => file_change(*mode),
@@ -161,6 +159,27 @@ pub(super) fn attach_all(
         };
         kernel::change_mount(&mount, change, true).of(part)?;
         attach(mount, place).of(part)?;
+    }
+    Ok(())
+}
+
+/// Fills the empty volumes among `opened`. Call this before the mounts are attached: a mount hides the image's
+/// files, and its own files must not be copied into a volume.
+fn fill_all(root: &OwnedFd, stage: &Stage, spec: &Container, opened: &[Option<OwnedFd>]) -> Result {
+    for (index, (Mount { target, source }, volume)) in spec.mounts.iter().zip(opened).enumerate() {
+        let (Source::Volume { .. } | Source::Own {}, Some(volume)) = (source, volume) else {
+            continue;
+        };
+        let part = Part::Mount(at(index));
+        let from = match path_lookup::inside(root, Path::new(target)) {
+            // The image has nothing to copy. If the target is unusable, attaching the mount reports the error.
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => continue,
+            found => found.of(part)?,
+        };
+        let are_directories = is_directory(&from).of(part)? && is_directory(volume).of(part)?;
+        if are_directories && !stage.has(&from).of(part)? {
+            fill(&from, volume, room(source, spec.memory.is_some())).of(part)?;
+        }
     }
     Ok(())
 }

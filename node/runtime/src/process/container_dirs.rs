@@ -7,7 +7,7 @@
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::os::unix::net;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -41,8 +41,7 @@ pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
         let owner = kept.dir.with_file_name(borrowed.owner.to_string());
         let path = container::volume_path(&owner, borrowed.position);
         // Create the volume if it is missing, because its owner may never have started.
-        let made = KeptDir::open(&owner)
-            .and_then(|_dir| DirBuilder::new().recursive(true).mode(0o755).create(&path));
+        let made = KeptDir::open(&owner).and_then(|_dir| make_volume(&path));
         made.map_err(|source| Failure::at("make volume", &path, source))?;
         if let Some(mount) = spec.mounts.iter_mut().find(|it| it.target == borrowed.target) {
             mount.source = Source::Volume { path, subpath: None, read_only: borrowed.read_only };
@@ -52,6 +51,14 @@ pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
     // reaps orphans.
     spec.init &= kept.sharing.pid.is_none();
     Ok(())
+}
+
+/// Creates the directory of a volume, unless it exists. Its mode does not depend on the daemon's umask.
+fn make_volume(path: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o755).create(path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        made => made.and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o755))),
+    }
 }
 
 /// The open directory of one container.

@@ -212,6 +212,23 @@ async fn a_new_volume_gets_the_files_of_the_image() {
 }
 
 #[tokio::test]
+async fn a_volume_below_another_mount_gets_the_files_of_the_image() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image, home) = (ProcessBench::new(), Image::new(), tempfile::tempdir().unwrap());
+    fs::create_dir_all(image.layer().join("app/modules")).unwrap();
+    image.write("app/modules/of-image", "");
+    fs::create_dir(home.path().join("modules")).unwrap();
+    fs::write(home.path().join("modules/of-host"), "").unwrap();
+    let (path, propagation) = (home.path().to_owned(), Propagation::Private);
+    let host = Source::Bind { path, subpath: None, read_only: false, propagation };
+    let mounts = vec![mount("/app", host), mount("/app/modules", Source::Own {})];
+    let launch = image.with("ls /app/modules", |it| it.mounts = mounts);
+    assert_eq!(bench.script(launch).await, ["of-image"]);
+}
+
+#[tokio::test]
 async fn secrets_and_configs_are_files_in_memory_only() {
     if !can_run() {
         return;
