@@ -95,7 +95,7 @@ pub(super) struct TaskActor {
     pub(super) desired: watch::Receiver<DesiredState>,
     /// Keeps the task's image on this node.
     pub(super) lease: Option<Box<dyn Any + Send + Sync>>,
-    /// The new volumes that are filled with files from the image when the task starts.
+    /// The volumes that are filled with files from the image if they are empty when the task starts.
     pub(super) fresh: Option<FreshVolumes>,
 }
 

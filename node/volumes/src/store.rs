@@ -25,7 +25,7 @@ use crate::pack::{SkippedFiles, pack};
 const DIR: &str = "volumes";
 /// The part of a volume's directory that containers mount.
 const DATA: &str = "data";
-/// An empty marker file. If the file exists, the volume is never filled from an image again.
+/// An empty marker file. It exists once a task has started with the volume, or an archive was imported.
 const FILLED: &str = "filled";
 /// A file with the volume's name, for people who look into the directory.
 const ABOUT: &str = "volume.json";
@@ -186,10 +186,10 @@ impl Volumes {
         fs::rename(new, self.own(id)).and_then(|()| sync()).map_err(Error::io("rename", new))
     }
 
-    /// Records that the volume has been filled with an image's files, so that it is never filled again.
+    /// Records that the volume has been filled with an image's files. See [`Volumes::filled`].
     ///
     /// # Errors
-    /// When the disk fails. In that case, the volume may be filled again if a task or a user empties it.
+    /// When the disk fails.
     pub fn settle(&self, id: ObjectId) -> Result<(), Error> {
         let path = self.own(id).join(FILLED);
         File::create(&path).map(drop).map_err(Error::io("write", &path))

@@ -1,5 +1,5 @@
-//! Fills a new volume with the files that the image has at the volume's mount point, as Docker does. This gives a
-//! database's directory the right owner, for example.
+//! Fills an empty volume with the files that the image has at the volume's mount point, as Docker does. This gives
+//! a database's directory the right owner, for example.
 //!
 //! Other processes may have the volume open, so all names are looked up relative to a descriptor, and no link is
 //! followed.
@@ -16,6 +16,7 @@ use rustix::fs::{
     futimens, mkdirat, mknodat, openat, readlinkat, renameat_with, statat, symlinkat, syncfs,
 };
 use rustix::io::{Errno, Result};
+use rustix::process::geteuid;
 use swarm_file::DiskReserve;
 
 use super::remove;
@@ -33,7 +34,7 @@ const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 /// If `volume` is empty, copies everything in `from` to the volume, including the mode and owner of `from` itself.
-/// If two processes try at the same time, one of them waits.
+/// If two processes try at the same time, one of them waits. See [`is_wanted`] for an empty `from`.
 ///
 /// # Errors
 /// [`Errno::NOSPC`] if the free disk space falls below the reserve that `room` sets. In that case, the volume gets
@@ -41,18 +42,18 @@ const DIRECTORY: OFlags =
 pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) -> io::Result<()> {
     let from = openat(from, ".", DIRECTORY, Mode::empty())?;
     let volume = openat(volume, ".", DIRECTORY, Mode::empty())?;
-    let found = names(&volume)?;
-    let is_unfinished = found.iter().any(|name| **name == *UNFINISHED);
-    if !is_unfinished && found.iter().any(|name| **name != *OWN) {
+    // Look for the mark after the files, because they may belong to a copy that has only just begun.
+    let is_unfinished = || statat(&volume, UNFINISHED, AtFlags::SYMLINK_NOFOLLOW).is_ok();
+    if !is_wanted(&from, &volume)? && !is_unfinished() {
         return Ok(());
     }
-    match mkdirat(&volume, UNFINISHED, Mode::RWXU) {
-        Err(Errno::EXIST) => {}
-        made => made?,
-    }
+    let is_resumed = match mkdirat(&volume, UNFINISHED, Mode::RWXU) {
+        Err(Errno::EXIST) => true,
+        made => made.map(|()| false)?,
+    };
     let new = match openat(&volume, UNFINISHED, DIRECTORY, Mode::empty()) {
-        // Another process has just filled the volume.
-        Err(Errno::NOENT) => return Ok(()),
+        // Another process has just filled the volume, or a program has created a file with this name.
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(()),
         opened => opened?,
     };
     // Lock the staging directory instead of the volume's own directory, because programs may lock the volume's
@@ -62,6 +63,17 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
         Ok(about) if about.st_ino == fstat(&new)?.st_ino => {}
         Err(Errno::NOENT) | Ok(_) => return Ok(()),
         Err(error) => return Err(error.into()),
+    }
+    // Check again under the lock: another container may have filled the volume since the first check.
+    if !is_wanted(&from, &volume)? {
+        let (has_source, is_staged) = (has_files(&from)?, has_files(&new)?);
+        if !has_source && is_staged && has_files(&volume)? {
+            // The volume has only a part of another image's files. Keep the mark, so that the rest is copied.
+            return Ok(());
+        }
+        if !has_source || !(is_resumed || is_staged) {
+            return remove::remove_at(&volume, UNFINISHED);
+        }
     }
     clear(&new)?;
     if let Err(error) = copy_all(&from, &new, &mut room) {
@@ -85,6 +97,32 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
     }
     copy_attributes(&volume, &from, &fstat(&from)?)?;
     remove::remove_at(&volume, UNFINISHED)
+}
+
+/// Whether the volume is empty and `from` has something to give to it.
+///
+/// An empty `from` gives only its owner and mode, and only while no other user can write to the volume. Otherwise
+/// each start of a container with a bare mount point would take the volume away from that user.
+fn is_wanted(from: &OwnedFd, volume: &OwnedFd) -> Result<bool> {
+    if has_files(volume)? {
+        return Ok(false);
+    }
+    let (image, now) = (fstat(from)?, fstat(volume)?);
+    let access = |about: &Stat| (about.st_uid, about.st_gid, about.st_mode);
+    let is_given_away = now.st_uid != geteuid().as_raw() || now.st_mode & 0o022 != 0;
+    Ok(has_files(from)? || (!is_given_away && access(&image) != access(&now)))
+}
+
+/// Whether a directory has an entry other than [`OWN`] and [`UNFINISHED`]. Stops at the first such entry, because
+/// a volume may have millions.
+fn has_files(dir: &OwnedFd) -> Result<bool> {
+    for entry in Dir::read_from(dir)? {
+        let entry = entry?;
+        if ![c".", c"..", OWN, UNFINISHED].contains(&entry.file_name()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn clear(dir: &OwnedFd) -> io::Result<()> {
@@ -216,7 +254,7 @@ fn time(seconds: i64, nanoseconds: impl TryInto<i64>) -> Timespec {
 mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
-    use std::path::Path;
+    use std::path::{Path, PathBuf};
 
     use super::*;
 
@@ -255,6 +293,57 @@ mod tests {
         assert!(volume.join("link").is_symlink());
         assert_eq!(fs::read_dir(&volume).unwrap().count(), 3);
     }
+
+    /// Creates a directory with a mode and with empty files.
+    fn directory(home: &Path, name: &str, mode: u32, files: &[&str]) -> PathBuf {
+        let path = home.join(name);
+        fs::create_dir(&path).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+        for file in files {
+            fs::write(path.join(file), "").unwrap();
+        }
+        path
+    }
+
+    fn start(image: &Path, volume: &Path) {
+        fill(File::open(image).unwrap(), File::open(volume).unwrap(), DiskReserve::new(0)).unwrap();
+    }
+
+    #[test]
+    fn a_bare_mount_point_does_not_undo_the_work_of_another_image() {
+        let home = tempfile::tempdir().unwrap();
+        let proxy = directory(home.path(), "proxy", 0o755, &[]);
+        let uploads = directory(home.path(), "uploads", 0o777, &[]);
+        let app = directory(home.path(), "app", 0o750, &["a", "b"]);
+        let volume = directory(home.path(), "volume", 0o755, &[]);
+        let mode = || fs::metadata(&volume).unwrap().mode() & 0o777;
+        for image in [&proxy, &uploads, &proxy] {
+            start(image, &volume);
+        }
+        assert_eq!((mode(), is_half_filled(&volume)), (0o777, false));
+        // This is the state after a power cut while the files of `app` were moved.
+        fs::write(volume.join("a"), "").unwrap();
+        directory(&volume, ".swarm-unfinished", 0o700, &["b"]);
+        start(&proxy, &volume);
+        assert!(is_half_filled(&volume));
+        start(&app, &volume);
+        assert!(volume.join("b").exists());
+        assert_eq!((mode(), is_half_filled(&volume)), (0o750, false));
+    }
+
+    #[test]
+    fn of_two_images_that_start_together_only_one_fills_the_volume() {
+        let home = tempfile::tempdir().unwrap();
+        let images = ["one", "two"].map(|name| directory(home.path(), name, 0o755, &[name]));
+        let volume = &directory(home.path(), "volume", 0o755, &[]);
+        std::thread::scope(|scope| {
+            for image in &images {
+                scope.spawn(move || start(image, volume));
+            }
+        });
+        assert_eq!(fs::read_dir(volume).unwrap().count(), 1);
+    }
+
     #[test]
     fn a_volume_without_enough_space_is_filled_by_the_next_start() {
         const SMALL: u64 = 1 << 20;

@@ -27,7 +27,7 @@ pub(super) const SIDECAR_GRACE: Duration = Duration::from_secs(5);
 /// Time limit for a start.
 pub(super) const START_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Time limit for a start that may have to fill new volumes with files from the image.
+/// Time limit for a start that may have to fill empty volumes with files from the image.
 const FILL_DEADLINE: Duration = Duration::from_secs(600);
 
 /// The program that the supervisor starts.

@@ -20,15 +20,17 @@ pub struct VolumeDisk {
     pub work: Blocking,
 }
 
-/// A new volume, which gets a copy of the image's files when the task starts.
+/// A volume that gets a copy of the image's files if it is empty when the task starts.
 #[derive(Debug, Clone)]
 struct Fresh {
     id: ObjectId,
     name: String,
     path: PathBuf,
+    /// Whether an earlier start or an import has already recorded that the volume has data.
+    is_settled: bool,
 }
 
-/// The new volumes of a task that has not started yet.
+/// The volumes that a task's start may fill.
 #[derive(Debug)]
 pub(in crate::agent) struct FreshVolumes {
     disk: VolumeDisk,
@@ -71,11 +73,12 @@ impl VolumeDisk {
             }
             let subpath = volume.subpath.as_ref().map(PathBuf::from);
             let (path, read_only) = (there.path, volume.read_only);
-            // A volume is filled only once, even if it is emptied later.
-            mount.source = if there.is_filled || volume.no_copy {
+            // The runtime fills the volume if it is empty when the container starts.
+            mount.source = if volume.no_copy {
                 Source::Bind { path, subpath, read_only, propagation: Propagation::Private }
             } else {
-                fresh.push(Fresh { id, name: volume.name.clone(), path: path.clone() });
+                let (name, is_settled) = (volume.name.clone(), there.is_filled);
+                fresh.push(Fresh { id, name, path: path.clone(), is_settled });
                 Source::Volume { path, subpath, read_only }
             };
         }
@@ -103,7 +106,8 @@ fn create(path: &Path) -> Result<(), String> {
 impl FreshVolumes {
     /// Records that the volumes are filled, because the task has started.
     pub(in crate::agent) async fn settle(self) {
-        let Self { disk: VolumeDisk { volumes, work }, fresh } = self;
+        let Self { disk: VolumeDisk { volumes, work }, mut fresh } = self;
+        fresh.retain(|volume| !volume.is_settled);
         if fresh.is_empty() {
             return;
         }
@@ -126,5 +130,34 @@ impl FreshVolumes {
             "volume {} was only partly filled from the image; the next start fills it again",
             half.name
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::mount::{Mount, VolumeSource};
+    use swarm_runtime::Container;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_volume_that_was_mounted_before_may_still_be_filled() {
+        let home = tempfile::tempdir().unwrap();
+        let disk =
+            VolumeDisk { volumes: Arc::new(Volumes::new(home.path())), work: Blocking::Inline };
+        let (name, volume) = ("data".to_owned(), Some(ObjectId::from_raw(1)));
+        let source = MountSource::Volume(VolumeSource { name, volume, ..VolumeSource::default() });
+        let mut spec = ContainerSpec::default();
+        spec.program.mounts.push(Mount { target: "/data".to_owned(), source });
+        let mut container = Container::new([home.path().to_owned()]);
+        let target = "/data".to_owned();
+        container.mounts.push(swarm_runtime::Mount { target, source: Source::Own {} });
+        let task = swarm_model::id::TaskId::from_raw(1);
+        let mut launch = Launch { container: Some(container), ..Launch::new(task, ["true"]) };
+        for _start in 0..2 {
+            disk.place(&spec, &mut launch).await.unwrap().settle().await;
+            let source = &launch.container.as_ref().unwrap().mounts[0].source;
+            assert!(matches!(source, Source::Volume { .. }), "{source:?}");
+        }
     }
 }
