@@ -8,8 +8,9 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 const DIRECTORIES: [&str; 4] = ["dev", "etc", "proc", "sys"];
-/// The last of these files marks the layer as complete.
-const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
+/// The last of these files marks the layer as complete. `.dockerenv` is not a mount point: programs test for this
+/// file to find out whether they run in a container.
+const FILES: [&str; 4] = ["etc/hostname", "etc/hosts", "etc/resolv.conf", ".dockerenv"];
 
 /// Creates the layer in `dir`, unless it exists. If that fails, each container creates its missing mount points
 /// itself.
@@ -43,7 +44,7 @@ mod tests {
         fs::create_dir_all(dir.join("etc")).unwrap();
         assert_eq!(make(&dir).as_ref(), Some(&dir));
         let text = |name| fs::read_to_string(dir.join(name)).unwrap();
-        assert_eq!(FILES.map(text), [""; 3]);
+        assert_eq!(FILES.map(text), [""; 4]);
         assert!(DIRECTORIES.iter().all(|name| dir.join(name).is_dir()));
         assert_eq!(make(Path::new("/dev/null/mount-points")), None);
     }

@@ -347,6 +347,14 @@ async fn a_requested_device_has_the_requested_access() {
 }
 
 #[tokio::test]
+async fn a_program_can_tell_that_it_runs_in_a_container() {
+    if !can_run() {
+        return;
+    }
+    assert_eq!(said("test -f /.dockerenv && echo yes", |it| it.read_only = true).await, ["yes"]);
+}
+
+#[tokio::test]
 async fn a_terminal_is_the_program_s_own() {
     if !can_run() {
         return;
