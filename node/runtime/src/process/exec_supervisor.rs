@@ -22,7 +22,8 @@ use super::processes::end_part;
 use super::relay::{Lines, Relay};
 use super::report::{StartError, Step};
 use super::{isolate, spawn, supervised_task, terminal};
-use crate::chunk::{Chunk, Ended};
+use crate::chunk::{Chunk, Ended, Size};
+use crate::container;
 
 /// The first argument that makes this binary run as a keeper.
 pub(super) const ARGUMENT: &str = "task-exec";
@@ -103,7 +104,7 @@ fn gone() -> io::Error {
 fn wire(record: &ExecRecord, task: &OwnedFd) -> io::Result<(Lines, SpawnOptions)> {
     let beside = Some(task.try_clone()?);
     if let Some(size) = record.terminal {
-        let terminal = terminal::open(size, record.launch.account.as_ref())?;
+        let terminal = open_terminal(record, size)?;
         let again = || terminal.master.try_clone();
         let lines = Lines {
             input: if record.input { Some(again()?) } else { None },
@@ -124,6 +125,20 @@ fn wire(record: &ExecRecord, task: &OwnedFd) -> io::Result<(Lines, SpawnOptions)
     let lines = Lines { input, output: Some(output), errors: Some(errors), terminal: None };
     let (copy, first) = (record.copy.clone(), false);
     Ok((lines, SpawnOptions { stdin, stdout, stderr, terminal: false, copy, beside, first }))
+}
+
+/// Creates the program's terminal. A program in a container gets a terminal of that container. If the container
+/// has no usable `/dev/pts`, the terminal is one of the host, which has no name in the container.
+fn open_terminal(record: &ExecRecord, size: Size) -> io::Result<terminal::Terminal> {
+    let account = record.launch.account.as_ref();
+    if record.launch.inside.is_some()
+        && let Ok(root) = record.task.root()
+        && let Ok(master) = container::open_master(root)
+        && let Ok(own) = terminal::complete(master, size, account)
+    {
+        return Ok(own);
+    }
+    terminal::open(size, account)
 }
 
 /// Makes all pipes non-blocking. Returns a descriptor that reports the child's exit.

@@ -69,9 +69,19 @@ impl ProcessRef {
     /// Opens one of the process's namespaces, like `net`. Unlike `open`, this method also works from a new pid
     /// namespace, as long as `/proc` is the host's.
     pub(super) fn namespace(self, kind: &str) -> io::Result<OwnedFd> {
-        let namespace = fs::File::open(format!("/proc/{}/ns/{kind}", self.pid))?;
+        self.entry(&format!("ns/{kind}"))
+    }
+
+    /// Opens the process's root directory.
+    pub(super) fn root(self) -> io::Result<OwnedFd> {
+        self.entry("root")
+    }
+
+    /// Opens a file of the process in `/proc`. Fails if the pid now belongs to another process.
+    fn entry(self, name: &str) -> io::Result<OwnedFd> {
+        let file = fs::File::open(format!("/proc/{}/{name}", self.pid))?;
         let is_same = Stat::read(self.pid).is_some_and(|it| it.start_ticks == self.start_ticks);
-        if is_same { Ok(namespace.into()) } else { Err(Errno::SRCH.into()) }
+        if is_same { Ok(file.into()) } else { Err(Errno::SRCH.into()) }
     }
 }
 

@@ -19,13 +19,22 @@ pub(super) struct Terminal {
     pub(super) slave: OwnedFd,
 }
 
-/// Creates a terminal. If an `account` is given, it owns the program's end.
+const FLAGS: OpenptFlags = OpenptFlags::RDWR.union(OpenptFlags::NOCTTY).union(OpenptFlags::CLOEXEC);
+
+/// Creates a terminal of the host. If an `account` is given, it owns the program's end.
 pub(super) fn open(size: Size, account: Option<&Account>) -> io::Result<Terminal> {
-    let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
-    let master = openpt(flags)?;
+    complete(openpt(FLAGS)?, size, account)
+}
+
+/// Opens the program's end of a new terminal. The end is not looked up by name, so it cannot be another file.
+pub(super) fn complete(
+    master: OwnedFd,
+    size: Size,
+    account: Option<&Account>,
+) -> io::Result<Terminal> {
     grantpt(&master)?;
     unlockpt(&master)?;
-    let slave = ioctl_tiocgptpeer(&master, flags)?;
+    let slave = ioctl_tiocgptpeer(&master, FLAGS)?;
     if let Some(account) = account {
         // Programs may open the terminal again by its name.
         fchown(&slave, Some(Uid::from_raw(account.uid)), None::<Gid>)?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use conformance::{DEADLINE, begin, within};
 use swarm_model::probe::Check;
+use swarm_runtime::chunk::Size;
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::{Answer, ExecRequest, Launch, TaskRuntime};
 
@@ -51,4 +52,24 @@ async fn probes_and_programs_of_exec_own_their_pipes_and_nothing_else() {
     let answer = within(bench.runtime.probe(task, Arc::new(Check::Command(words)), DEADLINE));
     assert_eq!(answer.await, Answer::Passed);
     ends(&bench, task).await;
+}
+
+#[tokio::test]
+async fn the_terminal_of_exec_has_a_name_in_the_container() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    for init in [false, true] {
+        let launch = image.with("exec sleep 1000", |it| it.init = init);
+        let task = begin(&*bench.runtime, launch).await.task;
+        let asked = ExecRequest {
+            user: Some("web".to_owned()),
+            terminal: Some(Size { rows: 5, columns: 50 }),
+            ..ExecRequest::run(["sh", "-c", "name=$(tty) && echo $name >$name"])
+        };
+        let session = within(bench.runtime.exec(task, asked)).await.unwrap();
+        assert_eq!(result(session).await, (0, "/dev/pts/0\r\n".to_owned()), "{init}");
+        ends(&bench, task).await;
+    }
 }
