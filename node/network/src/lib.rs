@@ -17,7 +17,6 @@ mod plane;
 pub mod requirements;
 mod shared;
 mod start;
-mod system_text;
 mod time;
 pub mod topology;
 

@@ -6,11 +6,12 @@
 //! accepted. One flipped bit is corrected; more damage is an error.
 //!
 //! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
-//! write. [`blocking`] runs file access from async code.
+//! write, and [`system_text`] reads those of the host. [`blocking`] runs file access from async code.
 
 pub mod blocking;
 mod disk_reserve;
 pub mod encoding;
+pub mod system_text;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use swarm_file::system_text;
 
 use super::message::{Question, STREAM, Transport, code};
 use super::stream;
-use crate::system_text;
 use crate::time::now;
 
 const PORT: u16 = 53;

@@ -8,10 +8,10 @@ use std::os::fd::OwnedFd;
 
 use rustix::net::sockopt::{set_ipv6_v6only, set_socket_recv_buffer_size, set_socket_reuseaddr};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
+use swarm_file::system_text::process_name;
 use swarm_model::port::Protocol;
 
 use super::family::Family;
-use crate::system_text::process_name;
 
 /// A port that no program can bind while this value exists. Nothing listens on the port.
 #[derive(Debug)]

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
 
+use swarm_file::system_text::process_name;
 use swarm_model::port::Protocol;
 
 use crate::control::TakenPort;
 use crate::kernel::{Connections, Family, Flows, Reservation, holder};
-use crate::system_text::process_name;
 use crate::topology::PublishedPort;
 
 /// Whether the program that has taken a port is still running.

@@ -222,7 +222,7 @@ mod tests {
     fn a_comment_in_latin_1_does_not_hide_the_entries_of_the_host() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), b"# B\xfcro\n192.0.2.9 nas\n").unwrap();
-        let old = crate::container::file_of_host(file.path().to_str().unwrap());
+        let old = swarm_file::system_text::read(file.path()).unwrap();
         let text = of_program(&Interface::default(), "web-1", "/etc/hosts", &old);
         assert!(text.contains("\n192.0.2.9 nas\n"), "{text}");
     }

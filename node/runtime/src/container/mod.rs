@@ -30,7 +30,6 @@ mod sockets;
 mod spec;
 mod volumes;
 
-use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -38,6 +37,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, open};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, mount_change};
 use rustix::process::fchdir;
+use swarm_file::system_text;
 
 use self::mounts::{Stage, read_only};
 use self::path_lookup::Kind;
@@ -97,11 +97,6 @@ pub(crate) struct Site<'a> {
     pub(crate) shared_memory: Option<&'a OwnedFd>,
 }
 
-/// The text of a file of the host; empty if the file cannot be read. Bytes that are not UTF-8 become U+FFFD.
-pub(crate) fn file_of_host(path: &str) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
-}
-
 /// Builds the file system of a container, without `/proc`, and makes it the root of this process. The process must
 /// be in new mount, IPC and UTS namespaces, with a umask of 0.
 ///
@@ -116,8 +111,8 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
         .of(Part::Namespaces)?;
     limits::set_sysctls(&spec.sysctls)?;
     let host = etc::Host {
-        hosts: file_of_host("/etc/hosts"),
-        resolver: file_of_host("/etc/resolv.conf"),
+        hosts: system_text::read("/etc/hosts").unwrap_or_default(),
+        resolver: system_text::read("/etc/resolv.conf").unwrap_or_default(),
         name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
     };
     let mut attributes = MountAttrFlags::empty();

@@ -13,6 +13,7 @@ use rustix::mount::{
     MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_change, unmount,
 };
 use rustix::thread::{ThreadNameSpaceType, UnshareFlags, move_into_thread_name_spaces};
+use swarm_file::system_text;
 use swarm_network::control::Client;
 
 use super::isolate::{set_loopback_up, unshare};
@@ -65,7 +66,7 @@ pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     let name = launch.hostname.as_deref().unwrap_or_default();
     let file = |path: &'static str| {
         // The nscd socket is replaced by an empty file, so that programs do not use the host's name cache.
-        let old = container::file_of_host(path);
+        let old = system_text::read(path).unwrap_or_default();
         (path, container::file_of_program(interface, name, path, &old))
     };
     let exists = |(at, path): &(usize, &str)| *at < NEEDED || Path::new(path).exists();

@@ -4,13 +4,13 @@ use std::fs;
 use std::path::Path;
 
 /// The text of a file; `None` if the file cannot be read. Bytes that are not UTF-8 become U+FFFD.
-pub(crate) fn read(path: impl AsRef<Path>) -> Option<String> {
+pub fn read(path: impl AsRef<Path>) -> Option<String> {
     let bytes = fs::read(path).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The name of a process. The kernel keeps 15 bytes of the name, and may cut it in the middle of a character.
-pub(crate) fn process_name(id: u32) -> Option<String> {
+pub fn process_name(id: u32) -> Option<String> {
     read(format!("/proc/{id}/comm")).map(|name| name.trim_end().to_owned())
 }
 
