@@ -23,6 +23,8 @@ mod probe;
 pub mod process;
 mod registry;
 mod sample;
+#[cfg(test)]
+mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

@@ -213,6 +213,14 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
+/// Whether the test runs as root. If not, the test reports that it is skipped.
+fn has_root() -> bool {
+    if !is_root() {
+        containers::skip("needs root");
+    }
+    is_root()
+}
+
 fn is_alive(pid: &str) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     !stat.is_empty() && !stat.contains(") Z ")
@@ -306,7 +314,7 @@ async fn a_task_starts_in_its_own_empty_directory_or_in_the_requested_one() {
 
 #[tokio::test]
 async fn a_task_runs_as_its_user_with_its_groups() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -332,7 +340,7 @@ async fn a_task_has_the_usual_soft_limit_of_open_files() {
 
 #[tokio::test]
 async fn a_host_name_is_the_task_s_own() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -528,7 +536,7 @@ async fn a_task_inherits_no_file_of_the_process_that_started_its_daemon() {
 
 #[tokio::test]
 async fn limits_are_enforced_and_out_of_memory_is_reported() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -557,7 +565,7 @@ async fn limits_are_enforced_and_out_of_memory_is_reported() {
 
 #[tokio::test]
 async fn a_task_is_in_a_group_that_has_its_share_of_the_processor() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();

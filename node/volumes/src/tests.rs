@@ -16,6 +16,22 @@ use super::*;
 const A: ObjectId = ObjectId::from_raw(1);
 const B: ObjectId = ObjectId::from_raw(2);
 
+/// Whether the test runs as root. If not, reports the test as skipped, also in the file that `SWARM_SKIPPED`
+/// names.
+fn has_root() -> bool {
+    if geteuid().is_root() {
+        return true;
+    }
+    let test = std::thread::current().name().unwrap_or("a test").to_owned();
+    let line = format!("{test}: needs root\n");
+    eprint!("skipped: {line}");
+    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
+        let mut file = File::options().create(true).append(true).open(path).unwrap();
+        file.write_all(line.as_bytes()).unwrap();
+    }
+    false
+}
+
 fn archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
     for (kind, name, text) in entries {
@@ -68,7 +84,7 @@ fn about(path: &Path) -> (u32, u32, u32, i64, u64) {
 
 #[test]
 fn an_imported_copy_equals_the_exported_volume() {
-    if !geteuid().is_root() {
+    if !has_root() {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -128,7 +144,7 @@ fn an_imported_copy_equals_the_exported_volume() {
 
 #[test]
 fn a_refused_archive_leaves_no_files() {
-    if !geteuid().is_root() {
+    if !has_root() {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -180,7 +196,7 @@ fn names(home: &Path) -> usize {
 
 #[test]
 fn a_task_that_starts_during_an_import_keeps_its_files() {
-    if !geteuid().is_root() {
+    if !has_root() {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -213,7 +229,7 @@ fn a_task_that_starts_during_an_import_keeps_its_files() {
 
 #[test]
 fn one_of_two_imports_at_once_is_refused() {
-    if !geteuid().is_root() {
+    if !has_root() {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -231,7 +247,7 @@ fn one_of_two_imports_at_once_is_refused() {
 
 #[test]
 fn an_import_leaves_room_on_the_disk() {
-    if !geteuid().is_root() {
+    if !has_root() {
         return;
     }
     let home = tempfile::tempdir().unwrap();
@@ -245,7 +261,7 @@ fn an_import_leaves_room_on_the_disk() {
 
 #[test]
 fn the_deepest_files_that_are_exported_can_be_imported() {
-    if !geteuid().is_root() {
+    if !has_root() {
         return;
     }
     let home = tempfile::tempdir().unwrap();

@@ -250,7 +250,7 @@ mod tests {
             "0: (95) exit / R0 !read_ok"
         );
         assert_eq!(last_lines(&[0; 8]), "");
-        if !rustix::process::geteuid().is_root() {
+        if !crate::testing::has_root() {
             return;
         }
         let mut program = Assembler::default();

@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn invalid_settings_of_a_container_are_refused_with_the_reason() {
-        if !geteuid().is_root() {
+        if !crate::testing::has_root() {
             return;
         }
         let check = |change: &dyn Fn(&mut Container), expect: &str| {

@@ -158,14 +158,12 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::thread;
 
-    use rustix::process::geteuid;
-
     use super::*;
 
     #[test]
     fn another_program_of_the_tasks_user_cannot_redirect_written_files() {
         const USER: u32 = 65534;
-        if !geteuid().is_root() {
+        if !crate::testing::has_root() {
             return;
         }
         let home = tempfile::tempdir().unwrap();

@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_directory_of_another_user_is_refused_and_a_shared_one_stays_as_it_is() {
-        if !geteuid().is_root() {
+        if !crate::testing::has_root() {
             return;
         }
         let home = tempfile::tempdir().unwrap();

@@ -15,7 +15,7 @@ use swarm_runtime::archive::{Naming, Owners, Transfer, pack};
 
 use super::conformance::within;
 use super::probes::{ends, long_sleep, sleepers, stays};
-use super::{ProcessBench, draw, groups, is_root, isolation, wait_until};
+use super::{ProcessBench, draw, groups, has_root, is_root, isolation, wait_until};
 
 /// Runs a script in the task. Returns its result and the beginning of its output.
 pub(super) async fn told(bench: &ProcessBench, task: TaskId, script: &str) -> (Ended, String) {
@@ -76,7 +76,7 @@ async fn processes_that_a_program_leaves_in_a_private_pid_namespace_end_with_it(
 
 #[tokio::test]
 async fn without_a_cgroup_a_detached_process_in_a_pid_namespace_does_not_delay_the_end() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::without_cgroup();
@@ -87,7 +87,7 @@ async fn without_a_cgroup_a_detached_process_in_a_pid_namespace_does_not_delay_t
 
 #[tokio::test]
 async fn an_additional_program_has_the_namespaces_of_the_task() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();

@@ -13,7 +13,7 @@ use swarm_runtime::{Answer, Launch, TaskRuntime};
 use tokio::time::Instant;
 
 use super::conformance::{DEADLINE, begin, within};
-use super::{GRACE, ProcessBench, draw, is_root, isolation, shell, wait_until};
+use super::{GRACE, ProcessBench, draw, has_root, is_root, isolation, shell, wait_until};
 
 /// Starts a task that keeps running, and returns its id.
 pub(super) async fn stays(bench: &ProcessBench, namespaces: &[Namespace]) -> TaskId {
@@ -188,7 +188,7 @@ async fn a_command_that_hangs_is_killed_in_a_private_pid_namespace() {
 
 #[tokio::test]
 async fn a_command_joins_the_namespaces_of_its_task() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();

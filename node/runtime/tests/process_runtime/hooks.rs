@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::probes::{long_sleep, sleepers};
 use super::{
-    GRACE, ProcessBench, config, conformance, is_root, isolation, kill, shell, wait_until,
+    GRACE, ProcessBench, config, conformance, has_root, is_root, isolation, kill, shell, wait_until,
 };
 
 /// A time limit that is long enough for every hook that ends by itself.
@@ -89,7 +89,7 @@ async fn hooks_run_before_and_after_the_program_as_parts_of_the_task() {
 
 #[tokio::test]
 async fn hooks_share_the_cgroup_and_the_private_namespaces_of_the_task() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -164,7 +164,7 @@ async fn the_pre_hook_may_create_the_program() {
 
 #[tokio::test]
 async fn the_pre_hook_may_create_the_program_where_only_the_task_sees_it() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();

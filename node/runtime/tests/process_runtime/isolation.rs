@@ -9,7 +9,9 @@ use swarm_model::runtime::{Namespace, Signal};
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::{Failure, Launch, TaskRuntime};
 
-use super::{GRACE, ProcessBench, conformance, is_alive, is_root, kill, shell, wait_until};
+use super::{
+    GRACE, ProcessBench, conformance, has_root, is_alive, is_root, kill, shell, wait_until,
+};
 
 pub(super) fn apart(namespaces: impl IntoIterator<Item = Namespace>, script: &str) -> Launch {
     Launch { namespaces: namespaces.into_iter().collect(), ..shell(script) }
@@ -37,7 +39,7 @@ pub(super) async fn alone(bench: &ProcessBench) -> (TaskId, String) {
 
 #[tokio::test]
 async fn a_task_has_exactly_the_requested_private_namespaces() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -51,7 +53,7 @@ async fn a_task_has_exactly_the_requested_private_namespaces() {
 
 #[tokio::test]
 async fn a_private_network_has_a_working_loopback_interface() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -62,7 +64,7 @@ async fn a_private_network_has_a_working_loopback_interface() {
 
 #[tokio::test]
 async fn mounts_in_a_task_do_not_appear_on_the_machine() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -81,7 +83,7 @@ async fn mounts_in_a_task_do_not_appear_on_the_machine() {
 
 #[tokio::test]
 async fn a_task_in_a_private_pid_namespace_sees_only_its_processes_and_gets_signals() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -111,7 +113,7 @@ fn asleep(argument: &str) -> Option<String> {
 
 #[tokio::test]
 async fn all_processes_of_a_private_namespace_end_with_its_program_or_its_supervisor() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     for (number, bench) in

@@ -10,7 +10,7 @@ use swarm_runtime::{ConfigFile, Failure, Launch, TaskRuntime};
 
 use super::execs::{told, well};
 use super::hooks::hook;
-use super::{ProcessBench, conformance, is_root, isolation, shell, wait_until};
+use super::{ProcessBench, conformance, has_root, is_root, isolation, shell, wait_until};
 
 const SECRET: &str = "swordfish-4711";
 /// The secret in base64, without padding.
@@ -88,7 +88,7 @@ async fn hooks_sidecars_and_private_namespaces_share_the_secret() {
         ..shell(show)
     };
     assert_eq!(bench.script(launch).await, [SECRET; 3]);
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let launch = isolation::apart(Namespace::ALL, show);

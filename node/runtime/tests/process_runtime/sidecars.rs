@@ -17,7 +17,8 @@ use tokio::time::Instant;
 use super::hooks::{hook, pid_of};
 use super::probes::{long_sleep, sleepers};
 use super::{
-    GRACE, ProcessBench, conformance, is_alive, is_root, isolation, kill, shell, wait_until,
+    GRACE, ProcessBench, conformance, has_root, is_alive, is_root, isolation, kill, shell,
+    wait_until,
 };
 
 fn sidecar(name: &str, script: &str) -> Sidecar {
@@ -77,7 +78,7 @@ async fn a_sidecar_is_a_part_of_its_task_and_its_lines_are_marked() {
 
 #[tokio::test]
 async fn a_sidecar_shares_private_namespaces_also_when_it_is_started_again() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -227,7 +228,7 @@ async fn a_killed_sidecar_is_started_again_and_the_program_never_notices() {
 
 #[tokio::test]
 async fn sidecars_count_towards_the_limits_of_their_task() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();
@@ -245,7 +246,7 @@ async fn sidecars_count_towards_the_limits_of_their_task() {
 
 #[tokio::test]
 async fn a_sidecar_killed_for_its_memory_does_not_change_the_program_s_result() {
-    if !is_root() {
+    if !has_root() {
         return;
     }
     let bench = ProcessBench::new();

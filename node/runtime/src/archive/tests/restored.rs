@@ -6,6 +6,7 @@ use tar::EntryType::{self, Char, Directory, Link, Regular, Symlink};
 
 use super::hostile::of;
 use super::*;
+use crate::testing::has_root;
 
 /// The owner of the test's own files.
 fn own() -> Ownership {
@@ -14,22 +15,6 @@ fn own() -> Ownership {
 
 fn owned(ids: Option<(u32, u32)>) -> Ownership {
     Ownership { ids, is_required: true }
-}
-
-/// Whether the test runs as root. If not, reports the test as skipped, also in the file that `SWARM_SKIPPED`
-/// names.
-fn can_change_owners() -> bool {
-    if rustix::process::geteuid().is_root() {
-        return true;
-    }
-    let test = std::thread::current().name().unwrap_or("a test").to_owned();
-    let line = format!("{test}: only root can change the owner of a file\n");
-    eprint!("skipped: {line}");
-    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
-        let mut file = File::options().create(true).append(true).open(path).unwrap();
-        std::io::Write::write_all(&mut file, line.as_bytes()).unwrap();
-    }
-    false
 }
 
 #[test]
@@ -83,7 +68,7 @@ fn nothing_outside_of_the_root_gets_a_link_or_a_mode() {
 
 #[test]
 fn owners_and_modes_are_restored() {
-    if !can_change_owners() {
+    if !has_root() {
         return;
     }
     let entries: [(EntryType, &str, u32); 3] =
@@ -123,7 +108,7 @@ fn owners_and_modes_are_restored() {
 
 #[test]
 fn a_link_of_another_user_is_never_followed() {
-    if !can_change_owners() {
+    if !has_root() {
         return;
     }
     let (home, root) = dir();
