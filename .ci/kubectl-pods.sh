@@ -131,7 +131,7 @@ rolled_out deploy/frail
 mkdir gate
 says patched kubectl patch deploy frail -p "{\"spec\": {\"template\": {\"spec\": {\"volumes\": [{\"name\": \"gate\", \"hostPath\": {\"path\": \"$PWD/gate\"}}],
   \"containers\": [{\"name\": \"main\", \"image\": \"app:1\", \"command\": [\"sh\", \"-c\", \"test -e /gate/open && exec sleep 86400\"],
-  \"volumeMounts\": [{\"name\": \"gate\", \"mountPath\": \"/gate\"}]}]}}}}"
+  \"volumeMounts\": [{\"name\": \"gate\", \"mountPath\": \"/gate\", \"readOnly\": true}]}]}}}}"
 refuses 'timed out' kubectl rollout status deploy/frail --timeout 3s
 says '^frail +2/2 ' kubectl get deploy
 touch gate/open

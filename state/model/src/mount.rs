@@ -120,6 +120,15 @@ impl Mount {
         }
     }
 
+    /// Whether the task may write to files that outlive it. Sockets hold no data, so they do not count.
+    pub(crate) fn writes_lasting_data(&self) -> bool {
+        match &self.source {
+            MountSource::Bind(bind) => !bind.read_only && !bind.path.ends_with(".sock"),
+            MountSource::Volume(volume) => !volume.read_only && !volume.name.is_empty(),
+            MountSource::Tmpfs(_) => false,
+        }
+    }
+
     /// Total size of the mount's strings, in bytes.
     pub(crate) fn weight(&self) -> usize {
         let source = match &self.source {

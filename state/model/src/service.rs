@@ -360,8 +360,7 @@ impl Service {
     /// Whether an update first stops a slot's old task, or first starts the new task. `None` means that the order
     /// depends on the free resources.
     pub fn update_order(&self) -> Option<Order> {
-        let writes = || self.template.runtime.program().written_volumes().next().is_some();
-        self.update_policy().order.or_else(|| writes().then_some(Order::StopFirst))
+        self.update_policy().order.or_else(|| self.template.default_order())
     }
 
     /// Whether an update is replacing the service's tasks.

@@ -19,6 +19,7 @@ use crate::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
 use crate::spec_error::SpecError;
 use crate::standalone::StandaloneSpec;
 use crate::unknown_variant::UnknownVariant;
+use crate::update::Order;
 
 /// Default time between the stop signal and SIGKILL.
 pub const DEFAULT_STOP_GRACE_MS: u64 = 10_000;
@@ -137,6 +138,14 @@ impl TaskTemplate {
     /// The settings of a standalone container; `None` for all other services.
     pub fn standalone(&self) -> Option<&StandaloneSpec> {
         self.runtime.container()?.standalone.as_ref()
+    }
+
+    /// The order of updates and rollbacks if the service chooses none. A task that writes to a volume or a bind
+    /// mount stops first, because two programs that write to one directory can damage it. `None` means that the
+    /// order depends on the free resources.
+    pub fn default_order(&self) -> Option<Order> {
+        let mounts = &self.runtime.program().mounts;
+        mounts.iter().any(Mount::writes_lasting_data).then_some(Order::StopFirst)
     }
 
     /// Total size of the template's strings in bytes, including separators.

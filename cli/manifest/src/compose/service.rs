@@ -22,7 +22,6 @@ use super::mounts::mounts;
 use super::objects::{Objects, Scope};
 use super::ports::ports;
 use super::section::Section;
-use crate::docker::default_order;
 use crate::duration;
 
 /// Maps a substring of a spec field's name to the Compose key that sets the field.
@@ -78,9 +77,6 @@ impl Scope<'_> {
         let rollback = deploy::update(&deploy, "rollback_config", notes);
         if !spec.mode.is_job() {
             (spec.update, spec.rollback) = (update, rollback);
-            let order = default_order(&spec.task_template);
-            spec.update.order = update.order.or(order);
-            spec.rollback.order = rollback.order.or(order);
         }
         let endpoint_mode = deploy.parsed("endpoint_mode", notes, str::parse::<EndpointMode>);
         spec.endpoint.mode = endpoint_mode.unwrap_or_default();

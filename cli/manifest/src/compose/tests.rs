@@ -247,22 +247,6 @@ fn deploy_has_the_fields_of_docker_swarm() {
 }
 
 #[test]
-fn a_service_with_a_writable_bind_mount_stops_first_unless_it_chooses_an_order() {
-    for (keys, update, rollback) in [
-        ("volumes: ['/srv/db:/d']", Some("stop-first"), Some("stop-first")),
-        ("volumes: ['/srv/db:/d:ro', '/run/a.sock:/a', 'data:/e']", None, None),
-        (
-            "volumes: ['/srv/db:/d']\ndeploy: {update_config: {order: start-first}}",
-            Some("start-first"),
-            Some("stop-first"),
-        ),
-    ] {
-        check(keys, "/UpdateConfig/Order", &json!(update), &[]);
-        check(keys, "/RollbackConfig/Order", &json!(rollback), &[]);
-    }
-}
-
-#[test]
 fn chosen_addresses_and_an_open_input_reach_the_spec() {
     check("stdin_open: true", "%/Labels/swarm.stdin", &json!("open"), &[]);
     let keys = "ports: ['127.0.0.1:80:81', '127.0.0.2:80:81', '90:91']";

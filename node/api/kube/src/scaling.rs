@@ -104,9 +104,8 @@ pub(crate) fn budget(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut S
         (None, None) => return,
     };
     let task = &service.task_template;
-    let writes = task.runtime.program().volumes().any(|volume| !volume.read_only);
-    let stops_first =
-        service.update.order == Some(Order::StopFirst) || writes || !task.ports.is_empty();
+    let order = service.update.order.or_else(|| task.default_order());
+    let stops_first = order == Some(Order::StopFirst) || !task.ports.is_empty();
     if stops_first && least.of(replicas as usize) >= replicas as usize {
         least = Share::Count(replicas.saturating_sub(1));
         spec.warn(format!(

@@ -4,7 +4,7 @@ use swarm_model::command::Op;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::kind::Kind;
-use swarm_model::mount::{Mount, MountSource, VolumeSource};
+use swarm_model::mount::{BindSource, Mount, MountSource, VolumeSource};
 use swarm_model::node::{Availability, Reachability, Role};
 use swarm_model::outcome::Rejection;
 use swarm_model::runtime::{Program, RuntimeSpec};
@@ -125,6 +125,33 @@ fn update_stops_a_task_that_writes_to_a_volume_before_the_next_one_starts() {
     });
     cluster.round();
     assert_eq!(cluster.active(db).len(), 2);
+}
+
+#[test]
+fn update_stops_first_only_if_a_bind_mount_is_writable_and_no_socket() {
+    for (path, read_only, most) in
+        [("/srv/db", false, 1), ("/srv/db", true, 2), ("/run/a.sock", false, 2)]
+    {
+        let with_bind = |program: &str| {
+            let bind = BindSource { path: path.to_owned(), read_only, ..BindSource::default() };
+            let mount = Mount { target: "/d".to_owned(), source: MountSource::Bind(bind) };
+            let mut template = with_volumes(program, &[]);
+            template.runtime.program_mut().mounts.push(mount);
+            template
+        };
+        let mut cluster = Cluster::new(1);
+        let db = cluster.create(spec("db", Some(1), with_bind("ok")));
+        cluster.settle();
+        cluster.update(db, |spec| spec.task_template = with_bind("new"));
+        let mut seen = 0;
+        for _ in 0..20 {
+            cluster.round();
+            let holding = cluster.view().tasks_of(db).filter(|task| task.holds_node()).count();
+            seen = holding.max(seen);
+            cluster.agents();
+        }
+        assert_eq!((seen, cluster.running(db).len()), (most, 1), "{path} {read_only}");
+    }
 }
 
 #[test]

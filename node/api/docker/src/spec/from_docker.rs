@@ -17,11 +17,10 @@ use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::{self, ServiceMode};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::{Bytes, MilliCpu};
-use swarm_model::update::{FailureAction, UpdatePolicy};
+use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 
 use super::container;
 use super::merge::merge_list;
-use super::order::Orders;
 use super::types::{
     Attachment, Mode, Placement, Port, Replicated, ReplicatedJob, Resources, RestartPolicy,
     ServiceSpec, TaskSpec, UpdateConfig,
@@ -79,7 +78,6 @@ pub(crate) fn changed(
     let shown = ServiceSpec::of(before);
     let mut spec = before.clone();
     let has_action = wanted.update_config.as_ref().is_some_and(|it| !it.failure_action.is_empty());
-    let orders = Orders::of(before, &shown, &wanted)?;
     if wanted.name != shown.name {
         spec.name = wanted.name.parse().map_err(invalid)?;
     }
@@ -117,9 +115,6 @@ pub(crate) fn changed(
     if !has_action && !spec.mode.is_job() {
         spec.update.failure_action = omitted_action(before, &spec.task_template);
     }
-    if !spec.mode.is_job() {
-        orders.apply(before, &mut spec);
-    }
     Ok(spec)
 }
 
@@ -148,7 +143,7 @@ fn mode(wanted: &Mode, before: ServiceMode) -> ServiceMode {
     }
 }
 
-/// Translates an update or rollback policy, except for its order. An empty failure action selects the default.
+/// Translates an update or rollback policy. An empty failure action or order selects the default.
 fn update(
     before: UpdatePolicy,
     shown: &UpdateConfig,
@@ -166,6 +161,10 @@ fn update(
         let action = non_empty(&wanted.failure_action).map(|it| it.parse::<FailureAction>());
         let action = action.transpose();
         policy.failure_action = action.map_err(invalid)?;
+    }
+    if wanted.order != shown.order {
+        let order = non_empty(&wanted.order).map(|it| it.parse::<Order>()).transpose();
+        policy.order = order.map_err(invalid)?;
     }
     if (wanted.max_failure_ratio - shown.max_failure_ratio).abs() > f64::EPSILON {
         let ratio = (wanted.max_failure_ratio * 1000.0).round();

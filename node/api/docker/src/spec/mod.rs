@@ -9,7 +9,6 @@ mod container;
 mod from_docker;
 mod merge;
 mod mounts;
-mod order;
 pub(crate) mod round_trip;
 #[cfg(test)]
 mod tests;

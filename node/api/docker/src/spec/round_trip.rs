@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use swarm_model::fnv;
 use swarm_model::labels::LABEL_MAX;
 use swarm_model::service;
-use swarm_model::update::UpdatePolicy;
+use swarm_model::update::{Order, UpdatePolicy};
 
 use super::types::ServiceSpec;
 use crate::body::is_set;
@@ -111,6 +111,16 @@ pub(crate) fn show(spec: &service::ServiceSpec, with_defaults: bool) -> Value {
             && let Some(Value::Object(fields)) = shown.pointer_mut(parent)
         {
             fields.insert(name.to_owned(), value);
+        }
+    }
+    if with_defaults {
+        let default = spec.task_template.default_order().unwrap_or(Order::StartFirst);
+        for pointer in ["/UpdateConfig/Order", ROLLBACK_ORDER] {
+            if let Some(Value::String(order)) = shown.pointer_mut(pointer)
+                && order.is_empty()
+            {
+                *order = default.to_string();
+            }
         }
     }
     // Only a default `RollbackConfig` is hidden, never `UpdateConfig`. If `UpdateConfig` were missing, Docker's

@@ -151,60 +151,24 @@ fn mounting(mount: &str, update: &str) -> String {
     )
 }
 
-fn orders(spec: &service::ServiceSpec) -> [Option<Order>; 2] {
-    [spec.update.order, spec.rollback.order]
-}
-
-/// The spec after `docker service update` has changed the field `name` of the container.
-fn updated(
-    before: &service::ServiceSpec,
-    name: &str,
-    value: serde_json::Value,
-) -> service::ServiceSpec {
-    let mut shown = super::round_trip::show(before, false);
-    shown["TaskTemplate"]["ContainerSpec"][name] = value;
-    sent(before, &shown.to_string(), NEWEST).expect("is valid").0
-}
-
 #[test]
-fn a_service_with_a_writable_bind_mount_stops_first() {
-    let stops = [Some(Order::StopFirst); 2];
-    let body = mounting(BIND, "null");
-    let (spec, _) = created(&body);
-    assert_eq!(orders(&spec), stops);
-    assert_eq!(sent(&spec, &body, NEWEST).expect("is valid").0, spec);
-    assert_eq!(orders(&updated(&spec, "Image", "app:2".into())), stops);
-
-    let mut native = spec.clone();
-    (native.update.order, native.rollback.order) = (None, None);
-    assert_eq!(orders(&updated(&native, "Image", "app:2".into())), [None, None]);
-    assert_eq!(sent(&native, &body, NEWEST).expect("is valid").0, spec, "no task is replaced");
-
-    for mount in [
-        r#"{"Type":"bind","Source":"/srv/db","Target":"/d","ReadOnly":true}"#,
-        r#"{"Type":"bind","Source":"/run/a.sock","Target":"/d"}"#,
-    ] {
-        let (spec, _) = created(&mounting(mount, "null"));
-        assert_eq!(orders(&spec), [None, None], "{mount}");
-        let bind: serde_json::Value = serde_json::from_str(BIND).expect("is JSON");
-        assert_eq!(orders(&updated(&spec, "Mounts", vec![bind].into())), stops, "{mount}");
-    }
-}
-
-#[test]
-fn a_chosen_start_first_is_kept_and_a_service_with_a_volume_shows_stop_first() {
-    let chosen = r#"{"Order":"start-first","FailureAction":"pause"}"#;
-    for mount in [BIND, VOLUME] {
-        let body = mounting(mount, chosen);
-        let (spec, _) = created(&body);
-        assert_eq!(spec.update.order, Some(Order::StartFirst), "{mount}");
-        assert_eq!(sent(&spec, &body, NEWEST).expect("is valid").0, spec, "{mount}");
-
+fn a_default_order_is_shown_only_on_request_and_a_sent_order_is_stored() {
+    for (mount, default) in [("", "start-first"), (BIND, "stop-first"), (VOLUME, "stop-first")] {
         let (plain, _) = created(&mounting(mount, "null"));
-        assert_eq!(super::round_trip::show(&plain, false)["UpdateConfig"]["Order"], "stop-first");
-        assert_eq!(orders(&updated(&plain, "Image", "app:2".into())), orders(&plain), "{mount}");
-        let (after, _) = sent(&plain, &body, NEWEST).expect("is valid");
-        assert_eq!(after.update.order, Some(Order::StartFirst), "{mount}");
+        assert_eq!((plain.update.order, plain.rollback.order), (None, None), "{mount}");
+        let inspected = super::round_trip::show(&plain, true);
+        assert_eq!(inspected["UpdateConfig"]["Order"], default, "{mount}");
+        assert_eq!(inspected["RollbackConfig"]["Order"], default, "{mount}");
+
+        let mut shown = super::round_trip::show(&plain, false);
+        assert_eq!(sent(&plain, &shown.to_string(), NEWEST).expect("is valid").0, plain, "{mount}");
+        for order in [Order::StartFirst, Order::StopFirst] {
+            shown["UpdateConfig"]["Order"] = order.to_string().into();
+            let (after, _) = sent(&plain, &shown.to_string(), NEWEST).expect("is valid");
+            assert_eq!(after.update.order, Some(order), "{mount}");
+            let (again, _) = sent(&after, &mounting(mount, "null"), NEWEST).expect("is valid");
+            assert_eq!(again.update.order, None, "{mount}");
+        }
     }
 }
 

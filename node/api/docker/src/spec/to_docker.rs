@@ -11,7 +11,7 @@ use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
 use swarm_model::service::{self, ServiceMode};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::{plain, written};
-use swarm_model::update::{FailureAction, Order, UpdatePolicy};
+use swarm_model::update::{FailureAction, UpdatePolicy};
 
 use super::mounts;
 use super::types::{
@@ -26,13 +26,7 @@ impl ServiceSpec {
     /// Docker's form of a spec.
     pub(crate) fn of(spec: &service::ServiceSpec) -> Self {
         let is_job = spec.mode.is_job();
-        // A service that writes to a volume stops first, unless it has chosen an order.
-        let mounts = &spec.task_template.runtime.program().mounts;
-        let writes = mounts.iter().filter_map(|it| it.volume()).any(|volume| !volume.read_only);
-        let update = |policy: &UpdatePolicy, action: FailureAction| {
-            let order = policy.order.or(writes.then_some(Order::StopFirst));
-            (!is_job).then(|| UpdateConfig::of(&UpdatePolicy { order, ..*policy }, action))
-        };
+        let update = |policy, action| (!is_job).then(|| UpdateConfig::of(policy, action));
         Self {
             name: spec.name.to_string(),
             labels: spec.labels.clone(),
@@ -53,7 +47,8 @@ impl ServiceSpec {
 }
 
 impl UpdateConfig {
-    /// Docker's form of a policy. `action` is the default failure action.
+    /// Docker's form of a policy. `action` is the default failure action. The order is empty unless the service
+    /// has chosen one, so that a client that sends the policy back does not choose an order.
     pub(super) fn of(policy: &UpdatePolicy, action: FailureAction) -> Self {
         Self {
             parallelism: policy.parallelism,
@@ -61,7 +56,7 @@ impl UpdateConfig {
             failure_action: policy.failure_action.unwrap_or(action).to_string(),
             monitor: nanos(policy.monitor_ms),
             max_failure_ratio: f64::from(policy.max_failure_permille) / 1000.0,
-            order: policy.order.unwrap_or(Order::StartFirst).to_string(),
+            order: policy.order.map(|order| order.to_string()).unwrap_or_default(),
         }
     }
 }
@@ -71,7 +66,7 @@ impl UpdateConfig {
 impl Default for UpdateConfig {
     fn default() -> Self {
         let default = Self::of(&UpdatePolicy::default(), FailureAction::Rollback);
-        Self { failure_action: String::new(), order: String::new(), ..default }
+        Self { failure_action: String::new(), ..default }
     }
 }
 
