@@ -113,17 +113,10 @@ pub(crate) fn changed(
     template.networks.extend(wanted.networks);
     change_template(&mut spec.task_template, shown.task_template, template, client)?;
     if !has_action && !spec.mode.is_job() {
-        spec.update.failure_action = omitted_action(before, &spec.task_template);
+        // This is Docker's default. Docker's client exits with 1 after a pause, but with 0 after a rollback.
+        spec.update.failure_action = Some(FailureAction::Pause);
     }
     Ok(spec)
-}
-
-/// The failure action of updates if a client sends none. This is Docker's default, `pause`: Docker's client exits
-/// with 1 after a pause, but with 0 after a rollback. A service with the native default keeps that default until
-/// its template changes, so that redeploying an unchanged stack changes nothing.
-fn omitted_action(before: &service::ServiceSpec, template: &TaskTemplate) -> Option<FailureAction> {
-    let keeps_default = before.update.failure_action.is_none() && before.task_template == *template;
-    (!keeps_default).then_some(FailureAction::Pause)
 }
 
 fn mode(wanted: &Mode, before: ServiceMode) -> ServiceMode {

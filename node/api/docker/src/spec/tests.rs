@@ -114,7 +114,7 @@ fn a_service_without_options_has_the_defaults_of_swarm_but_pauses_a_failed_updat
 }
 
 #[test]
-fn an_omitted_failure_action_means_pause_unless_the_service_is_unchanged() {
+fn an_omitted_failure_action_means_pause() {
     let body = |image: &str| {
         format!(r#"{{"Name":"web","TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}}}}"#)
     };
@@ -129,7 +129,7 @@ fn an_omitted_failure_action_means_pause_unless_the_service_is_unchanged() {
 
     let mut native = paused.clone();
     native.update.failure_action = None;
-    assert_eq!(after(&native, &body("app:1")), native);
+    assert_eq!(after(&native, &body("app:1")), paused);
     assert_eq!(after(&native, &body("app:2")).update, paused.update);
     let edit = [("/TaskTemplate/ContainerSpec/Image", "app:2".into())];
     assert_eq!(after(&native, &edited(&native, &edit)).update, native.update);
