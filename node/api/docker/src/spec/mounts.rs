@@ -8,6 +8,7 @@ use swarm_model::units::Bytes;
 
 use super::types::{BindOptions, Driver, Mount, TmpfsOptions, VolumeOptions};
 use super::units::non_empty;
+use crate::canonical;
 use crate::error::Error;
 
 fn propagation(propagation: Propagation) -> &'static str {
@@ -76,14 +77,19 @@ pub(crate) fn from_docker(mount: &Mount) -> Result<mount::Mount, Error> {
             return Err(refuse(format!("{other} is not supported: use volume, bind or tmpfs")));
         }
     };
-    Ok(mount::Mount { target: mount.target.clone(), source })
+    Ok(mount::Mount { target: without_parents(&mount.target), source })
+}
+
+/// Resolves `..` in a path, as Docker does. Other paths stay unchanged, so that clients read back what they sent.
+fn without_parents(path: &str) -> String {
+    if path.split('/').any(|part| part == "..") { canonical::path(path) } else { path.to_owned() }
 }
 
 fn bind(mount: &Mount) -> Result<BindSource, String> {
     let options = mount.bind_options.clone().unwrap_or_default();
     let propagation = non_empty(&options.propagation).map(|text| parse_propagation(&text));
     Ok(BindSource {
-        path: expanded(&mount.source)?,
+        path: expanded(&without_parents(&mount.source))?,
         read_only: mount.read_only,
         propagation: propagation.transpose()?,
         create: options.create_mountpoint,

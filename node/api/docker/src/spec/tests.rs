@@ -172,6 +172,12 @@ fn a_default_order_is_shown_only_on_request_and_a_sent_order_is_stored() {
     }
 }
 
+#[test]
+fn parent_directories_in_mount_paths_are_resolved() {
+    let with_parents = r#"{"Type":"bind","Source":"/srv/app/../db","Target":"/a/../d"}"#;
+    assert_eq!(created(&mounting(with_parents, "null")), created(&mounting(BIND, "null")));
+}
+
 /// Services with settings that Docker does not have.
 fn own_services() -> Vec<service::ServiceSpec> {
     let (mut web, _) = created(WEB);
