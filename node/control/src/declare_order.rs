@@ -36,7 +36,8 @@ pub(crate) fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&
 }
 
 /// Moves each service behind the services that publish one of its ports now, so that a port is released before it
-/// is taken. The order stays the same otherwise. No order works for a swap of ports, so the cluster refuses it.
+/// is taken. A service also moves back if its change would close a dependency cycle with a service that was moved.
+/// The order stays the same otherwise. No order works for a swap of ports, so the cluster refuses it.
 pub(crate) fn after_port_owners<'a>(
     view: &View,
     services: Vec<&'a ServiceSpec>,
@@ -54,14 +55,38 @@ pub(crate) fn after_port_owners<'a>(
         }
         left.push((spec, owners));
     }
-    let mut ordered = Vec::new();
+    let (mut ordered, mut changed) = (Vec::new(), BTreeMap::new());
     while !left.is_empty() {
-        let next = left.iter().position(|(_, owners)| owners.is_empty()).unwrap_or(0);
+        let next = left
+            .iter()
+            .position(|(spec, owners)| owners.is_empty() && !closes_cycle(view, &changed, spec))
+            .unwrap_or(0);
         let (spec, _) = left.remove(next);
         for (_, owners) in &mut left {
             owners.remove(&spec.name);
         }
+        changed.insert(&spec.name, spec);
         ordered.push(spec);
     }
     ordered
+}
+
+/// Whether `spec` depends on itself, directly or indirectly, once the specs in `changed` are applied.
+fn closes_cycle(view: &View, changed: &BTreeMap<&Name, &ServiceSpec>, spec: &ServiceSpec) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut open: Vec<&Name> = spec.depends_on.iter().collect();
+    while let Some(name) = open.pop() {
+        if *name == spec.name {
+            return true;
+        }
+        if !seen.insert(name) {
+            continue;
+        }
+        if let Some(other) = changed.get(name) {
+            open.extend(&other.depends_on);
+        } else if let Some(service) = view.service_named(name) {
+            open.extend(&service.spec.depends_on);
+        }
+    }
+    false
 }

@@ -379,3 +379,22 @@ async fn a_port_moves_to_a_service_that_is_declared_earlier() {
     let refused = it.client.post("/v1/apply", &swapped).await;
     assert_eq!(refused.status, 409, "{refused:?}");
 }
+
+#[tokio::test]
+async fn a_dependency_is_reversed_while_a_port_moves() {
+    let it = Fixture::new(1);
+    let service = |name: &str, port: u16, needs: &[&str]| {
+        let template = json!({
+            "Runtime": {"Process": {"Command": ["x"], "Networks": [{"Name": "ingress"}]}},
+            "Ports": [{"PublishedPort": port, "TargetPort": 80, "PublishMode": "ingress"}],
+        });
+        json!({"Name": name, "Mode": {"Global": {}}, "TaskTemplate": template, "DependsOn": needs})
+    };
+    let before = [service("a", 8080, &["b"]), service("b", 8081, &[]), service("c", 8082, &[])];
+    apply(&it, "", &json!({"Services": before})).await;
+    let after = [service("a", 8082, &[]), service("b", 8081, &["a"]), service("c", 8083, &[])];
+    assert_eq!(
+        apply(&it, "", &json!({"Services": after})).await,
+        ["service c updated", "service a updated", "service b updated"]
+    );
+}
