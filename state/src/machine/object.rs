@@ -158,7 +158,21 @@ impl Change<'_> {
             }
             Some(_) | None => format!("{kind} {name} does not exist: create it first"),
         };
-        Err(SpecError::new("TaskTemplate.Runtime.Process.Configs", reason))
+        let program =
+            if template.runtime.container().is_some() { "Container.Program" } else { "Process" };
+        let list = match kind {
+            Kind::Secret => "Secrets",
+            Kind::Volume => "Mounts",
+            Kind::Network => "Networks",
+            Kind::Config
+            | Kind::Cluster
+            | Kind::Node
+            | Kind::Service
+            | Kind::Task
+            | Kind::Token
+            | Kind::Balancer => "Configs",
+        };
+        Err(SpecError::new(&format!("TaskTemplate.Runtime.{program}.{list}"), reason))
     }
 
     /// Replaces the placeholder [`NEWEST`] in `spec` with the current version of each object. All references to

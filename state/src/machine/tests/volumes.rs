@@ -131,3 +131,20 @@ fn standalone_container_with_local_volumes_takes_no_slot() {
     assert_eq!(slots_after_a_container(true), [vec![], vec![1]]);
     assert_eq!(slots_after_a_container(false), [vec![1], vec![]]);
 }
+
+#[test]
+fn missing_network_of_a_container_is_reported_with_its_own_field() {
+    let mut log = Log::with_cluster();
+    let mut spec = db("pgdata");
+    spec.task_template.runtime.program_mut().networks.push(
+        swarm_model::runtime::NetworkReference {
+            network: ObjectId::from_raw(99),
+            name: "mon".to_owned(),
+            aliases: Vec::new(),
+            address: None,
+        },
+    );
+    let refused = log.apply(Op::CreateService { id: DB, spec }).expect_err("no such network");
+    let expect = "TaskTemplate.Runtime.Container.Program.Networks: network mon does not exist";
+    assert!(refused.to_string().contains(expect), "{refused}");
+}
