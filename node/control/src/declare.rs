@@ -341,6 +341,10 @@ impl Planner<'_> {
                 continue;
             }
             if kind == Kind::Network && self.is_joined(object.id) {
+                if let Some(reason) = self.view.held_by_down_nodes(object.id) {
+                    self.done.notes.push(format!("{kind} {name} is not removed, because {reason}"));
+                    continue;
+                }
                 let (id, edit) = (object.id.to_string(), None);
                 self.done.steps.push(Step { kind, name, id, edit, is_ending: true });
                 continue;

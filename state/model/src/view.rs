@@ -1,6 +1,7 @@
 //! Views: the whole state of the cluster at one revision. Immutable and cheap to clone.
 
 use core::net::Ipv4Addr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -14,6 +15,7 @@ use crate::kind::Kind;
 use crate::lineage::Lineage;
 use crate::meta::{Revision, Version};
 use crate::name::Name;
+use crate::node::Reachability;
 use crate::nodes::Nodes;
 use crate::object::{Object, ObjectSpec, Use};
 use crate::port::Port;
@@ -154,6 +156,29 @@ impl View {
         };
         let open = service.update.as_ref().is_some_and(UpdateState::is_open);
         !open && self.tasks_of(service.id).any(runs)
+    }
+
+    /// Why the object `id` cannot be removed, if all tasks that still use it are on nodes that are down. Such a
+    /// task may still be running, and cannot be stopped until its node returns.
+    pub fn held_by_down_nodes(&self, id: ObjectId) -> Option<String> {
+        let mut names = BTreeSet::new();
+        for task in self.tasks.values().filter(|task| task.holds_node()) {
+            if task.template.runtime.program().uses().any(|it| it.id == id) {
+                let node = self.nodes.get(&task.node?)?;
+                if node.status.reachability != Reachability::Down {
+                    return None;
+                }
+                names.insert(node.description.hostname.as_str());
+            }
+        }
+        let names: Vec<&str> = names.into_iter().collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "it still has tasks on nodes that are down ({}): start these nodes or remove them with \
+                 `swarm node rm`, then repeat the command",
+                names.join(", ")
+            )
+        })
     }
 
     /// The stored runs of `service`, in order.

@@ -97,7 +97,11 @@ impl Change<'_> {
             while !state.is_empty() {
                 progress.show(&format!("{state}: waiting for the tasks to stop"));
                 sleep(PAUSE).await;
-                answer = understood(client.post("/v1/apply", &query, self.request).await?)?;
+                let next = understood(client.post("/v1/apply", &query, self.request).await?)?;
+                for warning in next.warnings.iter().filter(|it| !answer.warnings.contains(it)) {
+                    output::warning(warning);
+                }
+                answer = next;
                 state = ending(&answer).join(", ");
             }
             Ok(())

@@ -26,6 +26,7 @@ mod preempting;
 mod preferring;
 mod progressing;
 mod property;
+mod pruning;
 mod publishing;
 mod rebalancing;
 mod rejecting;

@@ -233,6 +233,9 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
             return Ok(reply::empty(StatusCode::NO_CONTENT));
         };
         let is_stopping = error.code == "in_use" && !used(&call.node).await?.contains(&id);
+        if is_stopping && let Some(reason) = held_by_down_nodes(&call.node, &id).await {
+            return Err(Error { message: format!("{shown} is in use, because {reason}"), ..error });
+        }
         if !is_stopping || Instant::now() > end {
             let uses = |service: &Service| {
                 let joined = &service.template.runtime.program().networks;
@@ -242,6 +245,12 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
         }
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Why the network `id` cannot be removed, if only tasks on nodes that are down still use it.
+async fn held_by_down_nodes(node: &Node, id: &str) -> Option<String> {
+    let reading = node.reading().await;
+    reading.view().held_by_down_nodes(id.parse::<ObjectId>().ok()?)
 }
 
 /// The ids of the networks that services or containers are attached to.
