@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use swarm_images::{Digest, Error, Images, Reference, Root};
+use futures::future::{BoxFuture, join_all};
+use swarm_images::{Digest, Error, Held, Images, Reference, Root, Source};
 use swarm_model::lifecycle::PULLS;
 use tokio::time::Instant;
 
@@ -39,8 +39,15 @@ impl ImageProvider for NodeImages {
             progress(format!("{PULLS}{}", short(&name)));
             let mut how = images.pull(&name).await;
             let said = Downloads::new(&name, progress);
-            how.progress = Some(std::sync::Arc::new(move |it| said.note(it)));
-            let pulled = images.here().pull(&name, &how).await;
+            how.progress = Some(Arc::new(move |it| said.note(it)));
+            let mut pulled = images.here().pull(&name, &how).await;
+            if matches!(pulled, Err(Error::Unreachable { .. })) {
+                // The attempts to reach the registry take a while. A node with the image may be back by now.
+                how.sources = images.pull(&name).await.sources;
+                if is_offered(&how.sources, &name).await {
+                    pulled = images.here().pull(&name, &how).await;
+                }
+            }
             let pulled = pulled.map_err(|error| not_provided(&name, &error))?;
             unpacked(images.here(), pulled.digest).await
         }
@@ -60,6 +67,16 @@ impl ImageProvider for NodeImages {
     fn suspect(&self, layers: Vec<PathBuf>) {
         self.suspects().fail(layers);
     }
+}
+
+/// Whether one of `sources` has the image to which `name` is pinned.
+async fn is_offered(sources: &[Arc<dyn Source>], name: &Reference) -> bool {
+    let Some(digest) = name.digest() else { return false };
+    let mut asked = Vec::new();
+    for source in sources {
+        asked.push(source.has(digest));
+    }
+    join_all(asked).await.contains(&Some(Held::Whole))
 }
 
 async fn unpacked(images: &Images, digest: Digest) -> Result<Image, String> {
