@@ -1,16 +1,16 @@
 //! Drift: the changes that `swarm service update` has made to the service of a Kubernetes workload. This module
-//! writes them into the first container of the workload's pod template.
+//! writes them into the workload's pod template.
 
 use serde_json::{Value as Json, json};
-use swarm_model::config::ConfigSpec;
-use swarm_model::kind::{Declaration as _, ObjectSpec};
+use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::service::ServiceMode;
 use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::{Settings, set_template};
-use crate::names::{DEFAULT, RECORD_LABEL};
-use crate::object::{self, Object};
+use crate::layout::set;
+use crate::names::DEFAULT;
+use crate::object;
 use crate::object_index::ObjectIndex;
 use crate::pod::Pod;
 use crate::quantity::thousandths;
@@ -18,7 +18,7 @@ use crate::record;
 use crate::state::State;
 
 /// Changes a pod template of `workload` so that it describes `task`. `objects` has the stored copies of the
-/// ConfigMaps and Secrets that the template may use.
+/// ConfigMaps, Secrets and claims that the template may use.
 pub(crate) fn add(
     template: &mut Json,
     workload: &Json,
@@ -28,19 +28,18 @@ pub(crate) fn add(
     let mut workload = workload.clone();
     set_template(&mut workload, template);
     if let Some(declared) = translated(&workload, objects) {
-        write(template, &declared, &Settings::of(task));
+        let mut live = Settings::of(task);
+        live.layout.keep_applicable(&declared.layout);
+        write(template, &declared, &live);
     }
 }
 
 fn translated(workload: &Json, objects: &[ObjectSpec]) -> Option<Settings> {
     let own = object::read("", &workload.to_string(), DEFAULT).ok()?.pop()?;
-    let has_data = |config: &&ConfigSpec| {
-        let title = config.labels.get(RECORD_LABEL);
-        title.is_some_and(|it| it.starts_with("ConfigMap/") || it.starts_with("Secret/"))
-    };
-    let configs = objects.iter().filter_map(ConfigSpec::of).filter(has_data);
-    let (data, state): (Vec<Object>, _) =
-        (configs.filter_map(record::read).collect(), State::default());
+    // The volumes of the cluster decide whether a claim is bound to a PersistentVolume.
+    let volumes = objects.iter().filter(|it| it.kind() == Kind::Volume).cloned().collect();
+    let (data, state) =
+        (record::used_by_pods(objects), State { objects: volumes, ..State::default() });
     let world = ObjectIndex::new(&data.iter().collect::<Vec<_>>(), &state);
     let root = Cursor::root(&own, &world.findings);
     let (task, _configs) = Pod::translate(&world, &root, ServiceMode::Global {})?;
@@ -77,16 +76,7 @@ pub(crate) fn write(template: &mut Json, declared: &Settings, live: &Settings) {
             resource(first, others, name, new);
         }
     }
-}
-
-/// Sets a field, or removes it if the value is empty.
-fn set(object: &mut Json, field: &str, value: Json) {
-    let is_empty = value.is_null() || value == json!([]) || value == json!({});
-    match object.as_object_mut() {
-        Some(fields) if is_empty => drop(fields.remove(field)),
-        _ if is_empty => {}
-        _ => object[field] = value,
-    }
+    live.layout.write(template, &declared.layout);
 }
 
 /// Doubles each `$` if `text` contains `$$`, which Kubernetes would otherwise read as a single `$`.

@@ -9,6 +9,7 @@ use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::plain;
 
+use crate::layout::Layout;
 use crate::names::hash;
 use crate::quantity::thousandths;
 
@@ -29,6 +30,7 @@ pub(crate) struct Settings {
     pub(crate) cpu: [u64; 2],
     /// The memory limit and request in bytes; 0 if there is none.
     pub(crate) memory: [u64; 2],
+    pub(crate) layout: Layout,
 }
 
 impl Settings {
@@ -52,6 +54,7 @@ impl Settings {
             workdir: program.workdir.clone(),
             cpu: [limits.cpu.map_or(0, |it| it.0), requests.cpu.0],
             memory: [limits.memory.map_or(0, |it| it.0), requests.memory.0],
+            layout: Layout::of(task),
         }
     }
 
@@ -63,9 +66,10 @@ impl Settings {
     }
 
     fn digest(&self) -> String {
-        let Self { image: _, command, args, env, workdir, cpu, memory } = self;
+        let Self { image: _, command, args, env, workdir, cpu, memory, layout } = self;
         let env: Vec<_> = env.iter().collect();
-        short(&json!([self.short_image(), command, args, env, workdir, cpu, memory]).to_string())
+        let (image, layout) = (self.short_image(), layout.json());
+        short(&json!([image, command, args, env, workdir, cpu, memory, layout]).to_string())
     }
 }
 

@@ -17,6 +17,7 @@ mod history;
 mod holds;
 mod immutable;
 mod kinds;
+mod layout;
 mod missing;
 mod names;
 mod native;

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
-use swarm_model::config::ConfigSpec;
-use swarm_model::kind::{Declaration as _, ObjectSpec};
+use swarm_model::kind::ObjectSpec;
 
 use crate::cursor::Cursor;
 use crate::finding::MISSING;
-use crate::names::{DEFAULT, RECORD_LABEL};
-use crate::object::{self, Object};
+use crate::names::DEFAULT;
+use crate::object;
 use crate::object_index::ObjectIndex;
 use crate::state::State;
 use crate::{record, workload};
@@ -17,13 +16,7 @@ use crate::{record, workload};
 /// Returns a message for each missing object that a workload needs, like `needs ConfigMap/settings`. `recorded` is
 /// the stored JSON of the workload. `objects` are the cluster's objects, as in [`State`].
 pub fn missing(recorded: &Json, objects: &[ObjectSpec]) -> BTreeSet<String> {
-    let may_be_needed = |config: &&ConfigSpec| {
-        let title = config.labels.get(RECORD_LABEL).map_or("", String::as_str);
-        ["ConfigMap/", "Secret/", "PersistentVolume"].iter().any(|it| title.starts_with(it))
-    };
-    let configs = objects.iter().filter_map(ConfigSpec::of).filter(may_be_needed);
-    let (others, state): (Vec<Object>, _) =
-        (configs.filter_map(record::read).collect(), State::default());
+    let (others, state) = (record::used_by_pods(objects), State::default());
     let world = ObjectIndex::new(&others.iter().collect::<Vec<_>>(), &state);
     for own in &object::read("", &recorded.to_string(), DEFAULT).unwrap_or_default() {
         workload::service(&world, &Cursor::root(own, &world.findings));

@@ -24,6 +24,8 @@ pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
 pub(crate) const POD_METADATA_PREFIX: &str = "kube.pods.";
 /// The network of all pods. The network's name is also the DNS domain of the names in that network.
 pub(crate) const NETWORK: &str = "cluster.local";
+/// The label with the name of a node.
+pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The namespace that is left out of names.
 pub(crate) const DEFAULT: &str = "default";
 

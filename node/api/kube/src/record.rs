@@ -152,6 +152,15 @@ pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
     object::read("", text, DEFAULT).ok()?.pop().filter(|it| it.key.record() == config.name)
 }
 
+/// The recorded objects of the kinds that a pod can refer to.
+pub(crate) fn used_by_pods(objects: &[ObjectSpec]) -> Vec<Object> {
+    let may_be_used = |config: &&ConfigSpec| {
+        let title = config.labels.get(RECORD_LABEL).map_or("", String::as_str);
+        ["ConfigMap/", "Secret/", "PersistentVolume"].iter().any(|it| title.starts_with(it))
+    };
+    objects.iter().filter_map(ConfigSpec::of).filter(may_be_used).filter_map(read).collect()
+}
+
 /// Converts a value to JSON. `form` is the value's type, as written in `table/fields.txt`. If `form` is `any`, a
 /// YAML scalar keeps its own type.
 pub(crate) fn json(at: &Cursor<'_>, form: &str) -> Json {

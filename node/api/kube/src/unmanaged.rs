@@ -1,11 +1,10 @@
 //! Builds Kubernetes workloads for services that were not created from Kubernetes manifests. A workload is a
 //! Deployment, DaemonSet, Job or CronJob.
 //!
-//! The objects only describe the services. They lack mounts, probes and placement, so they cannot be applied.
+//! The objects only describe the services. They lack settings such as networks, so they cannot be applied.
 
 use serde_json::{Value as Json, json};
 use swarm_model::name::Name;
-use swarm_model::port::{Port, PublishMode};
 use swarm_model::restart::RestartCondition;
 use swarm_model::schedule::Overlap;
 use swarm_model::service::{ServiceMode, ServiceSpec};
@@ -74,8 +73,7 @@ pub fn template_of(service: &ServiceSpec, task: &TaskTemplate) -> Json {
         let all = task.runtime.container().into_iter().flat_map(|it| &it.companions);
         all.filter(move |it| it.runs_first == runs_first).map(|it| container(&it.name, &it.image))
     };
-    let mut first = container(&service.name, &task.runtime.image());
-    first["ports"] = task.ports.iter().map(port).collect();
+    let first = container(&service.name, &task.runtime.image());
     let mut labels = json!(task.runtime.container().map(|it| &it.labels));
     labels[LABEL] = service.name.as_str().into();
     let restart = match task.restart_policy.condition {
@@ -93,13 +91,4 @@ pub fn template_of(service: &ServiceSpec, task: &TaskTemplate) -> Json {
     });
     drift::write(&mut template, &Settings::default(), &Settings::of(task));
     template
-}
-
-fn port(port: &Port) -> Json {
-    let mut json =
-        json!({"containerPort": port.target, "protocol": port.protocol.to_string().to_uppercase()});
-    if port.mode == PublishMode::Host && !port.is_free() {
-        json["hostPort"] = port.published.into();
-    }
-    json
 }

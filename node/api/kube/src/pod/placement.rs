@@ -4,10 +4,10 @@ use swarm_model::placement::Placement;
 
 use super::draft::Pod;
 use crate::cursor::Cursor;
+use crate::names::HOSTNAME;
 use crate::object_index::pod_labels;
 use crate::selector::selects;
 
-const HOSTNAME: &str = "kubernetes.io/hostname";
 const ROLE: &str = "node.role";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";

@@ -4,11 +4,15 @@
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;
 use swarm_model::kind::Declaration as _;
+use swarm_model::mount::{BindSource, Mount, MountSource, VolumeSource};
+use swarm_model::port::{Port, Protocol, PublishMode};
+use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::RuntimeSpec;
+use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::{Bytes, MilliCpu};
 
 use super::{apply, change, object, request, web};
-use crate::{History, Recorded, Request, Revision, State, set_template};
+use crate::{History, Recorded, Request, Revision, State, set_template, template_of};
 
 fn recorded(state: &State) -> Json {
     let records = state.objects.iter().filter_map(ConfigSpec::of).filter_map(Recorded::of);
@@ -116,4 +120,53 @@ fn the_digest_that_the_cluster_adds_to_an_image_is_no_change() {
         *image = format!("app:latest@sha256:{}", "0".repeat(64));
     }
     assert_eq!(summary(&state), "1a");
+}
+
+/// Replaces the mounts, probes, ports and constraints of a task, as `swarm service update` can.
+fn rearrange(task: &mut TaskTemplate) {
+    let bind = BindSource { path: "/srv".to_owned(), create: true, ..BindSource::default() };
+    let mount = Mount { target: "/data".to_owned(), source: MountSource::Bind(bind) };
+    task.runtime.program_mut().mounts = vec![mount];
+    task.health = Some(Probe::new(Check::Tcp { port: 80 }));
+    let (protocol, mode) = (Protocol::Tcp, PublishMode::Host);
+    task.ports = vec![Port { protocol, target: 80, published: 8080, mode }];
+    let rules = ["node.labels.disk==ssd", "node.role!=manager"];
+    task.placement.constraints = rules.iter().map(|it| it.parse().unwrap()).collect();
+    task.placement.max_replicas_per_node = 1;
+}
+
+#[test]
+fn native_mounts_probes_ports_and_constraints_are_shown_and_can_be_applied_without_new_pods() {
+    let mut state = State::default();
+    let container = "args: [a], ports: [{name: http, containerPort: 80}], \
+        volumeMounts: [{name: old, mountPath: /old}]";
+    apply(&mut state, &web(container, "nodeName: n1\n      volumes: [{name: old, emptyDir: {}}]"));
+    rearrange(&mut state.services[0].task_template);
+    let (live, shown) =
+        (state.services[0].task_template.clone(), revisions(&state).remove(1).template);
+    let (spec, first) = (&shown["spec"], &shown["spec"]["containers"][0]);
+    assert_eq!(first["ports"], json!([{"name": "http", "containerPort": 80, "hostPort": 8080}]));
+    assert_eq!(first["livenessProbe"]["tcpSocket"]["port"], 80);
+    let volume = &spec["volumes"][1];
+    assert_eq!(first["volumeMounts"], json!([{"name": volume["name"], "mountPath": "/data"}]));
+    assert_eq!(volume["hostPath"]["path"], "/srv");
+    assert_eq!((&spec["nodeSelector"], spec.get("nodeName")), (&json!({"disk": "ssd"}), None));
+    let mut workload = recorded(&state);
+    set_template(&mut workload, &shown);
+    for _twice in 0..2 {
+        assert_eq!(apply(&mut state, &workload.to_string()).services[0].task_template, live);
+        assert_eq!(summary(&state), "1a 2a");
+    }
+}
+
+#[test]
+fn a_named_volume_without_a_claim_is_only_shown_for_a_native_service() {
+    let mut state = State::default();
+    apply(&mut state, &version("a"));
+    let volume = VolumeSource { name: "data".to_owned(), ..VolumeSource::default() };
+    let mount = Mount { target: "/data".to_owned(), source: MountSource::Volume(volume) };
+    state.services[0].task_template.runtime.program_mut().mounts.push(mount);
+    assert_eq!(summary(&state), "1a");
+    let native = template_of(&state.services[0], &state.services[0].task_template);
+    assert_eq!(native["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"], "data");
 }
