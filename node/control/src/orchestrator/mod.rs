@@ -7,6 +7,7 @@ mod clock;
 mod failure_text;
 mod global;
 pub(crate) mod job;
+mod ordinals;
 mod overlap;
 mod permits;
 mod placement_request;

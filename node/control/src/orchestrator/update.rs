@@ -19,6 +19,7 @@ use swarm_model::update::{
 
 use super::clock::over_at;
 use super::failure_text::{reason, with_cause};
+use super::ordinals::goes_downwards;
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
 use super::rule::{SlotState, Step, step};
@@ -293,8 +294,8 @@ fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usiz
 }
 
 /// Gives the `free` permits to the slots that wait for a permit. Slots without a running task come first, and the
-/// rest follow in the order of their numbers. Slots that get no permit keep the previous version. `missing` is the
-/// number of empty slots, which may get permits as well.
+/// rest follow in the order of their numbers, which is descending for a StatefulSet. Slots that get no permit keep
+/// the previous version. `missing` is the number of empty slots, which may get permits as well.
 fn assign_permits<'a>(
     round: &mut Round<'a, '_>,
     slots: &mut [PlannedSlot<'_, 'a>],
@@ -306,6 +307,9 @@ fn assign_permits<'a>(
     let (mut free, mut refused) = (free.min(turns), 0);
     let waits = |plan: &SlotPlan<'_>| wants_permit(plan) && !waits(service, plan);
     let mut wanting: Vec<_> = slots.iter_mut().filter(|slot| waits(slot.plan)).collect();
+    if goes_downwards(service) {
+        wanting.reverse();
+    }
     wanting.sort_by_key(|slot| slot.plan.is_served());
     let mut fresh = None;
     for PlannedSlot { plan, .. } in wanting {
@@ -390,6 +394,9 @@ fn allow(service: &Service, slots: &mut [PlannedSlot<'_, '_>], most: usize) {
         } else {
             candidates.push(&mut plan.next);
         }
+    }
+    if goes_downwards(service) {
+        candidates.reverse();
     }
     for next in candidates.into_iter().skip(most.saturating_sub(in_progress)) {
         *next = Next::Nothing;

@@ -234,3 +234,35 @@ fn a_suspended_job_stops_its_tasks_and_continues_the_same_run() {
     let run = cluster.run(id);
     assert_eq!((run.number, run.failures, &run.phase), (1, 0, &RunPhase::Active));
 }
+
+fn stateful_set(cluster: &mut Cluster, replicas: u32) -> ServiceId {
+    let mut spec = spec("db", Some(replicas), template("old"));
+    spec.labels.insert("kubernetes.io/object".to_owned(), "StatefulSet/default/db".to_owned());
+    let db = cluster.create(spec);
+    cluster.settle();
+    db
+}
+
+#[test]
+fn a_stateful_set_is_updated_from_its_highest_slot_down() {
+    let mut cluster = Cluster::new(2);
+    let db = stateful_set(&mut cluster, 3);
+    roll_out(&mut cluster, db, template("new"));
+    assert_eq!(programs(&cluster, db), ["new"; 3]);
+    let mut tasks = cluster.running(db);
+    tasks.sort_by_key(|it| it.meta.version);
+    assert_eq!(tasks.iter().map(|it| it.slot.number()).collect::<Vec<_>>(), [3, 2, 1]);
+}
+
+#[test]
+fn a_stateful_set_frees_its_highest_slot_even_if_a_lower_one_has_no_running_task() {
+    let mut cluster = Cluster::new(1);
+    let db = stateful_set(&mut cluster, 3);
+    let first = cluster.running(db).into_iter().find(|it| it.slot.number() == 1);
+    cluster.report(first.expect("the first slot has a task").id, ObservedState::Failed);
+    cluster.scale(db, 2);
+    cluster.settle();
+    let mut slots: Vec<u32> = cluster.running(db).iter().map(|it| it.slot.number()).collect();
+    slots.sort_unstable();
+    assert_eq!(slots, [1, 2]);
+}
