@@ -183,7 +183,7 @@ refuses 'with aliases' swarm apply -f bomb.yaml
 refuses 'no matches for kind "Deployment" in version "extensions/v1beta1"' sh -c "sed 's|apps/v1|extensions/v1beta1|' web.yaml | kubectl apply -f -"
 refuses 'no matches for kind "Widget"' kubectl apply -f - <<<'{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}}'
 jq --arg file "$(find "$SWARM_DATA_DIR" -name identity.pem)" '.users[0].user = {"client-certificate": $file, "client-key": $file}' "$KUBECONFIG" >node-config
-refuses 'remote error: tls|reset|broken pipe' kubectl --kubeconfig node-config get nodes
+refuses 'no certificate of a node' kubectl --kubeconfig node-config get nodes
 
 says deleted kubectl delete --timeout 60s hpa,pdb,deploy,job,cronjob,svc,ingress,sa,role,rolebinding,clusterrole,clusterrolebinding,quota,priorityclass,secret --all
 says deleted kubectl delete --timeout 60s pod/single namespace/store

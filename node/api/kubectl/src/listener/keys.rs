@@ -10,13 +10,14 @@ use std::sync::Arc;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
 };
+use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use swarm_model::id::ClusterId;
-use tokio_rustls::TlsAcceptor;
+
+use super::gate::Gate;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -81,18 +82,77 @@ impl Keys {
         Ok(Self { cluster, access, server_certificate, server_key })
     }
 
-    /// A TLS 1.3 acceptor that admits only clients with the administrator's certificate.
-    pub(super) fn acceptor(&self) -> Result<TlsAcceptor, Error> {
+    /// A gate that admits only clients with the administrator's certificate.
+    pub(super) fn gate(&self) -> Result<Gate, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.access.authority.as_bytes())?)?;
         let clients =
-            WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build()?;
+            WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build()?;
         let chain = vec![CertificateDer::from_pem_slice(self.server_certificate.as_bytes())?];
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])?
-            .with_client_cert_verifier(clients)
-            .with_single_cert(chain, PrivateKeyDer::from_pem_slice(self.server_key.as_bytes())?)?;
-        Ok(Arc::new(config).into())
+        let key = PrivateKeyDer::from_pem_slice(self.server_key.as_bytes())?;
+        Ok(Gate::new(clients, chain, key)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::ClientConfig;
+    use rustls::pki_types::ServerName;
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio_rustls::TlsConnector;
+
+    use super::*;
+
+    /// Sends a request with a certificate and a key. Returns whether the client is admitted, and the response.
+    async fn visit(keys: &Keys, identity: Option<(&str, &str)>) -> (bool, String) {
+        let read = |text: &str| CertificateDer::from_pem_slice(text.as_bytes()).unwrap();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mut roots = RootCertStore::empty();
+        roots.add(read(&keys.access.authority)).unwrap();
+        let builder = ClientConfig::builder_with_provider(provider.clone());
+        let builder =
+            builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+        let config = match identity {
+            Some((certificate, key)) => {
+                let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+                let key = provider.key_provider.load_private_key(key).unwrap();
+                let own = SingleCertAndKey::from(CertifiedKey::new(vec![read(certificate)], key));
+                builder.with_client_cert_resolver(Arc::new(own))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let client = async move {
+            let name = ServerName::try_from(SERVER_NAME).unwrap();
+            let mut stream =
+                TlsConnector::from(Arc::new(config)).connect(name, near).await.unwrap();
+            let mut response = Vec::new();
+            stream.write_all(b"GET /api HTTP/1.1\r\nUpgrade: websocket\r\n\r\n").await.ok();
+            stream.read_to_end(&mut response).await.ok();
+            String::from_utf8(response).unwrap()
+        };
+        let gate = keys.gate().unwrap();
+        let server = async { gate.admit(far).await.is_ok() };
+        futures::future::join(Box::pin(server), Box::pin(client)).await
+    }
+
+    #[tokio::test]
+    async fn only_the_administrator_is_admitted_and_others_get_a_status() {
+        let new =
+            || Keys::new(ClusterId::default(), SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let (keys, other) = (new(), new().access);
+        let admin = (keys.access.certificate.as_str(), keys.access.key.as_str());
+        assert_eq!(visit(&keys, Some(admin)).await, (true, String::new()));
+        let foreign = (other.certificate.as_str(), other.key.as_str());
+        let server = (keys.server_certificate.as_str(), keys.server_key.as_str());
+        for identity in [None, Some(foreign), Some(server)] {
+            let (is_admitted, response) = visit(&keys, identity).await;
+            assert!(!is_admitted && response.starts_with("HTTP/1.1 401 "), "{response}");
+            assert!(response.contains(r#""reason":"Unauthorized""#), "{response}");
+        }
+        // The right certificate with the wrong key fails in the handshake.
+        assert_eq!(visit(&keys, Some((admin.0, foreign.1))).await, (false, String::new()));
     }
 }

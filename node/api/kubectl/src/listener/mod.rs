@@ -3,6 +3,7 @@
 //!
 //! Clients of the port have the rights of the daemon's user, so only that user and root can get the client key.
 
+mod gate;
 mod keys;
 mod server;
 
@@ -176,14 +177,14 @@ impl Listener {
             None => Keys::new(self.facts.cluster_id, listen).map_err(|error| error.to_string())?,
         };
         keys.access.listen = socket.local_addr().map_err(failed)?;
-        let tls = keys.acceptor().map_err(|error| error.to_string())?;
+        let gate = keys.gate().map_err(|error| error.to_string())?;
         if known != Some(keys.access.listen) {
             let text = serde_json::to_vec_pretty(&keys).map_err(|error| error.to_string())?;
             blocking(self.path.clone(), move |path| swarm_file::write(&path, &text)).await?;
         }
         tracing::info!(listen = %keys.access.listen, "the port for kubectl is open");
         self.serving =
-            Some(server::serve(socket, tls, self.native.clone(), self.write_lock.clone()).boxed());
+            Some(server::serve(socket, gate, self.native.clone(), self.write_lock.clone()).boxed());
         Ok(self.keys.insert(keys).access.clone())
     }
 

@@ -16,16 +16,16 @@ use swarm_node::api::Native;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::gate::Gate;
 use crate::connection_lease::Lease;
 use crate::reply::Reply;
 use crate::routes;
 
 /// Maximum number of connections. Further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 256;
-/// Time limit for the TLS handshake.
+/// Time limit for the TLS handshake, including the response to a client that is refused.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Time limit for the head of the next request.
 const IDLE: Duration = Duration::from_secs(120);
@@ -35,7 +35,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Serves clients. Dropping the future closes the port and all its connections.
 pub(super) async fn serve(
     listener: TcpListener,
-    tls: TlsAcceptor,
+    gate: Gate,
     native: Native,
     write_lock: Arc<Semaphore>,
 ) {
@@ -44,24 +44,19 @@ pub(super) async fn serve(
         tokio::select! {
             Some(()) = connections.next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _peer)) => connections.push(connection(stream, &tls, &native, &write_lock).boxed()),
+                Ok((stream, _peer)) => connections.push(connection(stream, &gate, &native, &write_lock).boxed()),
                 Err(_exhausted) => sleep(ACCEPT_PAUSE).await,
             },
         }
     }
 }
 
-async fn connection(
-    stream: TcpStream,
-    tls: &TlsAcceptor,
-    native: &Native,
-    write_lock: &Arc<Semaphore>,
-) {
+async fn connection(stream: TcpStream, gate: &Gate, native: &Native, write_lock: &Arc<Semaphore>) {
     stream.set_nodelay(true).ok();
-    let stream = match timeout(HANDSHAKE, tls.accept(stream)).await {
+    let stream = match timeout(HANDSHAKE, gate.admit(stream).boxed()).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
-            return tracing::debug!(%error, "the TLS handshake with a kubectl client failed");
+            return tracing::debug!(%error, "a kubectl client was not admitted");
         }
         Err(_elapsed) => return,
     };
