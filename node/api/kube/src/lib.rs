@@ -52,6 +52,7 @@ pub use names::{
 pub use object::{Object, is_manifest, read};
 pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};
+pub use selector::selects_labels;
 pub use state::{Changes, Request, State};
 pub use table::{add_schemas, matrix, schema};
 pub use translate::translate;

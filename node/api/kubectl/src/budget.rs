@@ -5,9 +5,9 @@
 //! minimum.
 
 use serde_json::Value;
+use swarm_kube::selects_labels;
 use swarm_model::share::Share;
 
-use crate::filter::Filter;
 use crate::snapshot::{Record, Snapshot};
 
 /// The pods of one workload under a budget.
@@ -25,7 +25,7 @@ impl Count {
         let (spec, object) = (&budget.object.json["spec"], &workload.object.json);
         let pod = object.pointer("/spec/template").unwrap_or(object);
         let is_near = !workload.is_native() && workload.namespace() == budget.namespace();
-        if !is_near || !Filter::of_selector(&spec["selector"])?.allows(pod) {
+        if !is_near || !selects_labels(&spec["selector"], &pod["metadata"]["labels"]) {
             return None;
         }
         let entry = snapshot.service(workload)?;

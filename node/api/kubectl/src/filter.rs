@@ -49,31 +49,6 @@ impl Filter {
         Ok(Self { rules, is_placed })
     }
 
-    /// The filter of a selector with `matchLabels` and `matchExpressions`; `None` if the selector is missing.
-    pub(crate) fn of_selector(selector: &Value) -> Option<Self> {
-        let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
-        let equal = |(key, value): (&String, &Value)| Rule {
-            pointer: label(key),
-            values: Some(vec![text(value)]),
-            is_negated: false,
-        };
-        let expression = |it: &Value| {
-            let (operator, values) =
-                (text(&it["operator"]), it["values"].as_array().into_iter().flatten());
-            Rule {
-                pointer: label(&text(&it["key"])),
-                values: matches!(&*operator, "In" | "NotIn").then(|| values.map(text).collect()),
-                is_negated: matches!(&*operator, "NotIn" | "DoesNotExist"),
-            }
-        };
-        let labels = selector["matchLabels"].as_object().into_iter().flatten().map(equal);
-        let expressions =
-            selector["matchExpressions"].as_array().into_iter().flatten().map(expression);
-        selector
-            .is_object()
-            .then(|| Self { rules: labels.chain(expressions).collect(), is_placed: false })
-    }
-
     /// Whether the filter selects one name in one namespace, or one name of a kind without namespaces.
     pub(crate) fn has_one_name(&self) -> bool {
         self.is_placed
@@ -233,22 +208,6 @@ mod tests {
         for (kind, text) in [("Pod", "status.phse!=Running"), ("Job", "status.phase!=Running")] {
             let message = field_rules(kind, text).unwrap_err().message;
             assert!(message.starts_with("field label not supported: status.ph"), "{message}");
-        }
-    }
-
-    #[test]
-    fn the_selector_of_an_object_has_labels_and_expressions() {
-        use serde_json::json;
-        let pod = json!({"metadata": {"labels": {"example.com/app": "web", "tier": "front"}}});
-        let selects = |it: Value| Filter::of_selector(&it).is_some_and(|it| it.allows(&pod));
-        assert!(selects(json!({})) && !selects(Value::Null));
-        assert!(selects(json!({"matchLabels": {"example.com/app": "web"}})));
-        assert!(!selects(json!({"matchLabels": {"tier": "back"}})));
-        for (operator, expected) in
-            [("In", true), ("NotIn", false), ("Exists", true), ("DoesNotExist", false)]
-        {
-            let expression = json!({"key": "tier", "operator": operator, "values": ["front"]});
-            assert_eq!(selects(json!({"matchExpressions": [expression]})), expected, "{operator}");
         }
     }
 }
