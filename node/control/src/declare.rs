@@ -28,6 +28,9 @@ use swarm_model::view::View;
 
 use crate::declare_order::{after_port_owners, in_order};
 
+/// The fixed part of the note about an object that stays because a service uses it.
+pub const STILL_USED: &str = "is not removed: service";
+
 /// The labels that record which set created an object: one for `swarm apply --set`, and one for stacks.
 const SET_LABELS: [&str; 2] = ["swarm.set", STACK_LABEL];
 
@@ -333,7 +336,7 @@ impl Planner<'_> {
                 continue;
             }
             if let Some(user) = self.user(object.id, &ended) {
-                let note = format!("{kind} {name} is not removed: service {user} uses it");
+                let note = format!("{kind} {name} {STILL_USED} {user} uses it");
                 self.done.notes.push(note);
                 continue;
             }

@@ -196,6 +196,12 @@ fn listed(ports: &BTreeSet<u16>) -> String {
 }
 
 impl Failure {
+    /// Whether the error text of a task comes from [`Self::InitContainer`] or [`Self::PreHook`]. The status of a
+    /// task only has the text.
+    pub fn is_text_of_init(text: &str) -> bool {
+        text.starts_with("init container ") || text.starts_with("pre hook ")
+    }
+
     /// Whether another attempt on this node is pointless until a user corrects the cause. Such a failure makes the
     /// task Rejected instead of Failed.
     pub fn is_permanent(&self) -> bool {

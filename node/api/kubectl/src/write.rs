@@ -5,6 +5,7 @@
 use futures::FutureExt as _;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use swarm_control::declare::STILL_USED;
 use swarm_kube::{Changes, Finding, Object, Recorded, Request};
 use swarm_model::config::ConfigSpec;
 use swarm_model::kind::Declaration as _;
@@ -254,7 +255,7 @@ async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Rep
     let mut warnings = apply(call, changes, snapshot, is_dry).await?;
     // Drop the warnings that keys of a Secret are still in use. Such a key is removed together with the last
     // workload that uses it.
-    warnings.retain(|it| !it.contains(" is not removed: service "));
+    warnings.retain(|it| !it.contains(STILL_USED));
     warnings.extend(release.warnings);
     // kubectl waits until the object with this UID is gone. The UID of a namespace without a record is its name.
     let uid =

@@ -8,14 +8,12 @@ use swarm_model::lifecycle::PRE_RUNS;
 use swarm_model::task::{Task, TaskStatus};
 use swarm_model::task_state::ObservedState;
 use swarm_node::agent::companion_health::crashing_companions;
+use swarm_runtime::Failure;
 
 use super::cluster::condition;
 use super::pod::Pod;
 use crate::snapshot::Snapshot;
 
-/// The prefixes of a task's error if one of its init containers has failed. Older versions of the runtime
-/// use the second prefix.
-const INIT_FAILED: [&str; 2] = ["init container ", "pre hook "];
 /// The `reason` of a waiting container while init containers have not completed.
 pub(super) const INITIALIZING: &str = "PodInitializing";
 
@@ -153,7 +151,7 @@ impl States {
 }
 
 fn has_failed_init(status: &TaskStatus) -> bool {
-    status.state.is_terminal() && INIT_FAILED.iter().any(|it| status.error.starts_with(*it))
+    status.state.is_terminal() && Failure::is_text_of_init(&status.error)
 }
 
 fn outcome(status: &TaskStatus) -> &str {
