@@ -15,6 +15,7 @@ use swarm_model::event::Event;
 use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId, TokenId};
 use swarm_model::meta::Revision;
 use swarm_model::node::Role;
+use swarm_model::port::HostPort;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::ca::{JoinToken, Root};
@@ -177,6 +178,10 @@ impl Backend for Node {
         let own = own.get(&StatusKey::TakenPorts);
         all.extend(own.map(|text| (self.core.id, String::from_utf8_lossy(text).into_owned())));
         all
+    }
+
+    fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {
+        network::first_taken_port(&self.core, ports).boxed()
     }
 
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>> {

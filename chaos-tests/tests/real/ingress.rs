@@ -46,6 +46,7 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
         asked.ok()?.status.success().then_some(())
     })
     .await?;
+    the_node_of_the_program_refuses_its_port(&cluster.nodes()[2].dir).await?;
     // The drain delay is longer than the nodes need to learn that a task is stopping, even on a busy machine.
     let create = "service create --name web --replicas 2 --publish 80:8080 --health-tcp 8080 --drain-delay 5s";
     run(&dir, &format!("{create} app:1 /bin/app")).await?;
@@ -84,6 +85,15 @@ fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
     command.arg(format!("--net=/run/netns/{}", site.network(&machine.to_string())));
     command.arg(BUSYBOX).args(words).kill_on_drop(true);
     command
+}
+
+/// `dir` is the data directory of the node on which another program listens on port 80.
+async fn the_node_of_the_program_refuses_its_port(dir: &Path) -> Result<()> {
+    run(dir, "network create early").await?;
+    let create =
+        "service create --detach --network early --publish 80:81 --runtime process -- /bin/true";
+    let refused = Swarm::at(dir, &create.split(' ').collect::<Vec<_>>()).run().await?;
+    fails(&refused, 4, "port 80/tcp is in use by busybox (process ")
 }
 
 /// `service ps` must name the program that occupies a port of the service. The program is killed afterwards.

@@ -22,6 +22,7 @@ use swarm_model::id::{ClusterId, NodeId, ObjectId, RequestId, TaskId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::Role;
 use swarm_model::outcome::{Done, Rejection};
+use swarm_model::port::HostPort;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
@@ -93,6 +94,10 @@ pub trait Backend: Debug + Send + Sync + 'static {
     fn taken_ports(&self) -> BTreeMap<NodeId, String> {
         BTreeMap::new()
     }
+
+    /// The first of `ports` that this node cannot publish because another program listens on it, with the name of
+    /// that program.
+    fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>>;
 
     /// Asks the leader for the lag of each replica, in log entries. The call takes at most about a second. The
     /// result is empty if the leader does not respond. Replicas whose lag is unknown are left out.

@@ -38,6 +38,7 @@ mod kube_secrets;
 mod last_line;
 mod local_logs;
 mod logs;
+mod new_ports;
 mod node_ids;
 mod node_log_stream;
 mod nodes;

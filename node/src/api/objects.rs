@@ -34,6 +34,7 @@ use super::errors::ApiError;
 use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
 use super::kube_secrets;
+use super::new_ports;
 use super::request::{GUARD, Json, Params, Write};
 use super::resolve;
 use super::route::Route;
@@ -195,7 +196,9 @@ async fn store<S: Declaration>(
     let mut attempts = 0..SEALINGS;
     loop {
         let stored = stored(api, id, spec.clone().into()).await?;
-        match api.try_propose(write, write.request, op(stored)).await {
+        let change = op(stored);
+        new_ports::check(&*api.backend, &change).await?;
+        match api.try_propose(write, write.request, change).await {
             Err(ProposeError::Rejected(Rejection::KeyReplaced)) if attempts.next().is_some() => {}
             applied => return applied.map_err(|error| api.refused(error)),
         }

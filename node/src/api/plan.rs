@@ -21,6 +21,7 @@ use swarm_state::machine::Machine;
 
 use super::consistency::Read;
 use super::errors::ApiError;
+use super::new_ports;
 use super::node_ids;
 use super::nodes;
 use super::objects::ask_for_newest;
@@ -86,13 +87,16 @@ pub(super) async fn plan(
 /// Forecasts the effects of applying `ops` to `view` now.
 ///
 /// # Errors
-/// When the state machine refuses `ops`, or the wait for other forecasts takes too long. A node computes one
-/// forecast at a time.
+/// When `ops` would be refused, or the wait for other forecasts takes too long. A node computes one forecast at a
+/// time.
 pub(super) async fn forecast_of(
     api: &Api,
     view: &View,
     ops: Vec<Op>,
 ) -> Result<Forecast, ApiError> {
+    for op in &ops {
+        new_ports::check(&*api.backend, op).await?;
+    }
     let (machine, now) = (Machine::trial(view.clone()), api.backend.now());
     let make = move || {
         let mut trial = Trial { machine, until: Instant::now() + PATIENCE };

@@ -16,6 +16,7 @@ use swarm_net::task::TaskGroup;
 
 use super::disk_writes::DiskWrites;
 use super::errors::ApiError;
+use super::new_ports;
 use super::planning::Planning;
 use super::request::Write;
 use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError};
@@ -77,12 +78,14 @@ impl Api {
         Self { backend, ending, disk_writes, tasks, sessions, commits, planning, turn }
     }
 
-    /// Proposes `op` on behalf of the API request `write`.
+    /// Proposes `op` on behalf of the API request `write`, unless `op` publishes a port that is taken here.
     pub(super) async fn propose(&self, write: &Write, op: Op) -> Result<Applied, ApiError> {
+        new_ports::check(&*self.backend, &op).await?;
         self.try_propose(write, write.request, op).await.map_err(|error| self.refused(error))
     }
 
-    /// Proposes a change with the request id `request`. Unlike `propose`, does not convert the error for the API.
+    /// Proposes a change with the request id `request`. Unlike `propose`, does not check new ports, and does not
+    /// convert the error for the API.
     pub(super) async fn try_propose(
         &self,
         write: &Write,

@@ -1,24 +1,43 @@
 //! Published ports that are occupied by other programs on a node. Gossip spreads the list, so that users see the
 //! conflicts on every node.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use swarm_model::port::HostPort;
 use swarm_model::service::Service;
 use swarm_net::gossip::StatusKey;
 use swarm_network::control::TakenPort;
+use swarm_network::{Publisher, occupant};
 
 use crate::core::Core;
+
+/// The program that occupies a port, as messages name it.
+fn holder(taken: &TakenPort) -> String {
+    match (&taken.program, taken.process) {
+        (Some(program), Some(process)) => format!("{program} (process {process})"),
+        (Some(program), None) => program.clone(),
+        (None, _) => "another program".to_owned(),
+    }
+}
+
+/// The first of `ports` that another program on this node occupies now, with that program.
+pub(crate) async fn first(core: &Core, ports: Vec<HostPort>) -> Option<(HostPort, String)> {
+    let publisher = match core.addr().ip().to_canonical() {
+        _ if rustix::process::geteuid().is_root() => Publisher::DataPlane,
+        // Without root, only the node's address counts, because tasks use the same ports on loopback addresses.
+        IpAddr::V4(address) => Publisher::Proxy(address),
+        IpAddr::V6(_) => return None,
+    };
+    let taken = move |port: HostPort| Some((port, holder(&occupant(publisher, port)?)));
+    core.work.run(move || ports.into_iter().find_map(taken)).await
+}
 
 /// One line for each port: the port, and the program that occupies it.
 fn lines(ports: &[TakenPort]) -> String {
     let line = |taken: &TakenPort| {
         let port = HostPort { number: taken.port, protocol: taken.protocol };
-        let holder = match (&taken.program, taken.process) {
-            (Some(program), Some(process)) => format!("{program} (process {process})"),
-            (Some(program), None) => program.clone(),
-            (None, _) => "another program".to_owned(),
-        };
-        format!("{port} {holder}\n")
+        format!("{port} {}\n", holder(taken))
     };
     ports.iter().map(line).collect()
 }

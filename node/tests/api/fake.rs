@@ -23,6 +23,7 @@ use swarm_model::new_node::NewNode;
 use swarm_model::node::{Availability, NodeDescription, NodeSpec, Role};
 use swarm_model::outcome::{Outcome, Rejection};
 use swarm_model::plan::{Change, NewTask};
+use swarm_model::port::HostPort;
 use swarm_model::resources::Resources;
 use swarm_model::restart::RestartRecord;
 use swarm_model::slot::Slot;
@@ -83,6 +84,8 @@ pub(crate) struct Fake {
     clock: AtomicU64,
     /// The node's images; unset until a test sets them.
     pub(crate) images: OnceLock<NodeImages>,
+    /// The port on which nginx listens on this node; unset until a test sets it.
+    pub(crate) taken_port: OnceLock<HostPort>,
 }
 
 impl Fake {
@@ -101,6 +104,7 @@ impl Fake {
             facts_read: AtomicU64::new(0),
             clock: AtomicU64::new(1_000_000),
             images: OnceLock::new(),
+            taken_port: OnceLock::new(),
         };
         let node = |number| NewNode {
             id: node_id(number),
@@ -398,6 +402,11 @@ impl Backend for Fake {
 
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>> {
         async { self.nodes.iter().map(|node| (*node, 0)).collect() }.boxed()
+    }
+
+    fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {
+        let taken = self.taken_port.get().copied().filter(|port| ports.contains(port));
+        async move { taken.map(|port| (port, "nginx (process 812)".to_owned())) }.boxed()
     }
 
     fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {

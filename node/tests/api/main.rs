@@ -9,6 +9,7 @@ mod fake;
 mod images;
 mod input;
 mod logs;
+mod new_ports;
 mod nodes;
 mod plan;
 mod progress;

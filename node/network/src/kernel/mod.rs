@@ -30,7 +30,7 @@ pub(crate) use fragments::{allow_fragments, forbid_fragments};
 pub(crate) use ipv6::{Ipv6Route, ipv6_interfaces, ipv6_setting, set_ipv6};
 pub(crate) use link::{Ethernet, Links, VethPair};
 pub(crate) use namespace::{Namespace, in_new_namespace, within};
-pub(crate) use ports::{Reservation, holder};
+pub(crate) use ports::{Reservation, holder, listeners, owner};
 pub(crate) use route::{PolicyRoute, Route};
 pub(crate) use ruleset::{Contents, tables};
 pub(crate) use settings::{IPV4 as SETTINGS, disable_ipv6, set};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 
 use rustix::net::sockopt::{set_ipv6_v6only, set_socket_recv_buffer_size, set_socket_reuseaddr};
@@ -25,22 +25,31 @@ impl Reservation {
     /// # Errors
     /// [`io::ErrorKind::AddrInUse`] if a program already uses the port.
     pub(crate) fn new(family: Family, protocol: Protocol, port: u16) -> io::Result<Self> {
+        let any: IpAddr = match family {
+            Family::Ipv4 => Ipv4Addr::UNSPECIFIED.into(),
+            Family::Ipv6 => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        Self::at(protocol, SocketAddr::new(any, port))
+    }
+
+    /// Reserves a port on one address, or on all addresses of a family if the address is unspecified.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::AddrInUse`] if a program already uses the port.
+    pub(crate) fn at(protocol: Protocol, address: SocketAddr) -> io::Result<Self> {
         let kind = match protocol {
             Protocol::Tcp => SocketType::STREAM,
             Protocol::Udp => SocketType::DGRAM,
         };
-        let (domain, any): (_, IpAddr) = match family {
-            Family::Ipv4 => (AddressFamily::INET, Ipv4Addr::UNSPECIFIED.into()),
-            Family::Ipv6 => (AddressFamily::INET6, Ipv6Addr::UNSPECIFIED.into()),
-        };
+        let domain = if address.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
         let socket = socket_with(domain, kind, SocketFlags::CLOEXEC, None)?;
-        if family == Family::Ipv6 {
+        if address.is_ipv6() {
             set_ipv6_v6only(&socket, true)?;
         }
         // With `SO_REUSEADDR`, connections in TIME_WAIT do not prevent the bind. The option is turned off
         // afterwards, so that no other program can share the port.
         set_socket_reuseaddr(&socket, protocol == Protocol::Tcp)?;
-        bind(&socket, &SocketAddr::new(any, port))?;
+        bind(&socket, &address)?;
         set_socket_reuseaddr(&socket, false)?;
         // The socket is never read, so keep its receive buffer minimal.
         set_socket_recv_buffer_size(&socket, 0)?;
@@ -50,6 +59,11 @@ impl Reservation {
 
 /// The name and the id of the process that uses a port; `None` if the process cannot be found.
 pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(String, u32)> {
+    owner(&listeners(family, protocol, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port)))
+}
+
+/// The sockets that listen at `at`. The unspecified address stands for all addresses of `family`.
+pub(crate) fn listeners(family: Family, protocol: Protocol, at: SocketAddrV4) -> BTreeSet<String> {
     let tables = match protocol {
         Protocol::Tcp => ["tcp", "tcp6"],
         Protocol::Udp => ["udp", "udp6"],
@@ -58,8 +72,12 @@ pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(S
     let tables = tables.into_iter().skip(usize::from(family == Family::Ipv6));
     let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}"));
     let read = tables.filter_map(|table| read(table).ok());
-    let sockets: BTreeSet<String> =
-        read.flat_map(|table| sockets(&table, protocol, port)).collect();
+    read.flat_map(|table| sockets(&table, protocol, at)).collect()
+}
+
+/// The name and the id of a process that has one of `sockets` open. Without root, only the processes of the same
+/// user can be found.
+pub(crate) fn owner(sockets: &BTreeSet<String>) -> Option<(String, u32)> {
     let processes = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
     let mut ids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let id = ids.find(|id| {
@@ -72,13 +90,20 @@ pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(S
 
 /// Finds the sockets on a port in a table from `/proc/net`. Each socket is formatted like the target of a link in
 /// `/proc/PID/fd`.
-fn sockets(table: &str, protocol: Protocol, port: u16) -> Vec<String> {
+fn sockets(table: &str, protocol: Protocol, at: SocketAddrV4) -> Vec<String> {
     const LISTENS: &str = "0A";
+    // The tables have addresses in the machine's byte order. An IPv6 socket shows an IPv4 address at the end.
+    let wanted = format!("{:08X}", u32::from_ne_bytes(at.ip().octets()));
+    let covers = |address: &str| {
+        at.ip().is_unspecified()
+            || address.ends_with(&wanted)
+            || address.bytes().all(|it| it == b'0')
+    };
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let (_, number) = fields.get(1)?.rsplit_once(':')?;
+        let (address, number) = fields.get(1)?.rsplit_once(':')?;
         let is_open = protocol == Protocol::Udp || *fields.get(3)? == LISTENS;
-        let is_here = u16::from_str_radix(number, 16) == Ok(port);
+        let is_here = u16::from_str_radix(number, 16) == Ok(at.port()) && covers(address);
         (is_open && is_here).then(|| Some(format!("socket:[{}]", fields.get(9)?)))?
     };
     table.lines().filter_map(socket).collect()

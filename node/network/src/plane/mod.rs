@@ -60,7 +60,8 @@ use crate::shared::Shared;
 /// If this is the first argument, the program runs as a data plane. The other arguments are the data plane's
 /// directory, the node's id and the address for frames.
 pub const ARGUMENT: &str = "data-plane";
-const NAME: &std::ffi::CStr = c"data-plane";
+/// The process name of a data plane.
+pub(crate) const NAME: &std::ffi::CStr = c"data-plane";
 /// The file that a running data plane locks.
 const LOCK: &str = "lock";
 /// The `oom_score_adj` of the data plane. It makes the out-of-memory killer choose tasks before the data plane.

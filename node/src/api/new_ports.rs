@@ -1,0 +1,80 @@
+//! Refuses a change that publishes a port on all nodes while another program on this node listens on that port.
+//!
+//! The state machine cannot do this check, because the result differs between nodes. Conflicts on other nodes are
+//! reported after the change.
+
+use std::collections::BTreeSet;
+
+use swarm_model::balancer::BalancerSpec;
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
+use swarm_model::object::{Declaration as _, ObjectSpec};
+use swarm_model::port::{HostPort, Port};
+use swarm_model::service::ServiceSpec;
+use swarm_model::view::View;
+
+use super::backend::Backend;
+use super::errors::ApiError;
+
+/// Checks the ingress ports that `op` adds to the cluster.
+///
+/// # Errors
+/// When another program on this node listens on one of these ports. The error names the program.
+pub(super) async fn check(backend: &dyn Backend, op: &Op) -> Result<(), ApiError> {
+    let declared = declared(op);
+    if declared.is_empty() {
+        return Ok(());
+    }
+    let view = backend.view();
+    let new = without_known(&view, declared);
+    if new.is_empty() {
+        return Ok(());
+    }
+    let Some((port, program)) = backend.first_taken_port(new).await else { return Ok(()) };
+    let id = backend.node_id();
+    let node = view.nodes.get(&id).map_or_else(|| id.short(), |it| it.description.hostname.clone());
+    Err(ApiError::in_use(format!(
+        "port {port} is in use by {program} on node {node}: stop that program, or publish another port"
+    )))
+}
+
+/// The ingress ports in the specs of `op`. A rollback has no spec, so it is never refused.
+fn declared(op: &Op) -> BTreeSet<HostPort> {
+    let of_edit = |edit: &Edit| match edit {
+        Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } => of_service(spec),
+        Edit::CreateObject { spec, .. } | Edit::UpdateObject { spec, .. } => of_object(spec),
+        Edit::RemoveService { .. } | Edit::RemoveObject { .. } => BTreeSet::new(),
+    };
+    match op {
+        Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } => of_service(spec),
+        Op::CreateObject { spec, .. } | Op::UpdateObject { spec, .. } => of_object(spec),
+        Op::EditAll { edits } => edits.iter().flat_map(of_edit).collect(),
+        _ => BTreeSet::new(),
+    }
+}
+
+fn of_service(spec: &ServiceSpec) -> BTreeSet<HostPort> {
+    spec.task_template.ports.iter().filter(|port| port.is_ingress()).map(Port::host).collect()
+}
+
+fn of_object(spec: &ObjectSpec) -> BTreeSet<HostPort> {
+    let ports = BalancerSpec::of(spec).into_iter().flat_map(|balancer| balancer.published());
+    ports.map(|port| port.host()).collect()
+}
+
+/// Leaves out the ports that a service, a balancer or a task already has. The listener on such a port may be a
+/// task, and an existing conflict must not prevent other changes of a service.
+fn without_known(view: &View, mut ports: BTreeSet<HostPort>) -> Vec<HostPort> {
+    let services = view.services.values().filter(|service| !service.removing);
+    let of_services = services.flat_map(|service| service.spec.task_template.ports.iter().copied());
+    let of_balancers = view.balancers().flat_map(|(_, balancer)| balancer.published());
+    let tasks = view.tasks.values().filter(|task| task.holds_node());
+    let of_tasks = tasks.flat_map(|task| task.ports().iter().copied());
+    for known in of_services.chain(of_balancers).chain(of_tasks) {
+        ports.remove(&known.host());
+        if ports.is_empty() {
+            break;
+        }
+    }
+    ports.into_iter().collect()
+}

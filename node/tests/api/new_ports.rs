@@ -1,0 +1,79 @@
+//! Published ports on which another program of the node already listens.
+
+use serde_json::{Value, json};
+use swarm_model::port::{HostPort, Protocol};
+use swarm_node::api::Backend as _;
+
+use crate::Fixture;
+use crate::client::Reply;
+use crate::services::spec;
+
+const CREATE: &str = "/v1/services/create";
+const TAKEN: HostPort = HostPort { number: 80, protocol: Protocol::Tcp };
+
+/// A service that publishes `port` on all nodes.
+fn service(name: &str, port: u16) -> Value {
+    let template = json!({
+        "Runtime": {"Process": {"Command": ["x"], "Networks": [{"Name": "ingress"}]}},
+        "Ports": [{"PublishedPort": port, "TargetPort": 8080, "PublishMode": "ingress"}],
+    });
+    json!({"Name": name, "Mode": {"Global": {}}, "TaskTemplate": template})
+}
+
+/// Creates a service, and returns the path for its first update.
+async fn create(it: &Fixture, service: &Value) -> String {
+    let made = it.client.post(CREATE, service).await;
+    assert_eq!(made.status, 201, "{made:?}");
+    let name = service["Name"].as_str().unwrap();
+    format!("/v1/services/{name}/update?version={}", made.body["Version"])
+}
+
+#[track_caller]
+fn names_the_program(reply: &Reply) {
+    assert_eq!((reply.status, reply.code()), (409, "in_use"), "{reply:?}");
+    let expected = "port 80/tcp is in use by nginx (process 812) on node n1";
+    assert!(reply.message().starts_with(expected), "{reply:?}");
+}
+
+#[tokio::test]
+async fn a_new_port_that_a_program_has_taken_is_refused_with_the_name_of_the_program() {
+    let it = Fixture::new(1);
+    it.backend.taken_port.set(TAKEN).unwrap();
+    let update = create(&it, &service("web", 81)).await;
+    let before = it.backend.view().revision;
+    let file = json!({"Services": [service("front", 80)]});
+    let balancer = json!({"Name": "front", "Network": "ingress", "Selector": {"app": "web"},
+        "Ports": [{"Port": 80, "TargetPort": 8080, "PublishedPort": 80}]});
+    for (target, body) in [
+        (CREATE, service("front", 80)),
+        (update.as_str(), service("web", 80)),
+        ("/v1/apply", file.clone()),
+        ("/v1/apply?dry-run=true", file),
+        ("/v1/balancers/create", balancer),
+    ] {
+        names_the_program(&it.client.post(target, &body).await);
+    }
+    assert_eq!(it.backend.view().revision, before);
+}
+
+#[tokio::test]
+async fn a_port_that_is_already_published_is_not_checked_again() {
+    let it = Fixture::new(1);
+    let mut web = service("web", 80);
+    let update = create(&it, &web).await;
+    it.backend.taken_port.set(TAKEN).unwrap();
+    web["Labels"] = json!({"tier": "front"});
+    let updated = it.client.post(&update, &web).await;
+    assert_eq!(updated.status, 200, "{updated:?}");
+    let second = it.client.post(CREATE, &service("other", 80)).await;
+    assert!(second.message().contains("in use by service web"), "{second:?}");
+}
+
+#[tokio::test]
+async fn a_port_in_host_mode_is_left_to_the_node_of_the_task() {
+    let it = Fixture::new(1);
+    it.backend.taken_port.set(TAKEN).unwrap();
+    let mut web = spec("web", json!({"Global": {}}));
+    web["TaskTemplate"]["Ports"] = json!([{"PublishedPort": 80, "TargetPort": 80}]);
+    create(&it, &web).await;
+}
