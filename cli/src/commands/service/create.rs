@@ -11,6 +11,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::Written;
 
 use super::list_options::Lists;
+use super::ps::warn_of_conflicts;
 use super::spec_options::SpecOptions;
 use super::{WaitOptions, shell_words, wait_until_running};
 use crate::args::Global;
@@ -157,7 +158,11 @@ impl Create {
         if wait.detach {
             return Ok(());
         }
-        wait_until_running(client, global, &written.id, &wait).await
+        wait_until_running(client, global, &written.id, &wait).await?;
+        if !spec.task_template.ports.is_empty() {
+            Box::pin(warn_of_conflicts(client, &written.id)).await;
+        }
+        Ok(())
     }
 }
 

@@ -68,11 +68,19 @@ impl Ps {
 }
 
 /// A line for each port that a node cannot publish because another program is using the port.
-pub(super) fn conflict_lines(entry: &ServiceEntry) -> impl Iterator<Item = String> {
+fn conflict_lines(entry: &ServiceEntry) -> impl Iterator<Item = String> {
     entry.port_conflicts.iter().map(|it| {
         let PortConflict { port, node_hostname, program, .. } = it;
         format!("{node_hostname} does not publish port {port}: {program} is using it")
     })
+}
+
+/// Warns about the ports of a service that some nodes cannot publish. The service runs, so a failed request is
+/// ignored.
+pub(super) async fn warn_of_conflicts(client: &Client, service: &str) {
+    if let Ok(entry) = client.get::<ServiceEntry>(&path(service), &[]).await {
+        conflict_lines(&entry).for_each(|line| output::warning(&one_line(&line)));
+    }
 }
 
 /// The progress of an update that is running, is paused, or was rolled back.

@@ -10,6 +10,7 @@ use super::add_suffix::AddSuffix;
 use super::autoscale_options::fits;
 use super::container_options::container;
 use super::list_options::{Lists, Removed};
+use super::ps::warn_of_conflicts;
 use super::scaling::rebase;
 use super::spec_options::SpecOptions;
 use super::{Expect, WaitOptions, path, shell_words, wait_for_update};
@@ -214,7 +215,11 @@ pub(super) async fn write(
         true => Expect::resumed(false),
         false => Expect::update(written.version),
     };
-    wait_for_update(client, global, &id, wait, expect).await
+    wait_for_update(client, global, &id, wait, expect).await?;
+    if !spec.task_template.ports.is_empty() {
+        Box::pin(warn_of_conflicts(client, &id)).await;
+    }
+    Ok(())
 }
 
 /// Whether `service` has an active canary update, and `spec` changes the canary settings but not the task

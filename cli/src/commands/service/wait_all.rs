@@ -8,6 +8,7 @@ use swarm_model::meta::Version;
 use swarm_model::update::{PAUSED_BY_USER, UpdatePhase};
 use swarm_node::api::types::ServiceEntry;
 
+use super::ps::warn_of_conflicts;
 use super::wait::{Expect, watch_beside};
 use super::{WaitOptions, path};
 use crate::args::Global;
@@ -53,7 +54,12 @@ pub(crate) async fn wait_for_all(
     let work = all(client, services, each.collect(), &mut kept);
     let rest = "the changes continue without this command: see `swarm service ls`";
     let mut failed = interrupt::watch(Box::pin(work), rest).await?.into_iter();
-    let Some(mut first) = failed.next() else { return Ok(()) };
+    let Some(mut first) = failed.next() else {
+        for service in services {
+            Box::pin(warn_of_conflicts(client, &service.id)).await;
+        }
+        return Ok(());
+    };
     if !kept.is_empty() {
         let kept: Vec<&str> = kept.iter().map(|at| services[*at].name.as_str()).collect();
         output::warning(&format!(

@@ -136,3 +136,30 @@ async fn a_wait_without_a_limit_says_once_that_it_outlasts_failures() {
         assert_eq!(notes.count(), count, "{said:?}");
     }
 }
+
+#[tokio::test]
+async fn a_port_that_a_node_cannot_publish_is_named_after_the_wait() {
+    let node = FakeNode::new(|request| match request {
+        _ if request.contains("/progress?") => {
+            progress("done", "converged", "converged: 3 of 3 tasks run", &[])
+        }
+        _ if request.starts_with("POST ") => written(11),
+        _ => {
+            let mut service = service("Update", "Completed", "");
+            service["PortConflicts"] = json!([
+                {"Port": "80/tcp", "NodeHostname": "beta", "NodeID": "0".repeat(25), "Program": "nginx"}
+            ]);
+            service
+        }
+    });
+    for command in [
+        "service create --publish 80:8080 app:1",
+        "service update --publish-add mode=host,published=80,target=8080 web",
+    ] {
+        output::notes::take();
+        assert_eq!(node.run(command).await, Ok(()));
+        let said = output::notes::take();
+        let warning = "warning: beta does not publish port 80/tcp: nginx is using it";
+        assert!(said.iter().any(|line| line.contains(warning)), "{command}: {said:?}");
+    }
+}
