@@ -37,6 +37,42 @@ fn containers_reach_no_loopback_address_of_their_host_and_no_closed_port_by_broa
 }
 
 #[test]
+fn programs_of_other_hosts_are_reached_through_the_hosts_network_and_never_through_the_overlay() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, mut b] = two_hosts(home.path());
+    let plan = Plan::new();
+    plan.set([&a, &b], &[2]);
+    exchange_keys([&a, &b]);
+    let program = Place::named(&b.name).socket("0.0.0.0:99");
+    let server = Place::container(&mut b, plan.tasks[2]).socket("0.0.0.0:80");
+    let container = Place::container(&mut a, plan.tasks[0]);
+    // No address of the network leads to the other host: not a task's, not a service's, and not an unused one.
+    let client = container.socket("0.0.0.0:0");
+    for in_network in ["10.77.0.3:99", "10.77.0.200:99", "10.77.0.99:99"] {
+        client.send_to(in_network.as_bytes(), in_network).unwrap();
+    }
+    client.send_to(b"through the overlay", "10.77.0.3:80").unwrap();
+    receives(&server, "through the overlay");
+    // The other host sees the address of the container's host, as for any program of that host.
+    client.send_to(b"through the host", "10.99.0.2:99").unwrap();
+    assert_eq!(receives(&program, "through the host").ip(), a.address);
+
+    // An internal network only has the overlay.
+    let mut internal = plan.topology(&a, &b, &[2]);
+    internal.networks.values_mut().for_each(|network| network.is_internal = true);
+    a.set(internal);
+    let client = container.socket("0.0.0.0:0");
+    client.send_to(b"from an internal network", "10.99.0.2:99").unwrap();
+    client.send_to(b"the overlay still works", "10.77.0.3:80").unwrap();
+    receives(&server, "the overlay still works");
+    Place::named(&a.name).socket("0.0.0.0:0").send_to(b"from a node", "10.99.0.2:99").unwrap();
+    receives(&program, "from a node");
+}
+
+#[test]
 fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_they_exist() {
     if !is_able() {
         return;
