@@ -55,6 +55,7 @@ use self::watcher::Watcher;
 use crate::control::Client;
 use crate::dns::Server;
 use crate::kernel::ignore_termination_signals;
+use crate::requirements::with_missing_features;
 use crate::shared::Shared;
 
 /// If this is the first argument, the program runs as a data plane. The other arguments are the data plane's
@@ -108,8 +109,9 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
         let what = what.to_owned();
         move |error: io::Error| io::Error::new(error.kind(), format!("{what}: {error}"))
     };
-    let (network, devices) =
-        ContainerNetwork::open(node).map_err(about("create the network of containers"))?;
+    let (network, devices) = ContainerNetwork::open(node)
+        .map_err(with_missing_features)
+        .map_err(about("create the network of containers"))?;
     let peers = Arc::new(Peers::new().map_err(io::Error::other)?);
     let paths = Arc::new(Paths::default());
     let forwarder = Forwarder::new(devices, listen, peers.clone(), paths.clone())

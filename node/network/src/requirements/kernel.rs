@@ -53,6 +53,20 @@ pub fn missing() -> io::Result<Vec<Missing>> {
     })
 }
 
+/// Adds the features that the kernel lacks to `error`, because the kernel's error codes do not name them.
+pub(crate) fn with_missing_features(error: io::Error) -> io::Error {
+    let name = |it: &Missing| format!("{} (CONFIG_{})", it.feature, it.option);
+    let names: Vec<String> = missing().unwrap_or_default().iter().map(name).collect();
+    if names.is_empty() {
+        return error;
+    }
+    let names = names.join(", ");
+    let message = format!(
+        "{error}; the kernel lacks {names}, so this node only runs tasks without a network"
+    );
+    io::Error::new(error.kind(), message)
+}
+
 /// Creates a pair of interfaces in the namespace of the calling thread.
 fn pair() -> io::Result<()> {
     let here = File::open("/proc/thread-self/ns/net")?;

@@ -5,4 +5,5 @@ mod firewall;
 mod kernel;
 
 pub use firewall::{HostFirewall, closed_firewalls};
+pub(crate) use kernel::with_missing_features;
 pub use kernel::{Missing, missing};

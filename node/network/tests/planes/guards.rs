@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use swarm_network::control::{Request, Response};
 
-use crate::hosts::{PATIENCE, Plan, eventually, exchange_keys, is_able, on, run, two_hosts};
+use crate::hosts::{Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, run, two_hosts};
 use crate::outsider::Outsider;
 use crate::sockets::{Place, ip, receives};
 
@@ -186,4 +186,28 @@ fn no_container_starts_without_the_rules_that_isolate_it() {
         said if said == "started\n" => Ok(()),
         said => Err(said),
     });
+}
+
+#[test]
+fn a_data_plane_without_tun_devices_names_the_missing_feature() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, _b] = two_hosts(home.path());
+    a.client.ask(&Request::End, PATIENCE).unwrap();
+    a.plane.wait().unwrap();
+    // An empty directory hides the device, only from this process.
+    let mut plane = on(&a.name, Path::new("unshare"));
+    plane.args(["--mount", "--", "sh", "-c", r#"mount -t tmpfs none /dev/net && exec "$0" "$@""#]);
+    plane.arg(crate::hosts::program()).arg(swarm_network::ARGUMENT).arg(&a.dir);
+    plane.arg(a.node.to_string()).arg(format!("{}:2378", a.address));
+    assert!(!plane.stdin(Stdio::null()).status().unwrap().success());
+    let failure = a.dir.join(swarm_network::FAILURE);
+    let why = std::fs::read_to_string(&failure).unwrap();
+    assert!(why.contains("lacks TUN devices (CONFIG_TUN), so this node only runs tasks"), "{why}");
+    // The failed start has not damaged the network.
+    std::fs::remove_file(failure).unwrap();
+    a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
+    a.wait_for_plane();
 }
