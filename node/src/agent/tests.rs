@@ -364,6 +364,24 @@ async fn a_task_whose_config_does_not_arrive_is_rejected_and_others_are_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_task_without_an_address_is_rejected_with_the_name_of_its_network() {
+    let machine = Machine::new();
+    let mut daemon = machine.boot().await;
+    let mut late = assignment(1, "web", DesiredState::Running);
+    let shop = swarm_model::runtime::NetworkReference {
+        network: Default::default(),
+        name: "shop".to_owned(),
+        aliases: Vec::new(),
+        address: None,
+    };
+    Arc::make_mut(&mut late.template).runtime.program_mut().networks = vec![shop];
+    daemon.assign(vec![late, assignment(2, "web", DesiredState::Running)]).await;
+    let rejected = daemon.until(1, Some(ObservedState::Rejected)).await.expect("a status");
+    assert!(rejected.error.contains("network shop has no free address"), "{}", rejected.error);
+    daemon.until(2, RUNNING).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rejection_is_reported_once_the_task_should_run() {
     let machine = Machine::new();
     let missing = Failure::NotFound { program: "nope".to_owned(), hint: String::new() };

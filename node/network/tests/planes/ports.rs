@@ -16,6 +16,7 @@ use crate::hosts::{
     PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program, two_hosts,
 };
 use crate::outsider::Outsider;
+use crate::sockets::{Place, receives};
 
 #[test]
 fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
@@ -185,6 +186,22 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
             eventually("the guard", || nft(&format!("list chain ip {table}-guard guard")));
         }
     }
+}
+
+#[test]
+fn a_task_reaches_itself_through_its_service() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    plan.set([&a, &b], &[0]);
+    let task = Place::container(&mut a, plan.tasks[0]);
+    let (client, server) = (task.socket("0.0.0.0:0"), task.socket("0.0.0.0:80"));
+    client.send_to(b"question", (plan.virtual_address, 80)).unwrap();
+    server.send_to(b"answer", receives(&server, "question")).unwrap();
+    assert_eq!(receives(&client, "answer").ip(), plan.virtual_address);
 }
 
 #[test]

@@ -58,3 +58,24 @@ fn addresses_are_given_in_turn_and_a_full_network_has_none() {
     assert_eq!(given, [Some(3), Some(4), Some(5), Some(6), Some(1), None]);
     assert_eq!(last(&log, 2), Some(2));
 }
+
+#[test]
+fn a_taken_name_an_overlap_and_a_full_pool_are_refused_with_their_reasons() {
+    let mut log = Log::with_cluster();
+    let create = |id: u128, name: &str, subnet: Option<&str>| {
+        let (labels, driver, internal) = Default::default();
+        let (name, subnet) = (name.parse().unwrap(), subnet.map(|it| it.parse().unwrap()));
+        let spec = NetworkSpec { name, labels, driver, subnet, internal };
+        Op::CreateObject { id: ObjectId::from_raw(id), spec: Box::new(spec.into()), key: None }
+    };
+    log.apply(create(9, "all", Some("10.128.0.0/9"))).expect("is new");
+    for (name, subnet, reason) in [
+        ("all", Some("10.9.0.0/24"), "NameTaken"),
+        ("shop", Some("10.200.0.0/24"), "overlaps with 10.128.0.0/9 of network all"),
+        ("shop", None, "no subnet in 10.128.0.0/9 is free: choose another one with --subnet"),
+    ] {
+        let refused = format!("{:?}", log.apply(create(10, name, subnet)));
+        assert!(refused.contains(reason), "{refused}");
+    }
+    log.apply(create(10, "shop", Some("10.9.0.0/24"))).expect("a subnet outside the pool is free");
+}
