@@ -64,7 +64,7 @@ pub struct Scenario {
 }
 
 /// The catalogue has to cover all scenario numbers from 1 up to this number.
-pub const ASKED: u8 = 84;
+pub const ASKED: u8 = 85;
 
 /// All scenarios, sorted by number.
 pub fn all() -> Vec<Scenario> {

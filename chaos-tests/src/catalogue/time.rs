@@ -13,13 +13,14 @@ use tokio::time::sleep;
 use super::verdict::{invalid, skipped};
 use super::{Ask, Requirement, Run, Scenario, Sheet, Stage};
 use crate::real::{ClockLeftovers, NodeProcess, wait_until, wrong_clock};
+use crate::traffic::{Clients, MACHINES, PATIENCE, Shop};
 
 const MANAGERS: usize = 5;
 const WORKERS: usize = 2;
 const TEN_DAYS: Duration = Duration::from_secs(10 * 24 * 60 * 60);
 const FIVE_MINUTES: Duration = Duration::from_secs(5 * 60);
 
-pub(super) const ALL: [Scenario; 2] = [
+pub(super) const ALL: [Scenario; 3] = [
     Scenario {
         number: 53,
         name: "clock-days-off",
@@ -35,6 +36,14 @@ pub(super) const ALL: [Scenario; 2] = [
         figure: "no leader change, no node reported as down",
         needs: &[Requirement::FakeTime],
         run: Run::Real(|ask| Box::pin(jumps(ask))),
+    },
+    Scenario {
+        number: 85,
+        name: "overlay-clock-jumps",
+        injects: "the daemons' wall clocks jump by ±5 min every 5 s during requests through a network, 60 s",
+        figure: "no request fails",
+        needs: &[Requirement::Networks, Requirement::FakeTime],
+        run: Run::Real(|ask| Box::pin(jumps_under_traffic(ask))),
     },
 ];
 
@@ -168,6 +177,43 @@ async fn jumps(ask: Ask) -> Result<Sheet> {
     fs::write(&file, "+0\n")?;
     stage.heals().await?;
     stage.finish().await
+}
+
+/// Only the clocks of the daemons jump. The data planes do not read the wall clock.
+async fn jumps_under_traffic(ask: Ask) -> Result<Sheet> {
+    const PAUSE: Duration = Duration::from_millis(10);
+    const BETWEEN_JUMPS: Duration = Duration::from_secs(5);
+    let mut clocks = ClockLeftovers::default();
+    let (mut sheet, mut shop) = (Sheet::default(), Shop::start().await?);
+    let file = shop.cluster.scratch().join("clock");
+    let (ahead, behind) = (Shift::Ahead(FIVE_MINUTES), Shift::Behind(FIVE_MINUTES));
+    fs::write(&file, ahead.word())?;
+    let clock = shifted(&file.to_string_lossy())?;
+    for machine in 0..MACHINES {
+        let node = shop.cluster.node(machine);
+        node.kill()?;
+        node.set_environment(clock.clone());
+        node.restart()?;
+        clocks.of(node.pid());
+        node.serving().await?;
+        proves(&shop.cluster.nodes()[machine], ahead).await?;
+        shop.cluster.settled().await?;
+    }
+    shop.serves().await?;
+    let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;
+    let clients = Clients::start(&ways.concat(), PAUSE, PATIENCE);
+    let count = ask.seconds(60, 10).as_secs() / BETWEEN_JUMPS.as_secs();
+    for shift in [behind, ahead].into_iter().cycle().take(usize::try_from(count)?) {
+        let next = file.with_extension("next");
+        fs::write(&next, shift.word())?;
+        fs::rename(&next, &file)?;
+        sheet.injected("wall clocks jumped", 3);
+        sleep(BETWEEN_JUMPS).await;
+    }
+    let tally = clients.stop()?;
+    let is_met = tally.failed.is_empty() && tally.answered > 0;
+    sheet.figure("failed requests", tally.summary(), "none".to_owned(), is_met);
+    Ok(sheet)
 }
 
 #[cfg(test)]
