@@ -138,6 +138,7 @@ fn an_imported_copy_equals_the_exported_volume() {
     assert_eq!(none.to_string(), "volume c has no data on this node");
     // This directory marks a volume that is not yet completely filled with the files of a container's image.
     fs::create_dir(from.join(".swarm-unfinished")).unwrap();
+    fs::set_permissions(from.join(".swarm-unfinished"), Permissions::from_mode(0o700)).unwrap();
     let half = volumes.export(A, "a", Vec::new()).unwrap_err();
     assert!(matches!(half, Error::HalfFilled { .. }), "{half}");
 }

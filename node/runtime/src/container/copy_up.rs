@@ -2,18 +2,20 @@
 //! a database's directory the right owner, for example.
 //!
 //! Other processes may have the volume open, so all names are looked up relative to a descriptor, and no link is
-//! followed.
+//! followed. These processes can also lock any file in the volume, so the lock for the copy is outside of it.
 
 use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
 
 use rustix::fs::XattrFlags;
 use rustix::fs::{
-    AtFlags, Dir, FileType, FlockOperation, Gid, Mode, OFlags, RenameFlags, Stat, Timespec,
+    AtFlags, CWD, Dir, FileType, FlockOperation, Gid, Mode, OFlags, RenameFlags, Stat, Timespec,
     Timestamps, Uid, chownat, fchmod, fchown, fgetxattr, flistxattr, flock, fsetxattr, fstat,
     futimens, mkdirat, mknodat, openat, readlinkat, renameat_with, statat, symlinkat, syncfs,
+    unlinkat,
 };
 use rustix::io::{Errno, Result};
 use rustix::process::geteuid;
@@ -34,46 +36,40 @@ const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 /// If `volume` is empty, copies everything in `from` to the volume, including the mode and owner of `from` itself.
-/// If two processes try at the same time, one of them waits. See [`is_wanted`] for an empty `from`.
+/// See [`is_wanted`] for an empty `from`.
+///
+/// `home` is the volume's directory on the host, if several containers can mount the volume. If two of them try at
+/// the same time, one waits.
 ///
 /// # Errors
 /// [`Errno::NOSPC`] if the free disk space falls below the reserve that `room` sets. In that case, the volume gets
 /// none of the files, and the next call tries again to fill the volume.
-pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) -> io::Result<()> {
+pub(super) fn fill(
+    from: impl AsFd,
+    volume: impl AsFd,
+    home: Option<&Path>,
+    mut room: DiskReserve,
+) -> io::Result<()> {
     let from = openat(from, ".", DIRECTORY, Mode::empty())?;
     let volume = openat(volume, ".", DIRECTORY, Mode::empty())?;
     // Look for the mark after the files, because they may belong to a copy that has only just begun.
-    let is_unfinished = || statat(&volume, UNFINISHED, AtFlags::SYMLINK_NOFOLLOW).is_ok();
-    if !is_wanted(&from, &volume)? && !is_unfinished() {
+    if !is_wanted(&from, &volume)? && staging(&volume)?.is_none() {
         return Ok(());
     }
-    let is_resumed = match mkdirat(&volume, UNFINISHED, Mode::RWXU) {
-        Err(Errno::EXIST) => true,
-        made => made.map(|()| false)?,
-    };
-    let new = match openat(&volume, UNFINISHED, DIRECTORY, Mode::empty()) {
-        // Another process has just filled the volume, or a program has created a file with this name.
-        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(()),
-        opened => opened?,
-    };
-    // Lock the staging directory instead of the volume's own directory, because programs may lock the volume's
-    // directory themselves.
-    flock(&new, FlockOperation::LockExclusive)?;
-    match statat(&volume, UNFINISHED, AtFlags::SYMLINK_NOFOLLOW) {
-        Ok(about) if about.st_ino == fstat(&new)?.st_ino => {}
-        Err(Errno::NOENT) | Ok(_) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    }
+    let _lock = home.map(lock).transpose()?;
     // Check again under the lock: another container may have filled the volume since the first check.
-    if !is_wanted(&from, &volume)? {
-        let (has_source, is_staged) = (has_files(&from)?, has_files(&new)?);
-        if !has_source && is_staged && has_files(&volume)? {
-            // The volume has only a part of another image's files. Keep the mark, so that the rest is copied.
-            return Ok(());
+    let is_new = is_wanted(&from, &volume)?;
+    if is_new {
+        match mkdirat(&volume, UNFINISHED, Mode::RWXU) {
+            Err(Errno::EXIST) => {}
+            made => made?,
         }
-        if !has_source || !(is_resumed || is_staged) {
-            return remove::remove_at(&volume, UNFINISHED);
-        }
+    }
+    let Some(new) = staging(&volume)? else { return Ok(()) };
+    if !is_new && !has_files(&from)? {
+        // If the volume has only a part of another image's files, keep the mark, so that the rest is copied.
+        let is_partial = has_files(&new)? && has_files(&volume)?;
+        return if is_partial { Ok(()) } else { remove_staging(&volume, &new) };
     }
     clear(&new)?;
     if let Err(error) = copy_all(&from, &new, &mut room) {
@@ -96,7 +92,41 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
         }
     }
     copy_attributes(&volume, &from, &fstat(&from)?)?;
-    remove::remove_at(&volume, UNFINISHED)
+    remove_staging(&volume, &new)
+}
+
+/// Locks an empty file beside the volume's directory `home`. Closing the descriptor releases the lock.
+fn lock(home: &Path) -> Result<OwnedFd> {
+    let flags = OFlags::RDONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let file = openat(CWD, home.with_extension("lock"), flags, Mode::RUSR | Mode::WUSR)?;
+    flock(&file, FlockOperation::LockExclusive)?;
+    Ok(file)
+}
+
+/// Opens the staging directory. Returns `None` if it is missing, or if a program's file has its name.
+fn staging(volume: &OwnedFd) -> Result<Option<OwnedFd>> {
+    let dir = match openat(volume, UNFINISHED, DIRECTORY, Mode::empty()) {
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
+        opened => opened?,
+    };
+    let about = fstat(&dir)?;
+    Ok(is_staging(&about).then_some(dir))
+}
+
+/// Whether a file is a directory that only this user can access. In any other directory, a program of another
+/// user could replace the files during the copy.
+fn is_staging(about: &Stat) -> bool {
+    let is_private = about.st_uid == geteuid().as_raw() && about.st_mode & 0o777 == 0o700;
+    is_private && FileType::from_raw_mode(about.st_mode) == FileType::Directory
+}
+
+/// Removes the staging directory `dir`. If a program has given its name to another file, that file keeps its data.
+fn remove_staging(volume: &OwnedFd, dir: &OwnedFd) -> io::Result<()> {
+    clear(dir)?;
+    match unlinkat(volume, UNFINISHED, AtFlags::REMOVEDIR) {
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::NOTEMPTY) => Ok(()),
+        removed => Ok(removed?),
+    }
 }
 
 /// Whether the volume is empty and `from` has something to give to it.
@@ -130,9 +160,10 @@ fn clear(dir: &OwnedFd) -> io::Result<()> {
 }
 
 /// Whether filling a volume was interrupted. If so, the next start fills the volume again.
-pub fn is_half_filled(volume: &std::path::Path) -> bool {
+pub fn is_half_filled(volume: &Path) -> bool {
     use std::os::unix::ffi::OsStrExt as _;
-    volume.join(std::ffi::OsStr::from_bytes(UNFINISHED.to_bytes())).exists()
+    let mark = volume.join(std::ffi::OsStr::from_bytes(UNFINISHED.to_bytes()));
+    statat(CWD, mark, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|about| is_staging(&about))
 }
 
 fn names(dir: &OwnedFd) -> Result<Vec<CString>> {
@@ -254,7 +285,7 @@ fn time(seconds: i64, nanoseconds: impl TryInto<i64>) -> Timespec {
 mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
-    use std::path::{Path, PathBuf};
+    use std::path::PathBuf;
 
     use super::*;
 
@@ -272,10 +303,7 @@ mod tests {
         symlink("/nowhere", image.join("link")).unwrap();
         fs::set_permissions(image.join("data/deep/file"), Permissions::from_mode(0o4751)).unwrap();
         fs::set_permissions(&image, Permissions::from_mode(0o1770)).unwrap();
-        let fill = || {
-            let room = DiskReserve::new(0);
-            fill(File::open(&image).unwrap(), File::open(&volume).unwrap(), room).unwrap();
-        };
+        let fill = || start(&image, &volume);
         fill();
         assert_eq!(text(&volume.join("data/deep/file")), "one");
         assert_eq!(fs::metadata(volume.join("data/deep/file")).unwrap().mode() & 0o7777, 0o4751);
@@ -287,7 +315,7 @@ mod tests {
         assert_eq!(text(&volume.join("data/deep/file")), "two");
         assert_eq!(fs::read_dir(&volume).unwrap().count(), 2);
         // This is the state after a power cut during filling.
-        fs::create_dir(volume.join(".swarm-unfinished")).unwrap();
+        directory(&volume, ".swarm-unfinished", 0o700, &[]);
         fill();
         assert_eq!(text(&volume.join("data/deep/file")), "two", "existing files must be kept");
         assert!(volume.join("link").is_symlink());
@@ -306,7 +334,60 @@ mod tests {
     }
 
     fn start(image: &Path, volume: &Path) {
-        fill(File::open(image).unwrap(), File::open(volume).unwrap(), DiskReserve::new(0)).unwrap();
+        let (from, to) = (File::open(image).unwrap(), File::open(volume).unwrap());
+        fill(from, to, Some(volume), DiskReserve::new(0)).unwrap();
+    }
+
+    #[test]
+    fn a_program_s_file_with_the_name_of_the_mark_does_not_start_a_copy() {
+        let home = tempfile::tempdir().unwrap();
+        let image = directory(home.path(), "image", 0o700, &["of-image"]);
+        let volume = directory(home.path(), "volume", 0o777, &["data"]);
+        let check = || {
+            assert!(!is_half_filled(&volume));
+            start(&image, &volume);
+            assert!(!volume.join("of-image").exists());
+            assert_eq!(fs::metadata(&volume).unwrap().mode() & 0o777, 0o777);
+        };
+        let mark = directory(&volume, ".swarm-unfinished", 0o755, &["kept"]);
+        check();
+        assert!(mark.join("kept").exists());
+        fs::remove_dir_all(&mark).unwrap();
+        symlink(&image, &mark).unwrap();
+        check();
+        fs::remove_file(&mark).unwrap();
+        mknodat(CWD, &mark, FileType::Fifo, Mode::RWXU, 0).unwrap();
+        check();
+    }
+
+    #[test]
+    fn a_program_s_locks_in_the_volume_do_not_delay_a_start() {
+        let home = tempfile::tempdir().unwrap();
+        let image = directory(home.path(), "image", 0o755, &["of-image"]);
+        let volume = directory(home.path(), "volume", 0o755, &[]);
+        let mark = directory(&volume, ".swarm-unfinished", 0o700, &[]);
+        let held = [&volume, &mark].map(|path| File::open(path).unwrap());
+        for file in &held {
+            flock(file, FlockOperation::LockExclusive).unwrap();
+        }
+        let (done, wait) = std::sync::mpsc::sync_channel(1);
+        let copy = volume.join("of-image");
+        std::thread::spawn(move || {
+            start(&image, &volume);
+            done.send(()).ok();
+        });
+        wait.recv_timeout(std::time::Duration::from_secs(120)).unwrap();
+        assert!(copy.exists());
+    }
+
+    #[test]
+    fn a_directory_that_takes_the_name_of_the_mark_is_not_removed() {
+        let home = tempfile::tempdir().unwrap();
+        let moved = directory(home.path(), "moved", 0o700, &[]);
+        let other = directory(home.path(), ".swarm-unfinished", 0o700, &["kept"]);
+        let open = |path: &Path| OwnedFd::from(File::open(path).unwrap());
+        remove_staging(&open(home.path()), &open(&moved)).unwrap();
+        assert!(other.join("kept").exists());
     }
 
     #[test]
@@ -352,7 +433,8 @@ mod tests {
         fs::create_dir_all(image.join("deep")).unwrap();
         fs::create_dir(&volume).unwrap();
         fs::write(image.join("deep/file"), "text").unwrap();
-        let fill = |room| fill(File::open(&image).unwrap(), File::open(&volume).unwrap(), room);
+        let fill =
+            |room| fill(File::open(&image).unwrap(), File::open(&volume).unwrap(), None, room);
         let left = || {
             let entries = fs::read_dir(&volume).unwrap().map(|entry| entry.unwrap().path());
             entries.collect::<Vec<_>>()

@@ -178,7 +178,12 @@ fn fill_all(root: &OwnedFd, stage: &Stage, spec: &Container, opened: &[Option<Ow
         };
         let are_directories = is_directory(&from).of(part)? && is_directory(volume).of(part)?;
         if are_directories && !stage.has(&from).of(part)? {
-            fill(&from, volume, room(source, spec.memory.is_some())).of(part)?;
+            let home = match source {
+                Source::Volume { path, .. } => Some(path.clone()),
+                // Other containers can mount such a directory only if it belongs to a standalone container.
+                _ => spec.kept.as_ref().map(|kept| own_path(&kept.dir, index)),
+            };
+            fill(&from, volume, home.as_deref(), room(source, spec.memory.is_some())).of(part)?;
         }
     }
     Ok(())

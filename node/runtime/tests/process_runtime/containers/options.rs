@@ -203,7 +203,8 @@ async fn a_new_volume_gets_the_files_of_the_image() {
     fs::create_dir_all(image.layer().join("data/sub")).unwrap();
     image.write("data/sub/file", "of the image\n");
     std::os::unix::fs::chown(image.layer().join("data"), Some(33), Some(34)).unwrap();
-    let (path, subpath, read_only) = (home.path().to_owned(), None, false);
+    let (path, subpath, read_only) = (home.path().join("data"), None, false);
+    fs::create_dir(&path).unwrap();
     let volume = mount("/data", Source::Volume { path, subpath, read_only });
     let script = "cat /data/sub/file; stat -c %u:%g /data; echo changed >/data/sub/file";
     let launch = || image.with(script, |it| it.mounts = vec![volume.clone()]);
