@@ -79,6 +79,11 @@ pub(super) fn inside(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
     find(root, path, INSIDE)
 }
 
+/// Like [`inside`], but fails with [`Errno::XDEV`] if the path leads into another mount, such as `/sys`.
+pub(super) fn in_image(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
+    find(root, path, INSIDE | ResolveFlags::NO_XDEV)
+}
+
 /// Like [`inside`], but the path and its parent directories are created if missing.
 pub(super) fn made(root: impl AsFd, path: &Path, kind: Kind) -> Result<OwnedFd> {
     make(&root, path, kind, &mut { STEPS })

@@ -114,7 +114,7 @@ pub(super) fn attach_all(
     let mut order: Vec<usize> =
         (0..mounts.len()).filter(|it| !is_for_companion(&mounts[*it])).collect();
     order.sort_by_key(|index| depth(&mounts[*index]));
-    fill_all(root, stage, spec, &opened)?;
+    fill_all(root, spec, &opened)?;
     for index in order {
         let (part, Mount { target, source }) = (Part::Mount(at(index)), &mounts[index]);
         let mount = match source {
@@ -165,19 +165,22 @@ pub(super) fn attach_all(
 
 /// Fills the empty volumes among `opened`. Call this before the mounts are attached: a mount hides the image's
 /// files, and its own files must not be copied into a volume.
-fn fill_all(root: &OwnedFd, stage: &Stage, spec: &Container, opened: &[Option<OwnedFd>]) -> Result {
+fn fill_all(root: &OwnedFd, spec: &Container, opened: &[Option<OwnedFd>]) -> Result {
+    let identity = |file: &OwnedFd| fstat(file).map(|about| (about.st_dev, about.st_ino));
     for (index, (Mount { target, source }, volume)) in spec.mounts.iter().zip(opened).enumerate() {
         let (Source::Volume { .. } | Source::Own {}, Some(volume)) = (source, volume) else {
             continue;
         };
         let part = Part::Mount(at(index));
-        let from = match path_lookup::inside(root, Path::new(target)) {
+        let from = match path_lookup::in_image(root, Path::new(target)) {
             // The image has nothing to copy. If the target is unusable, attaching the mount reports the error.
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => continue,
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::XDEV) => continue,
             found => found.of(part)?,
         };
         let are_directories = is_directory(&from).of(part)? && is_directory(volume).of(part)?;
-        if are_directories && !stage.has(&from).of(part)? {
+        // A link may lead to the root, whose copy would include `/proc`, `/sys` and `/dev`.
+        let is_root = identity(&from).of(part)? == identity(root).of(part)?;
+        if are_directories && !is_root {
             let home = match source {
                 Source::Volume { path, .. } => Some(path.clone()),
                 // Other containers can mount such a directory only if it belongs to a standalone container.

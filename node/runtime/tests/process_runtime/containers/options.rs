@@ -230,6 +230,18 @@ async fn a_volume_below_another_mount_gets_the_files_of_the_image() {
 }
 
 #[tokio::test]
+async fn a_link_in_the_image_does_not_fill_a_volume_from_another_file_system() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    std::os::unix::fs::symlink("/dev/pts", image.layer().join("linked")).unwrap();
+    let mounts = vec![mount("/linked", Source::Own {})];
+    let launch = image.with("ls /linked/; echo end", |it| it.mounts = mounts);
+    assert_eq!(bench.script(launch).await, ["end"]);
+}
+
+#[tokio::test]
 async fn secrets_and_configs_are_files_in_memory_only() {
     if !can_run() {
         return;
