@@ -47,6 +47,7 @@ pub(crate) fn bind(
     let [c0, c1, c2, c3, c4, c5, c6, c7, ..] = key.derive("connection ids");
     let ids = u64::from_be_bytes([c0, c1, c2, c3, c4, c5, c6, c7]);
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(ids)));
+    keep_quic_bit(&mut config);
     let failed = |source| Error::Bind { addr, source };
     let runtime = Arc::new(TokioRuntime);
     let socket = runtime.wrap_udp_socket(socket).map_err(failed)?;
@@ -55,6 +56,22 @@ pub(crate) fn bind(
     let endpoint =
         Endpoint::new_with_abstract_socket(config, Some(accept), Arc::new(socket), runtime);
     Ok((endpoint.map_err(failed)?, port, beacons))
+}
+
+/// Opens a port at `addr` that only dials.
+///
+/// # Errors
+/// When the port is not available.
+pub(crate) fn for_dialing(addr: SocketAddr) -> io::Result<Endpoint> {
+    let mut config = EndpointConfig::default();
+    keep_quic_bit(&mut config);
+    Endpoint::new(config, None, UdpSocket::bind(addr)?, Arc::new(TokioRuntime))
+}
+
+/// By default, quinn lets peers clear the "QUIC bit" in half of their packets (RFC 9287). Firewalls that only pass
+/// QUIC recognize it by that bit, and would drop these packets.
+fn keep_quic_bit(config: &mut EndpointConfig) {
+    config.grease_quic_bit(false);
 }
 
 /// Frees the port of a closed endpoint at once, even if the endpoint's connections still exist. Closed connections

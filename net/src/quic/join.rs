@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use quinn::{Connection, Endpoint};
+use quinn::Connection;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use swarm_model::clock::Clock;
@@ -22,7 +22,7 @@ use super::hello::Hello;
 use super::manager_check::{ManagerCheck, Trusted};
 use super::shared::Shared;
 use super::tls::{self, WallClock};
-use super::{codes, limits};
+use super::{codes, endpoint, limits};
 use crate::Error;
 use crate::address_book::NodeAddresses;
 use crate::frame;
@@ -192,7 +192,7 @@ async fn connect(
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
     };
-    let endpoint = Endpoint::client(own)
+    let endpoint = endpoint::for_dialing(own)
         .map_err(|source| Attempt::Final(Error::Bind { addr: own, source }))?;
     let connecting = endpoint
         .connect_with(config, addr, NAME)
