@@ -155,6 +155,10 @@ impl Handler for Echo {
     fn datagram(&self, from: Peer, payload: Bytes) {
         self.0.try_send((from, payload)).expect("the test's channel is open and has room");
     }
+
+    fn overlay_datagram(&self, from: Peer, payload: Bytes) {
+        self.datagram(from, [b"overlay ", &payload[..]].concat().into());
+    }
 }
 
 impl Pair {
@@ -378,6 +382,22 @@ pub(crate) async fn datagrams(mut pair: Pair) {
     assert!(matches!(refused, Err(CallError::TooLarge { .. })), "{refused:?}");
 }
 
+pub(crate) async fn overlay_datagrams(mut pair: Pair) {
+    // The data plane relies on this size, even before the path is measured.
+    let payload = Bytes::from(vec![7; 1162]);
+    for _connection in ["new", "open"] {
+        pair.caller
+            .overlay_datagram(pair.callee_id, payload.clone())
+            .expect("the datagram is sent");
+        let (from, got) =
+            timeout(LONG, pair.datagrams.recv()).await.expect("in time").expect("open");
+        assert_eq!(from.node_id, pair.caller_id);
+        assert_eq!(got.strip_prefix(b"overlay "), Some(&payload[..]));
+    }
+    let refused = pair.caller.overlay_datagram(pair.callee_id, Bytes::from(vec![0; 9000]));
+    assert!(matches!(refused, Err(CallError::TooLarge { .. })), "{refused:?}");
+}
+
 pub(crate) async fn unknown_nodes(pair: Pair) {
     let node = NodeId::from_raw(0xdead);
     let expected = CallError::UnknownAddress { node };
@@ -404,6 +424,7 @@ macro_rules! conformance {
             a_removed_node_with_an_epoch_of_its_own_is_told: removed_founder,
             rivals_that_removed_each_other_are_told: rivals,
             datagrams_arrive_with_their_sender: datagrams,
+            overlay_datagrams_are_kept_apart_from_gossip: overlay_datagrams,
             calls_to_unknown_nodes_say_so: unknown_nodes,
         }
     };

@@ -90,6 +90,12 @@ impl Handler for LateHandler {
             handler.datagram(from, payload);
         }
     }
+
+    fn overlay_datagram(&self, from: Peer, payload: Bytes) {
+        if let Some(handler) = self.get() {
+            handler.overlay_datagram(from, payload);
+        }
+    }
 }
 
 #[cfg(test)]

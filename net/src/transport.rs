@@ -19,7 +19,7 @@ use swarm_model::units::Timestamp;
 use crate::Error;
 pub use crate::call_error::CallError;
 pub use crate::late::LateHandler;
-use crate::rpc::{Method, Refusal};
+use crate::rpc::{Lane, Method, Refusal};
 pub use crate::stream::{Carried, MessageReceiver, MessageSender, MessageStream};
 
 /// The caller.
@@ -164,6 +164,20 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Handles one gossip datagram. It must return at once.
     fn datagram(&self, from: Peer, payload: Bytes);
+
+    /// Handles one datagram that a member has sent with [`Transport::overlay_datagram`]. It must return at once.
+    fn overlay_datagram(&self, from: Peer, payload: Bytes) {
+        let _no_containers = (from, payload);
+    }
+}
+
+/// Gives `handler` a datagram that has arrived on `lane`.
+pub(crate) fn deliver(handler: &dyn Handler, lane: Lane, from: Peer, payload: Bytes) {
+    if lane == Lane::Overlay {
+        handler.overlay_datagram(from, payload);
+    } else {
+        handler.datagram(from, payload);
+    }
 }
 
 /// The connection to the other nodes.
@@ -216,6 +230,13 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// # Errors
     /// When the datagram cannot be sent at all: no address, too large, or the node was removed.
     fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError>;
+
+    /// Like [`Self::datagram`], for the traffic of containers. These datagrams have a connection of their own, so
+    /// they never queue in front of other traffic. A node of an older version receives none of them.
+    ///
+    /// # Errors
+    /// See [`Self::datagram`].
+    fn overlay_datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError>;
 
     /// Sets the last known address of `node`. After a change, later calls use a new connection.
     fn set_address(&self, node: NodeId, addr: SocketAddr);

@@ -36,6 +36,8 @@ pub(crate) const FREE_BYTES: usize = 8 << 10;
 const DATAGRAM_BUFFER: usize = 128 << 10;
 /// The same limit for connections on which nobody reads datagrams.
 const UNASKED_DATAGRAMS: usize = 2 << 10;
+/// Bytes of unsent datagrams on one connection; the oldest are dropped.
+const UNSENT_DATAGRAMS: usize = 256 << 10;
 /// Maximum number of datagrams that are queued while a connection is being dialed. The oldest datagrams are
 /// dropped.
 pub(crate) const WAITING_DATAGRAMS: usize = 16;
@@ -105,6 +107,8 @@ const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
     match lane {
         Lane::Join => (Duration::from_secs(10), None),
+        // Without a keep-alive, the connection ends soon after its traffic and costs an idle node nothing.
+        Lane::Overlay => (Duration::from_secs(10), None),
         Lane::Raft | Lane::Rpc | Lane::Proxy => {
             (Duration::from_secs(10), Some(Duration::from_secs(4)))
         }
@@ -130,6 +134,7 @@ pub(crate) const fn streams(lane: Lane) -> u32 {
         Lane::Rpc => RPC_STREAMS,
         Lane::Proxy => PROXY_STREAMS,
         Lane::Raft | Lane::Gossip | Lane::Bulk => MEMBER_STREAMS,
+        Lane::Overlay => 0,
     }
 }
 
@@ -176,6 +181,7 @@ pub(crate) fn dialing(lane: Lane) -> Arc<TransportConfig> {
         // No datagrams are expected here, because the peer sends its datagrams on its own connection. The buffer
         // is still enabled, because `None` would also disable sending.
         .datagram_receive_buffer_size(Some(UNASKED_DATAGRAMS))
+        .datagram_send_buffer_size(UNSENT_DATAGRAMS)
         .keep_alive_interval(keep_alive);
     Arc::new(config)
 }

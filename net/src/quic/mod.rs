@@ -160,6 +160,13 @@ impl Mesh {
             Err(_elapsed) => tracing::warn!("the port is not released yet"),
         }
     }
+
+    fn send_datagram(&self, to: NodeId, lane: Lane, payload: Bytes) -> Result<(), CallError> {
+        if self.shared.members.membership(to) == Membership::Removed {
+            return Err(CallError::PeerRemoved { node: to });
+        }
+        self.shared.pool.link(to, lane).datagram(&self.shared, payload)
+    }
 }
 
 impl Transport for Mesh {
@@ -193,10 +200,11 @@ impl Transport for Mesh {
     }
 
     fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
-        if self.shared.members.membership(to) == Membership::Removed {
-            return Err(CallError::PeerRemoved { node: to });
-        }
-        self.shared.pool.link(to, Lane::Gossip).datagram(&self.shared, payload)
+        self.send_datagram(to, Lane::Gossip, payload)
+    }
+
+    fn overlay_datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
+        self.send_datagram(to, Lane::Overlay, payload)
     }
 
     fn set_address(&self, node: NodeId, addr: SocketAddr) {

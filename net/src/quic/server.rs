@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quinn::{Connection, Incoming, VarInt};
 use tokio::sync::Semaphore;
+use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 
 use super::admit::{Guest, admit};
@@ -17,7 +18,7 @@ use super::window::Window;
 use super::{codes, epochs, limits};
 use crate::frame;
 use crate::rpc::Lane;
-use crate::rpc::admission::CallerStatus;
+use crate::transport::deliver;
 
 /// Accepts connections until the mesh closes.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -144,13 +145,14 @@ async fn serve(
                 let serving = serve_stream(shared.clone(), caller, to, reader);
                 shared.tasks.spawn("stream", serving);
             }
-            datagram = connection.read_datagram(), if lane == Lane::Gossip => {
+            datagram = connection.read_datagram(), if matches!(lane, Lane::Gossip | Lane::Overlay) => {
                 let Ok(payload) = datagram else { return };
-                match current_peer(shared, connection, guest) {
-                    Ok((CallerStatus::Unconfirmed, _)) => {}
-                    Ok((_, Some(peer))) => shared.handler.datagram(peer, payload),
-                    Ok((_, None)) | Err(_) => return,
+                let Ok((status, Some(peer))) = current_peer(shared, connection, guest) else { return };
+                if status.may_send_datagrams(lane) {
+                    deliver(&*shared.handler, lane, peer, payload);
                 }
+                // quinn never yields while datagrams wait, so a steady flow would keep other tasks waiting.
+                consume_budget().await;
             }
         }
     }

@@ -68,6 +68,7 @@ pub(crate) struct Credentials {
     gossip: quinn::ClientConfig,
     bulk: quinn::ClientConfig,
     proxy: quinn::ClientConfig,
+    overlay: quinn::ClientConfig,
 }
 
 impl Credentials {
@@ -91,6 +92,7 @@ impl Credentials {
             gossip: dial(Lane::Gossip)?,
             bulk: dial(Lane::Bulk)?,
             proxy: dial(Lane::Proxy)?,
+            overlay: dial(Lane::Overlay)?,
         })
     }
 
@@ -102,6 +104,7 @@ impl Credentials {
             Lane::Gossip => self.gossip.clone(),
             Lane::Bulk => self.bulk.clone(),
             Lane::Proxy => self.proxy.clone(),
+            Lane::Overlay => self.overlay.clone(),
         }
     }
 }

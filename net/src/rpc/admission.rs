@@ -35,6 +35,15 @@ impl CallerStatus {
             Self::Unlisted | Self::Unconfirmed | Self::Anonymous => Role::Worker,
         }
     }
+
+    /// Whether the caller's datagrams on `lane` reach the handler.
+    pub(crate) fn may_send_datagrams(self, lane: Lane) -> bool {
+        match self {
+            Self::Anonymous | Self::Unconfirmed => false,
+            Self::Unlisted => lane == Lane::Gossip,
+            Self::Certified(_) | Self::Member(_) => true,
+        }
+    }
 }
 
 /// The current status of `node`, given the role (`certified`) and the public key in its certificate.
@@ -174,6 +183,14 @@ mod tests {
                 assert_eq!(refusal.code, RefusalCode::UnknownMethod);
             }
         }
+    }
+
+    #[test]
+    fn only_members_may_send_the_packets_of_containers() {
+        let allowed = |lane| ALL.map(|caller| caller.may_send_datagrams(lane));
+        assert_eq!(allowed(Lane::Gossip), [false, true, true, true, true]);
+        assert_eq!(allowed(Lane::Overlay), [false, false, true, true, true]);
+        assert!(!CallerStatus::Unconfirmed.may_send_datagrams(Lane::Gossip));
     }
 
     struct List(Membership);

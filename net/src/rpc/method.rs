@@ -19,12 +19,14 @@ pub enum Lane {
     Bulk,
     /// TCP connections of tasks, which may stall indefinitely.
     Proxy,
+    /// Datagrams with the packets of containers, between nodes whose data planes cannot reach each other.
+    Overlay,
 }
 
 impl Lane {
     /// All lanes.
-    pub const ALL: [Self; 6] =
-        [Self::Join, Self::Rpc, Self::Raft, Self::Gossip, Self::Bulk, Self::Proxy];
+    pub const ALL: [Self; 7] =
+        [Self::Join, Self::Rpc, Self::Raft, Self::Gossip, Self::Bulk, Self::Proxy, Self::Overlay];
 
     /// The protocol name in the TLS handshake (ALPN).
     pub const fn protocol(self) -> &'static [u8] {
@@ -35,6 +37,7 @@ impl Lane {
             Self::Gossip => b"swarm/gossip/1",
             Self::Bulk => b"swarm/bulk/1",
             Self::Proxy => b"swarm/proxy/1",
+            Self::Overlay => b"swarm/overlay/1",
         }
     }
 

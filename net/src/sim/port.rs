@@ -24,7 +24,7 @@ use crate::rpc::admission::{CallerStatus, admit, authorise};
 use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::transport::{
     CallError, Caller, Foreign, Membership, MessageReceiver, MessageSender, MessageStream, Peer,
-    Transport, other_epoch,
+    Transport, deliver, other_epoch,
 };
 
 /// The largest datagram: the size that QUIC can send before it has measured the path.
@@ -294,13 +294,17 @@ impl Inner {
         (MessageStream::new(near_out, near_in), MessageStream::new(far_out, far_in))
     }
 
-    fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
-        if !self.fabric.state().is_open((self.me, to, Lane::Gossip)) {
+    fn datagram(&self, to: NodeId, lane: Lane, payload: Bytes) -> Result<(), CallError> {
+        within(payload.len(), MAX_DATAGRAM)?;
+        if self.life.is_cancelled() {
+            return Err(CallError::Closed);
+        }
+        if !self.fabric.state().is_open((self.me, to, lane)) {
             // No node receives the datagram, so no node refuses it.
             return self.address(to).map(drop).ok_or(CallError::UnknownAddress { node: to });
         }
         let (slot, from) = match self.find(to) {
-            Ok((_, _, CallerStatus::Unconfirmed)) => return Ok(()),
+            Ok((_, _, status)) if !status.may_send_datagrams(lane) => return Ok(()),
             Ok((slot, from, _status)) => (slot, from),
             Err(error @ CallError::UnknownAddress { .. }) => return Err(error),
             // The message is lost, but the sender cannot tell.
@@ -317,9 +321,9 @@ impl Inner {
             let payload = payload.clone();
             self.fabric.tasks().spawn("sim datagram", async move {
                 sleep(transit).await;
-                let open = fabric.state().is_open((from.node_id, to, Lane::Gossip));
+                let open = fabric.state().is_open((from.node_id, to, lane));
                 if open && !slot.life.is_cancelled() {
-                    slot.handler.datagram(from, payload);
+                    deliver(&*slot.handler, lane, from, payload);
                 }
             });
         }
@@ -367,11 +371,11 @@ impl Transport for Port {
     }
 
     fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
-        within(payload.len(), MAX_DATAGRAM)?;
-        if self.inner.life.is_cancelled() {
-            return Err(CallError::Closed);
-        }
-        self.inner.datagram(to, payload)
+        self.inner.datagram(to, Lane::Gossip, payload)
+    }
+
+    fn overlay_datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
+        self.inner.datagram(to, Lane::Overlay, payload)
     }
 
     fn set_address(&self, node: NodeId, addr: SocketAddr) {

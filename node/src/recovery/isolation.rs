@@ -38,6 +38,10 @@ impl Transport for Isolation {
         Err(CallError::UnknownAddress { node })
     }
 
+    fn overlay_datagram(&self, node: NodeId, _payload: Bytes) -> Result<(), CallError> {
+        Err(CallError::UnknownAddress { node })
+    }
+
     fn set_address(&self, _node: NodeId, _addr: SocketAddr) {}
 
     fn address(&self, _node: NodeId) -> Option<SocketAddr> {
