@@ -37,6 +37,7 @@ use crate::leader::{self, lineage};
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
 use crate::membership::{maintenance, nearest_peers};
+use crate::network::relay::Relay;
 use crate::node::Node;
 use crate::proxy::Proxy;
 use crate::recovery::loss::Loss;
@@ -182,6 +183,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         logs: parts.logs,
         runtimes: parts.runtimes,
         proxy: Proxy::default(),
+        relay: Relay::default(),
         images: parts.images,
         upgrader: parts.upgrader,
         leadership: watch::Sender::new(None),

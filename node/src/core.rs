@@ -30,6 +30,7 @@ use crate::images::NodeImages;
 use crate::leader::leadership::Leadership;
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
+use crate::network::relay::Relay;
 use crate::proxy::Proxy;
 use crate::recovery::loss::Loss;
 use crate::recovery::peer_incarnations::PeerIncarnations;
@@ -81,6 +82,8 @@ pub struct Core {
     pub runtimes: Registry,
     /// The proxy for the networks of nodes without root.
     pub(crate) proxy: Proxy,
+    /// Carries the traffic of containers through the mesh where the direct path does not work.
+    pub(crate) relay: Relay,
     /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
     /// The volumes that have data on this node.

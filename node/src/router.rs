@@ -99,6 +99,12 @@ impl Handler for Router {
             core.gossip.handle_datagram(from, &payload);
         }
     }
+
+    fn overlay_datagram(&self, from: Peer, payload: Bytes) {
+        if let Ok(core) = self.core() {
+            core.relay.deliver(from.node_id, &payload);
+        }
+    }
 }
 
 type Answer = BoxFuture<'static, Result<Bytes, Refusal>>;

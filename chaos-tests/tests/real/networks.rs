@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
+use swarm_chaos::real::{Cluster, Partition, Swarm, all_links, busybox, can_partition, wait_until};
 use swarm_network::control::{Client, Request, Response};
 use swarm_runtime::process::DATA_PLANE;
 
@@ -12,6 +12,10 @@ use crate::support::{SOON, fails, skip};
 
 /// A server that responds with its task's slot number.
 const SERVER: &str = "mkdir /www; echo \"web $SWARM_TASK_SLOT\" >/www/index.html; exec busybox httpd -f -p 80 -h /www";
+
+/// A server with a file of 8 MiB and the file's checksum.
+const FILE_SERVER: &str = "mkdir /www; busybox head -c 8388608 /dev/urandom >/www/file; \
+    busybox md5sum </www/file >/www/sum; exec busybox httpd -f -p 80 -h /www";
 
 /// Runs a command line on a node.
 pub(crate) async fn run(dir: &Path, line: &str) -> Result<String> {
@@ -172,4 +176,56 @@ async fn a_starting_daemon_replaces_keys_that_its_peer_no_longer_uses() -> Resul
         path().filter(|path| path.received_bytes > silent.received_bytes).map(drop)
     })
     .await
+}
+
+/// Downloads the file of each server. One of the two servers is on the other node.
+async fn downloads_are_intact(dir: &Path) -> Result<()> {
+    for slot in 1..=2 {
+        let get = format!("busybox timeout 25 busybox wget -qO- http://files.{slot}");
+        let script = format!("{get}/sum; {get}/file | busybox md5sum");
+        wait_until(&format!("the file of task {slot} arrives intact"), 2 * SOON, async || {
+            let output =
+                Swarm::at(dir, &["exec", "client", "sh", "-c", &script]).run().await.ok()?;
+            let (expected, got) = output.stdout.trim().split_once('\n')?;
+            (expected == got).then_some(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containers_talk_through_the_mesh_while_only_quic_passes() -> Result<()> {
+    if !can_run() || !can_partition() || !Path::new("/dev/net/tun").exists() {
+        return skip("needs root, nft, /dev/net/tun, and /bin/busybox for the test's image");
+    }
+    let cluster = Cluster::start(1, 1).await?;
+    let dir = &cluster.nodes()[0].dir;
+    let paths_are = async |expected: &str| {
+        for node in cluster.nodes() {
+            prints(&node.dir, "network status --format {{.State}},{{.Via}}", expected).await?;
+        }
+        anyhow::Ok(())
+    };
+    let image = busybox(cluster.scratch(), "app", FILE_SERVER)?;
+    run(dir, &format!("image import {} app:1", image.display())).await?;
+    run(dir, "network create shop").await?;
+    run(dir, "service create --name files --replicas 2 --network shop app:1 /bin/app").await?;
+    run(dir, "service create --name client --network shop app:1 sleep 86400").await?;
+    paths_are("up,direct").await?;
+
+    // Drops the UDP datagrams whose first byte lacks the QUIC bit.
+    let addresses: Vec<_> = cluster.nodes().iter().map(|node| node.addr).collect();
+    let filter =
+        Partition::matching(all_links(&addresses), "meta l4proto udp @th,64,8 & 0x40 == 0")?;
+    downloads_are_intact(dir).await?;
+    paths_are("up,mesh").await?;
+    ensure!(filter.hit()? > 0, "the filter dropped no packet");
+    let bytes = run(dir, "network status --format {{.SentBytes}},{{.ReceivedBytes}}").await?;
+    let total: u64 = bytes.trim().split(',').filter_map(|count| count.parse::<u64>().ok()).sum();
+    ensure!(total > 8 << 20, "no file has passed between the nodes: {bytes}");
+
+    drop(filter);
+    paths_are("up,direct").await?;
+    downloads_are_intact(dir).await
 }

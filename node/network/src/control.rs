@@ -133,6 +133,8 @@ pub struct PeerStatus {
     pub address: Option<SocketAddr>,
     /// Whether the node has stopped responding.
     pub is_silent: bool,
+    /// Whether frames to the node go through the mesh, because the direct path does not answer.
+    pub is_relayed: bool,
     /// The round trip in microseconds; `None` before the first answer.
     pub round_trip_us: Option<u64>,
     /// The share of frames to the node that are lost, in thousandths.

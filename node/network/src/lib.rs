@@ -15,6 +15,7 @@ pub mod ipv6;
 mod kernel;
 mod occupant;
 mod plane;
+pub mod relay;
 pub mod requirements;
 mod shared;
 mod start;

@@ -83,7 +83,7 @@ pub use exec::ExecSpec;
 pub use kube_secrets::KUBE_OWNER_LABEL;
 pub use last_line::{LINES_READ, LastLine};
 pub use local_logs::local_logs;
-pub use paths::{PathEntry, PathState};
+pub use paths::{PathEntry, PathState, PathVia};
 pub use replica::{Reading, Refusal, Replica};
 pub use server::Server;
 pub use session::PROTOCOL;

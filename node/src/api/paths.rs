@@ -29,6 +29,17 @@ pub enum PathState {
     Connecting,
 }
 
+/// How the packets of containers travel to another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PathVia {
+    /// Straight to the other node's UDP port for networks.
+    #[default]
+    Direct,
+    /// Through the daemons and the cluster port, because the direct path does not answer. This is slower.
+    Mesh,
+}
+
 /// The path to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
@@ -39,11 +50,14 @@ pub struct PathEntry {
     pub node_id: NodeId,
     /// Its host name.
     pub hostname: String,
-    /// The address to which packets are sent.
+    /// The address to which packets are sent on the direct path.
     #[schema(value_type = Option<String>)]
     pub address: Option<SocketAddr>,
     /// Whether the other node is reachable.
     pub state: PathState,
+    /// How packets travel to the other node.
+    #[serde(default)]
+    pub via: PathVia,
     /// Round-trip time, in microseconds; `None` before the first answer.
     pub round_trip_us: Option<u64>,
     /// Packet loss on the path, in thousandths; `None` until it has been measured.
@@ -89,6 +103,7 @@ fn entry(view: &View, node_id: NodeId, peer: PeerStatus) -> PathEntry {
         hostname: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
         address: peer.address,
         state,
+        via: if peer.is_relayed { PathVia::Mesh } else { PathVia::Direct },
         round_trip_us: peer.round_trip_us,
         lost_permille: peer.lost_permille,
         mtu: peer.mtu,

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use swarm_model::subnet::Subnet;
 use swarm_net::ca::Identity;
-use swarm_network::control::{Request, Response, Status};
+use swarm_network::control::{PeerStatus, Request, Response, Status};
 use swarm_network::requirements::{HostFirewall, Missing, closed_firewalls, missing};
 
 use super::Finding;
@@ -114,21 +114,27 @@ fn problems(status: &Status) -> Option<Finding> {
 }
 
 /// Checks that peers answer on the data plane's UDP port. The mesh port is known to work, because each peer has
-/// already exchanged keys over it. If a peer is silent, the usual cause is therefore a firewall that allows only
-/// the mesh port.
+/// already exchanged keys over it. If a peer is silent or only answers through the mesh, the usual cause is
+/// therefore a firewall that allows only the mesh port.
 fn frames(status: &Status) -> Finding {
     const CHECK: &str = "frames";
-    let silent = status.peers.values().filter(|peer| peer.is_silent);
-    let silent: Vec<String> = silent.filter_map(|peer| Some(peer.address?.to_string())).collect();
+    let addresses = |is_listed: fn(&PeerStatus) -> bool| {
+        let listed = status.peers.values().filter(|peer| is_listed(peer));
+        listed.filter_map(|peer| Some(peer.address?.to_string())).collect::<Vec<_>>().join(", ")
+    };
+    let (silent, relayed) = (addresses(|peer| peer.is_silent), addresses(|peer| peer.is_relayed));
     let port = status.port;
-    if silent.is_empty() {
+    if silent.is_empty() && relayed.is_empty() {
         return Finding::ok(
             CHECK,
             format!("no node is unreachable; this node uses UDP port {port}"),
         );
     }
-    let found =
-        format!("no answer from {}, so containers there cannot be reached", silent.join(", "));
+    let found = if silent.is_empty() {
+        format!("no answer from {relayed}, so packets take the slower way through the cluster port")
+    } else {
+        format!("no answer from {silent}, so containers there cannot be reached")
+    };
     let fix = format!(
         "if these nodes run, open the UDP port on each node ({port} here), like `ufw allow {port}/udp` or \
          `firewall-cmd --add-port={port}/udp`"
@@ -231,6 +237,8 @@ mod tests {
         let node = status.peers.entry(swarm_model::id::NodeId::from_raw(1)).or_default();
         node.address = "10.0.0.2:4789".parse().ok();
         assert_eq!(frames(&status).verdict, Verdict::Ok);
+        status.peers.values_mut().for_each(|peer| peer.is_relayed = true);
+        assert!(frames(&status).found.contains("10.0.0.2:4789, so packets take the slower way"));
         status.peers.values_mut().for_each(|peer| peer.is_silent = true);
         let finding = frames(&status);
         assert!(finding.found.starts_with("no answer from 10.0.0.2:4789"), "{finding:?}");

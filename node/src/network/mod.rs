@@ -12,6 +12,7 @@ mod ipv6;
 mod keys;
 mod ports;
 mod reconnect;
+pub(crate) mod relay;
 mod taken_ports;
 mod topology;
 
@@ -22,7 +23,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::join3;
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_network::control::{Client, Error, PeerStatus, Request, Response, Status};
@@ -96,7 +97,9 @@ pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, S
 pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
     let cancel = core.tasks.token();
     let (told, hears) = watch::channel(0);
-    let work = join(follow(&core, listen, told), keys::run(&core, hears));
+    let dir = core.data_dir.join(DIR);
+    let relay = core.relay.run(&dir, &*core.transport, hears.clone());
+    let work = join3(follow(&core, listen, told), keys::run(&core, hears), relay);
     cancel.run_until_cancelled(Box::pin(work)).await;
 }
 

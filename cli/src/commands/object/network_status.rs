@@ -14,9 +14,10 @@ use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 /// Show the paths between this node and the other nodes
 ///
 /// Measures the round trip to each node that runs containers in networks. Tasks on nodes that do not answer get no
-/// new connections from this node.
+/// new connections from this node. VIA is `mesh` if the direct path to a node does not answer, so that packets
+/// take the slower way through the cluster port.
 ///
-/// JSON fields: NodeID Hostname Address State RoundTripUs LostPermille MTU SentBytes ReceivedBytes
+/// JSON fields: NodeID Hostname Address State Via RoundTripUs LostPermille MTU SentBytes ReceivedBytes
 /// RefusedPackets.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
@@ -27,10 +28,11 @@ pub(super) struct NetworkStatus {
     show: ShowOptions,
 }
 
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 9] = [
     ("Hostname", "NODE", Cut::No),
     ("Address", "ADDRESS", Cut::No),
     ("State", "STATE", Cut::No),
+    ("Via", "VIA", Cut::No),
     ("RoundTripUs", "ROUND TRIP", Cut::No),
     ("LostPermille", "LOSS", Cut::No),
     ("MTU", "MTU", Cut::No),
@@ -81,6 +83,7 @@ impl NetworkStatus {
 #[cfg(test)]
 mod tests {
     use swarm_model::id::NodeId;
+    use swarm_node::api::PathVia;
 
     use super::*;
 
@@ -91,6 +94,7 @@ mod tests {
             hostname: "alpha".to_owned(),
             address: "10.0.0.1:4789".parse().ok(),
             state: PathState::Up,
+            via: PathVia::Mesh,
             round_trip_us: Some(1234),
             lost_permille: Some(25),
             mtu: None,
@@ -104,8 +108,11 @@ mod tests {
             let words = text.lines().nth(1).expect("a row").split("  ").map(str::trim);
             words.filter(|word| !word.is_empty()).map(str::to_owned).collect::<Vec<_>>()
         };
-        let want = ["alpha", "10.0.0.1:4789", "up", "1.23 ms", "2.5 %", "-", "3MiB", "0B"];
+        let want = ["alpha", "10.0.0.1:4789", "up", "mesh", "1.23 ms", "2.5 %", "-", "3MiB", "0B"];
         assert_eq!(cells(path.clone()), want);
-        assert_eq!(cells(PathEntry { state: PathState::Silent, ..path })[2..4], ["silent", "-"]);
+        assert_eq!(
+            cells(PathEntry { state: PathState::Silent, ..path })[2..5],
+            ["silent", "mesh", "-"]
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Forwards packets between the containers of this node and those of other nodes.
 //!
-//! Packets travel between nodes in frames, which are encrypted UDP datagrams.
+//! Packets travel between nodes in frames, which are encrypted UDP datagrams. If the direct path to a node does
+//! not answer, the daemon relays the frames through the mesh.
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -12,15 +13,18 @@ use std::time::Instant;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::net::sockopt::set_socket_send_buffer_size_force;
+use swarm_model::id::NodeId;
 
 use super::entry;
 use super::network::Devices;
-use super::path::Probe;
+use super::path::{Probe, Way};
 use super::paths::Paths;
 use super::peer::Peer;
 use super::peers::{Destination, Peers};
+use super::relay::Relay;
 use crate::frames::{Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, cut, oversized};
 use crate::kernel::{TUN_HEADER, allow_fragments, forbid_fragments};
+use crate::relay::{Frames, Listener};
 
 /// Maximum number of bytes in one send call.
 const BATCH: usize = 65_000;
@@ -31,6 +35,15 @@ const SOCKET_BUFFER: usize = 8 << 20;
 /// The number of buffers for one receive call.
 const BUFFERS: usize = 4;
 
+/// Where frames have come from.
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    /// The UDP socket, from this address.
+    Direct(SocketAddr),
+    /// The mesh, from this node.
+    Mesh(NodeId),
+}
+
 /// Moves packets between the TUN and TAP devices and the UDP socket.
 #[derive(Debug)]
 pub(super) struct Forwarder {
@@ -40,6 +53,7 @@ pub(super) struct Forwarder {
     state: UdpSocketState,
     peers: Arc<Peers>,
     paths: Arc<Paths>,
+    relay: Relay,
     lost: AtomicU64,
 }
 
@@ -66,7 +80,16 @@ impl Forwarder {
         state.set_recv_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
         allow_fragments(&socket)?;
         let (is_ipv6, lost) = (socket.local_addr()?.is_ipv6(), AtomicU64::new(0));
-        Ok(Arc::new(Self { devices, socket, is_ipv6, state, peers, paths, lost }))
+        Ok(Arc::new(Self {
+            devices,
+            socket,
+            is_ipv6,
+            state,
+            peers,
+            paths,
+            relay: Relay::default(),
+            lost,
+        }))
     }
 
     /// The port for frames.
@@ -79,12 +102,16 @@ impl Forwarder {
         self.lost.load(Ordering::Relaxed)
     }
 
-    /// Starts a thread for each direction.
-    pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
+    /// Starts a thread for each direction, and one for the frames that the daemon relays.
+    pub(super) fn start(self: &Arc<Self>, daemon: Listener) -> io::Result<()> {
         let (out, back, into) = (self.clone(), self.clone(), self.clone());
         thread::Builder::new().name("frames-out".to_owned()).spawn(move || out.send_all())?;
         thread::Builder::new().name("answers-out".to_owned()).spawn(move || back.answer_all())?;
         thread::Builder::new().name("frames-in".to_owned()).spawn(move || into.receive_all())?;
+        let relayed = self.clone();
+        thread::Builder::new()
+            .name("relayed-in".to_owned())
+            .spawn(move || relayed.receive_relayed(&daemon))?;
         Ok(())
     }
 
@@ -195,20 +222,25 @@ impl Forwarder {
         // Other threads may send frames on the socket while "don't fragment" is set. The flag has no effect on
         // frames that fit the MTU.
         forbid_fragments(&self.socket).ok();
-        let sent = self.tell(peer, Message::Probe(probe.id), probe.size);
+        let sent = self.tell(peer, probe.way, Message::Probe(probe.id), probe.size);
         allow_fragments(&self.socket).ok();
         sent.err().and_then(|error| error.raw_os_error()) != Some(libc::EMSGSIZE)
     }
 
     /// Sends a message in a datagram of at least `size` bytes.
-    fn tell(&self, peer: &Peer, message: Message, size: usize) -> io::Result<()> {
+    fn tell(&self, peer: &Peer, way: Way, message: Message, size: usize) -> io::Result<()> {
         let Some(sealer) = peer.sealer() else { return Ok(()) };
-        let expects_answer = matches!(message, Message::Probe(_));
+        // A lost probe of the unused way does not mean that the node is silent.
+        let expects_answer = matches!(message, Message::Probe(_)) && way == peer.way();
         let (message, mut frame) = (message.encode(), Vec::new());
         let padding = vec![0; size.saturating_sub(OVERHEAD + message.len())];
         sealer.seal([&message, &padding], &mut frame);
         if expects_answer {
             peer.record_sent(frame.len(), 0);
+        }
+        if way == Way::Mesh {
+            self.relay.send(peer.node, frame.len(), &frame);
+            return Ok(());
         }
         self.socket.send_to(&frame, self.reachable(peer.place())).map(drop)
     }
@@ -226,6 +258,9 @@ impl Forwarder {
             return;
         }
         peer.record_sent(frames.len(), each);
+        if peer.way() == Way::Mesh {
+            return self.relay.send(peer.node, each, frames);
+        }
         let destination = self.reachable(peer.place());
         let send = |contents: &[u8], segment_size| {
             let transmit =
@@ -255,7 +290,8 @@ impl Forwarder {
             match self.state.recv((&self.socket).into(), &mut slices, &mut metas) {
                 Ok(count) => {
                     for (buffer, meta) in buffers.iter_mut().zip(&metas[..count]) {
-                        self.receive(&mut buffer[..meta.len], meta, &mut joined);
+                        let source = Source::Direct(meta.addr);
+                        self.receive(&mut buffer[..meta.len], meta.stride, source, &mut joined);
                     }
                 }
                 // Nothing has arrived, so wait for more datagrams. All other errors are ignored, because they only
@@ -268,26 +304,47 @@ impl Forwarder {
         }
     }
 
-    fn receive(&self, frames: &mut [u8], meta: &RecvMeta, joined: &mut Joined) {
+    fn receive_relayed(&self, daemon: &Listener) {
+        let mut joined = Joined::default();
+        self.relay.serve(daemon, |Frames { node, each, bytes }| {
+            self.receive(bytes, each, Source::Mesh(node), &mut joined);
+            // Relayed frames are a reason to check the direct path.
+            self.paths.note_packet();
+        });
+    }
+
+    fn receive(&self, frames: &mut [u8], each: usize, source: Source, joined: &mut Joined) {
         let routes = self.peers.routes();
         // `joined` merges consecutive segments into one packet. `place` is the destination of that packet, and of
         // all its segments.
         let mut place = Destination::Containers;
-        for frame in frames.chunks_mut(meta.stride.max(1)) {
+        for frame in frames.chunks_mut(each.max(1)) {
             let Some(ticket) = Opener::number(frame) else { continue };
             let Some((peer, opener)) = routes.from(ticket) else { continue };
+            if matches!(source, Source::Mesh(node) if node != peer.node) {
+                continue;
+            }
             let bytes = u64::try_from(frame.len()).unwrap_or_default();
             let opened = opener.open(frame);
             if let Some((counter, content)) = opened {
-                let place = SocketAddr::new(meta.addr.ip().to_canonical(), meta.addr.port());
-                // A node may change its address. Only the newest frame updates the address, because an older frame
-                // may have been delayed.
-                if peer.place() != place && opener.is_newest(counter) {
-                    peer.move_to(place);
-                }
+                let way = match source {
+                    Source::Direct(from) => {
+                        let place = SocketAddr::new(from.ip().to_canonical(), from.port());
+                        // A node may change its address. Only the newest frame updates the address, because an
+                        // older frame may have been delayed.
+                        if peer.place() != place && opener.is_newest(counter) {
+                            peer.move_to(place);
+                        }
+                        Way::Direct
+                    }
+                    Source::Mesh(_) => {
+                        peer.record_relayed(bytes);
+                        Way::Mesh
+                    }
+                };
                 peer.heard(ticket, bytes);
                 if let Some(message) = Message::decode(content) {
-                    self.hear(peer, message, opener);
+                    self.hear(peer, way, message, opener);
                     continue;
                 }
             }
@@ -321,17 +378,23 @@ impl Forwarder {
         given.unwrap_or_default();
     }
 
-    fn hear(&self, peer: &Peer, message: Message, opener: &Opener) {
+    /// Handles a message that has arrived by `way`. The answer to a probe returns the same way.
+    fn hear(&self, peer: &Peer, way: Way, message: Message, opener: &Opener) {
         match message {
             // Ignore a failure to send the answer: a lost answer has the same effect as a lost probe.
             Message::Probe(id) => {
-                drop(self.tell(peer, Message::Answer(id, opener.count()), 0));
+                drop(self.tell(peer, way, Message::Answer(id, opener.count()), 0));
                 // Wake the thread that checks the paths, because it also drops old keys. This probe may be the
                 // first frame with a new key, which makes the old keys obsolete.
                 self.paths.note_packet();
             }
             Message::Answer(id, count) => {
+                let is_other_way = way != peer.way();
                 peer.answered(id, count);
+                if is_other_way {
+                    // The way has changed or is about to, so the next probe is due.
+                    self.paths.check();
+                }
                 self.paths.note_answer();
             }
         }

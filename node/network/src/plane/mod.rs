@@ -19,6 +19,7 @@ mod paths;
 mod peer;
 mod peers;
 mod reconciler;
+mod relay;
 mod rules;
 mod serve;
 mod signal;
@@ -55,6 +56,7 @@ use self::watcher::Watcher;
 use crate::control::Client;
 use crate::dns::Server;
 use crate::kernel::ignore_termination_signals;
+use crate::relay::Listener;
 use crate::requirements::with_missing_features;
 use crate::shared::Shared;
 
@@ -119,7 +121,7 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     let shared = Arc::new(Shared::default());
     let names = network.within(|| Server::bind(shared.clone()));
     names.map_err(about("open the port of the DNS server"))?.start()?;
-    forwarder.start()?;
+    forwarder.start(Listener::bind(dir).map_err(about("open the socket for relayed frames"))?)?;
     let socket = Client::new(dir).socket().to_owned();
     fs::remove_file(&socket).ok();
     let listener = UnixListener::bind(&socket)?;
@@ -134,6 +136,7 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     let ends = AtomicBool::new(false);
     Arc::new(Plane { reconciler, peers, forwarder, shared, paths, watcher, ends }).serve(&listener);
     fs::remove_file(&socket).ok();
+    Listener::remove(dir);
     drop(lock);
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::time::Instant;
 use swarm_model::id::NodeId;
 use swarm_model::units;
 
-use super::path::{self, Path, Probe, Traffic};
+use super::path::{self, Path, Probe, Traffic, Way};
 use crate::control::PeerStatus;
 use crate::frames::{Sealer, Ticket};
 use crate::time::now;
@@ -45,6 +45,8 @@ pub(super) struct Peer {
     /// A copy of the size limit in `path`, for the threads that forward packets.
     limit: AtomicUsize,
     is_measured: AtomicBool,
+    /// A copy of the way in `path`.
+    is_relayed: AtomicBool,
     /// Milliseconds from `born` to the node's last frame; 0 before its first frame.
     heard: AtomicU64,
     born: Instant,
@@ -53,6 +55,8 @@ pub(super) struct Peer {
     answered: AtomicU64,
     large: AtomicU64,
     received: AtomicU64,
+    /// The part of `received` that has come through the mesh.
+    relayed: AtomicU64,
     pub(super) refused: AtomicU64,
 }
 
@@ -77,6 +81,7 @@ impl Peer {
             confirms: AtomicU32::new(0),
             limit: AtomicUsize::new(path.limit().0),
             is_measured: AtomicBool::new(false),
+            is_relayed: AtomicBool::new(false),
             path: Mutex::new(path),
             heard: AtomicU64::new(0),
             born: now(),
@@ -84,6 +89,7 @@ impl Peer {
             answered: AtomicU64::new(0),
             large: AtomicU64::new(0),
             received: AtomicU64::new(0),
+            relayed: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         }
     }
@@ -97,7 +103,7 @@ impl Peer {
     /// different address, the call has no effect: the node has moved, and the cluster state is not updated yet.
     pub(super) fn expect_at(&self, place: SocketAddr) {
         let is_new = std::mem::replace(&mut *lock(&self.expected), place) != place;
-        if is_new || self.is_silent() {
+        if is_new || self.is_silent() || self.way() == Way::Mesh {
             self.move_to(place);
         }
         lock(&self.path).hurry(now());
@@ -121,6 +127,11 @@ impl Peer {
             let mut sealers = lock(&self.sealers);
             sealers.current = sealers.next.take().or(sealers.current.take());
         }
+    }
+
+    /// Records that authentic frames have come through the mesh. Call [`Self::heard`] afterwards.
+    pub(super) fn record_relayed(&self, bytes: u64) {
+        self.relayed.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Records frames that were sent to the node. `each` is the maximum size of one frame.
@@ -164,8 +175,17 @@ impl Peer {
         let result = change(&mut path);
         let (limit, is_searching) = path.limit();
         self.limit.store(limit, Ordering::Relaxed);
-        self.is_measured.store(!is_searching, Ordering::Relaxed);
+        let is_relayed = path.way() == Way::Mesh;
+        // The mesh cannot fragment frames, so a limit applies there as soon as a probe has confirmed it.
+        let is_measured = !is_searching || (is_relayed && limit > path::LEAST);
+        self.is_measured.store(is_measured, Ordering::Relaxed);
+        self.is_relayed.store(is_relayed, Ordering::Relaxed);
         result
+    }
+
+    /// How frames travel to the node.
+    pub(super) fn way(&self) -> Way {
+        if self.is_relayed.load(Ordering::Relaxed) { Way::Mesh } else { Way::Direct }
     }
 
     /// The size of the largest datagram that reaches the node, and whether that size is certain.
@@ -201,6 +221,7 @@ impl Peer {
         let traffic = Traffic {
             sent: load(&self.sent),
             received: load(&self.received),
+            relayed: load(&self.relayed),
             answered: load(&self.answered),
             large: load(&self.large),
         };
@@ -226,6 +247,7 @@ impl Peer {
         PeerStatus {
             address: Some(self.place()),
             is_silent: path.is_silent(),
+            is_relayed: path.way() == Way::Mesh,
             round_trip_us: path
                 .round_trip()
                 .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),

@@ -1,14 +1,17 @@
-//! The state of the path to another node: liveness, MTU, round-trip time and loss. This module does no I/O.
+//! The state of the path to another node: way, liveness, MTU, round-trip time and loss. This module does no I/O.
 //!
 //! A frame is an encrypted datagram between two nodes. Frames are counted per encryption key, so the counts start
 //! again when the key changes.
 
+mod fallback;
 mod silence;
 mod sizes;
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+pub(super) use self::fallback::Way;
+use self::fallback::{Activity, Fallback};
 use self::silence::Silence;
 pub(super) use self::sizes::LEAST;
 use self::sizes::Sizes;
@@ -28,6 +31,8 @@ pub(super) struct Traffic {
     /// The number of bytes sent and received.
     pub(super) sent: u64,
     pub(super) received: u64,
+    /// The part of `received` that has come through the mesh.
+    pub(super) relayed: u64,
     /// The value of `sent` when the last frame arrived.
     pub(super) answered: u64,
     /// How often large frames were sent. Such traffic makes it necessary to confirm the path MTU.
@@ -39,6 +44,7 @@ pub(super) struct Traffic {
 pub(super) struct Probe {
     pub(super) id: u32,
     pub(super) size: usize,
+    pub(super) way: Way,
 }
 
 /// A probe that is not answered yet.
@@ -60,6 +66,10 @@ struct Counted {
 /// The state of the path to another node.
 #[derive(Debug)]
 pub(super) struct Path {
+    /// Whether the direct path uses IPv4.
+    is_ipv4: bool,
+    fallback: Fallback,
+    /// The sizes for the way that is in use.
     sizes: Sizes,
     silence: Silence,
     last: Traffic,
@@ -79,6 +89,8 @@ impl Path {
     /// A path through IPv4 or IPv6.
     pub(super) fn new(is_ipv4: bool, now: Instant) -> Self {
         Self {
+            is_ipv4,
+            fallback: Fallback::default(),
             sizes: Sizes::new(is_ipv4, now),
             silence: Silence::default(),
             last: Traffic::default(),
@@ -96,6 +108,11 @@ impl Path {
     /// running.
     pub(super) fn limit(&self) -> (usize, bool) {
         (self.sizes.limit(), self.sizes.is_searching())
+    }
+
+    /// How frames travel to the node.
+    pub(super) fn way(&self) -> Way {
+        self.fallback.way()
     }
 
     /// The path MTU.
@@ -126,6 +143,7 @@ impl Path {
     /// Probes a silent node again at once, because it may be back.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.silence.hurry(now);
+        self.fallback.hurry(now);
     }
 
     /// Makes the next check send a probe even without traffic. The answer gives the current round-trip time.
@@ -135,7 +153,15 @@ impl Path {
 
     /// Records that the node has a new address, so the packets may take a different path.
     pub(super) fn move_away(&mut self, is_ipv4: bool, now: Instant) {
-        self.sizes = Sizes::new(is_ipv4, now);
+        self.is_ipv4 = is_ipv4;
+        self.search_sizes(now);
+    }
+
+    fn search_sizes(&mut self, now: Instant) {
+        self.sizes = match self.way() {
+            Way::Direct => Sizes::new(self.is_ipv4, now),
+            Way::Mesh => Sizes::of_mesh(now),
+        };
     }
 
     /// Checks the path. Returns the probes to send, and the time of the next check. If that time is `None`, the
@@ -159,26 +185,37 @@ impl Path {
         if has_sent && traffic.sent != traffic.answered {
             self.silence.wait(now, round_trip);
         }
-        let mut sizes = Vec::new();
-        if self.silence.asks(now, round_trip) | std::mem::take(&mut self.is_probe_requested) {
-            sizes.push(0);
+        let (way, is_waiting) = (self.way(), self.silence.next().is_some());
+        let is_requested = std::mem::take(&mut self.is_probe_requested);
+        let heard = (traffic.relayed != last.relayed).then_some(Way::Mesh);
+        let heard = heard.or(has_received.then_some(Way::Direct));
+        let activity = Activity { heard, has_sent, is_waiting, is_requested };
+        let ways = self.fallback.due(now, round_trip, activity);
+        let mut due: Vec<_> = ways.iter().map(|way| (*way, 0)).collect();
+        if (self.silence.asks(now, round_trip) || is_requested) && !ways.contains(&way) {
+            due.push((way, 0));
         }
         if !self.silence.is_silent() {
             let pause = (3 * round_trip).clamp(PAUSE.0, PAUSE.1);
-            sizes.extend(self.sizes.due(now, pause, traffic.large != last.large));
+            let sizes = self.sizes.due(now, pause, traffic.large != last.large);
+            due.extend(sizes.into_iter().map(|size| (way, size)));
         }
         // Each probe is a frame, too.
-        let probes = (frames + 1..).zip(sizes).map(|(frames, size)| self.ask(now, size, frames));
+        let probes = (frames + 1..).zip(due).map(|(frames, due)| self.ask(now, due, frames));
         let probes = probes.collect();
         let traffic = (has_sent || has_received).then(|| now + CHECK_INTERVAL);
         let sizes = self.sizes.next().filter(|_| !self.silence.is_silent());
-        let next = [traffic, self.silence.next(), sizes].into_iter().flatten().min();
-        (probes, next)
+        let next = [traffic, self.silence.next(), self.fallback.next(is_waiting), sizes];
+        (probes, next.into_iter().flatten().min())
     }
 
-    fn ask(&mut self, now: Instant, size: usize, frames: u64) -> Probe {
+    fn ask(&mut self, now: Instant, (way, size): (Way, usize), frames: u64) -> Probe {
         self.next_id = self.next_id.wrapping_add(1);
-        let probe = Probe { id: self.next_id, size };
+        let probe = Probe { id: self.next_id, size, way };
+        if way != self.way() {
+            // The loss is that of the way in use, so this probe must not appear as lost.
+            self.counted.sent += 1;
+        }
         if self.awaited.len() == PROBES_MAX {
             self.awaited.pop_front();
         }
@@ -191,6 +228,19 @@ impl Path {
     pub(super) fn answered(&mut self, id: u32, received: u64, now: Instant) {
         let Some(place) = self.awaited.iter().position(|it| it.probe.id == id) else { return };
         let Some(Awaited { probe, at, frames }) = self.awaited.remove(place) else { return };
+        let before = self.way();
+        self.fallback.answered(probe.way);
+        if probe.way != self.way() {
+            return;
+        }
+        if probe.way != before {
+            // Measure the new way from scratch. This probe may have waited for a connection of the mesh, so
+            // another probe measures the round trip.
+            self.search_sizes(now);
+            (self.round_trip, self.is_probe_requested) = (None, true);
+            (self.counted, self.recent) = (Counted { sent: frames, received }, Counted::default());
+            return;
+        }
         let took = now.saturating_duration_since(at);
         self.round_trip = Some(self.round_trip.map_or(took, |before| (before * 7 + took) / 8));
         self.answered_at = Some(now);
@@ -260,12 +310,43 @@ mod tests {
         assert!(!path.is_silent());
     }
 
+    /// Sends packets for `millis`. Only the ways in `open` carry frames. Returns whether the node was ever silent.
+    fn send(path: &mut Path, time: &mut Instant, millis: u64, open: &[Way]) -> bool {
+        let (mut traffic, mut was_silent) = (path.last, false);
+        for _ in 0..millis / 100 {
+            traffic.sent += 100;
+            for probe in path.check(*time, traffic, 0).0 {
+                if open.contains(&probe.way) {
+                    traffic.received += 1;
+                    traffic.relayed += u64::from(probe.way == Way::Mesh);
+                    traffic.answered = traffic.sent;
+                    path.answered(probe.id, 0, *time);
+                }
+            }
+            was_silent |= path.is_silent();
+            *time += CHECK_INTERVAL;
+        }
+        was_silent
+    }
+
+    #[test]
+    fn a_node_is_only_silent_if_neither_way_answers() {
+        let mut time = now();
+        let mut path = Path::new(true, time);
+        assert!(!send(&mut path, &mut time, 20_000, &[Way::Mesh]));
+        assert_eq!((path.way(), path.limit(), path.mtu()), (Way::Mesh, (1414, false), 1500));
+        assert!(send(&mut path, &mut time, 1200, &[]), "a dead node is noticed as fast as ever");
+        // The direct path returns while a daemon is down.
+        send(&mut path, &mut time, 6000, &[Way::Direct]);
+        assert_eq!((path.way(), path.is_silent(), path.mtu()), (Way::Direct, false, 9000));
+    }
+
     #[test]
     fn packets_after_the_last_answer_are_enough_to_notice_silence() {
         let start = now();
         let is_silent = |answered| {
             let (mut path, mut time) = (Path::new(true, start), Some(start));
-            let traffic = Traffic { sent: 200, received: 100, answered, large: 0 };
+            let traffic = Traffic { sent: 200, received: 100, answered, ..Traffic::default() };
             while let Some(now) = time.filter(|time| *time <= start + Duration::from_secs(1)) {
                 time = path.check(now, traffic, 0).1;
             }

@@ -27,6 +27,11 @@ impl Silence {
         self.is_silent
     }
 
+    /// The number of probes that were sent since the node's last frame.
+    pub(super) fn asked(&self) -> u32 {
+        self.asked
+    }
+
     /// The time of the next probe.
     pub(super) fn next(&self) -> Option<Instant> {
         self.next

@@ -9,6 +9,10 @@ use std::time::{Duration, Instant};
 const LINKS: [usize; 11] = [9000, 1500, 1492, 1472, 1440, 1420, 1400, 1360, 1320, 1300, 1280];
 /// Datagrams of this size are assumed to reach every node, because the mesh would not work otherwise.
 pub(in crate::plane) const LEAST: usize = 1200;
+/// What a QUIC packet adds to a frame that goes through the mesh.
+const QUIC: usize = 38;
+/// The mesh sends no UDP datagrams that are larger than this.
+const MESH_MOST: usize = 1452;
 /// How often a size is tried before it counts as too large.
 const TRIES: u8 = 3;
 /// While large datagrams are being sent, a probe confirms the limit at this interval.
@@ -31,8 +35,10 @@ enum State {
 /// The state of path MTU discovery for one node.
 #[derive(Debug)]
 pub(super) struct Sizes {
-    /// Length of the headers of IP and UDP.
+    /// Length of the headers in front of a frame.
     headers: usize,
+    /// The size that always arrives, and the largest size that may arrive.
+    bounds: (usize, usize),
     limit: usize,
     /// The largest probe size that the peer has acknowledged in this search.
     best: usize,
@@ -45,9 +51,25 @@ pub(super) struct Sizes {
 
 impl Sizes {
     pub(super) fn new(is_ipv4: bool, now: Instant) -> Self {
-        let headers = if is_ipv4 { 28 } else { 48 };
+        Self::within(if is_ipv4 { 28 } else { 48 }, (LEAST, usize::MAX), now)
+    }
+
+    /// The sizes of frames that go through the mesh. The mesh may use IPv6 even if the direct path does not.
+    pub(super) fn of_mesh(now: Instant) -> Self {
+        Self::within(48 + QUIC, (LEAST - QUIC, MESH_MOST - QUIC), now)
+    }
+
+    fn within(headers: usize, bounds: (usize, usize), now: Instant) -> Self {
         let state = State::Searching { tries: TRIES, next: now };
-        Self { headers, limit: LEAST, best: 0, refused: usize::MAX, is_used: false, state }
+        Self {
+            headers,
+            bounds,
+            limit: bounds.0,
+            best: 0,
+            refused: usize::MAX,
+            is_used: false,
+            state,
+        }
     }
 
     /// The size of the largest datagram that reaches the node.
@@ -55,7 +77,7 @@ impl Sizes {
         self.limit
     }
 
-    /// Length of the IP and UDP headers.
+    /// Length of the headers in front of a frame: IP, UDP, and in the mesh also QUIC.
     pub(super) fn headers(&self) -> usize {
         self.headers
     }
@@ -82,7 +104,7 @@ impl Sizes {
     fn untried(&self) -> impl Iterator<Item = usize> {
         let (above, below) = (self.best, self.refused);
         let sizes = LINKS.into_iter().map(|link| link - self.headers);
-        sizes.filter(move |size| *size > above && *size < below)
+        sizes.filter(move |size| *size > above && *size < below && *size <= self.bounds.1)
     }
 
     /// The sizes to probe now. `pause` is the timeout of a probe. `is_used` says whether large datagrams were sent
@@ -98,7 +120,7 @@ impl Sizes {
             }
             State::Settled { .. } if !self.is_used => {}
             State::Settled { lost: LOST_MAX.., .. } => {
-                self.limit = LEAST;
+                self.limit = self.bounds.0;
                 self.search(now);
                 return self.due(now, pause, is_used);
             }
@@ -196,6 +218,17 @@ mod tests {
         assert!(sizes.is_searching());
         sizes.answered(1500 - 48, time);
         assert_eq!((sizes.limit(), sizes.is_searching()), (1452, false));
+    }
+
+    #[test]
+    fn frames_in_the_mesh_leave_room_for_quic() {
+        let mut time = now();
+        let mut sizes = Sizes::of_mesh(time);
+        assert_eq!(sizes.limit(), 1162);
+        pass(&mut sizes, &mut time, 1, |_| true);
+        assert_eq!((sizes.limit(), sizes.is_searching()), (1414, false));
+        pass(&mut sizes, &mut time, 4, |size| size <= 1162);
+        assert_eq!(sizes.limit(), 1162);
     }
 
     #[test]
