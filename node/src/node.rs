@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
 use swarm_model::cluster::{Cluster, LimitedToken};
 use swarm_model::command::Op;
@@ -182,6 +183,10 @@ impl Backend for Node {
 
     fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {
         network::first_taken_port(&self.core, ports).boxed()
+    }
+
+    fn routes(&self) -> BoxFuture<'_, Routes> {
+        network::routes::of_all(&self.core).boxed()
     }
 
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>> {

@@ -132,6 +132,9 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::HoldCa => authority::serve_hold(core, body).boxed(),
         Method::RenewCertificate => async move { certificate::serve(&core, peer, &body) }.boxed(),
         Method::Leave => departure::serve(core, peer, body).boxed(),
+        Method::NodeStatus if *body == *network::routes::QUESTION.as_bytes() => {
+            network::routes::serve(core).boxed()
+        }
         Method::NodeStatus => async move { maintenance::serve_status(&core) }.boxed(),
         Method::Clock => async move { Ok(peer_clocks::serve(&core)) }.boxed(),
         Method::Readmit => readmission::serve(core, peer, body).boxed(),

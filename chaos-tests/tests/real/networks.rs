@@ -4,6 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, Partition, Swarm, all_links, busybox, can_partition, wait_until};
+use swarm_chaos::real::site::{Site, can_build, ip};
+use swarm_model::node::Role;
 use swarm_network::control::{Client, Request, Response};
 use swarm_runtime::process::DATA_PLANE;
 
@@ -228,4 +230,32 @@ async fn containers_talk_through_the_mesh_while_only_quic_passes() -> Result<()>
     drop(filter);
     paths_are("up,direct").await?;
     downloads_are_intact(dir).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_networks_avoid_the_routes_of_another_node() -> Result<()> {
+    if !can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
+        return skip("machines with routes of their own need root, ip and /dev/net/tun");
+    }
+    let site = Site::build(2)?;
+    let mut cluster = Cluster::empty()?;
+    for role in [None, Some(Role::Worker)] {
+        site.start(&mut cluster, role).await?;
+    }
+    cluster.settled().await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    ip(&format!("-n {} route add 10.128.0.0/24 dev lan", site.network("1")))?;
+    // The worker is only asked once gossip has found it.
+    wait_until("a named subnet gets a warning", SOON, async || {
+        let create = ["network", "create", "named", "--subnet", "10.128.0.0/24"];
+        let made = Swarm::at(&dir, &create).run().await.ok()?;
+        run(&dir, "network rm named").await.ok()?;
+        made.stderr.contains("route to 10.128.0.0/24 through lan on node").then_some(())
+    })
+    .await?;
+    run(&dir, "network create shop").await?;
+    let shown = run(&dir, "network inspect shop").await?;
+    ensure!(shown.contains("10.128.16.0/20"), "{shown}");
+    // `net` is an alias of `network`.
+    prints(&dir, "net status --format {{.State}}", "up").await
 }

@@ -185,6 +185,12 @@ impl Planner<'_> {
         keep_set(spec.labels_mut(), before, self.set)
             .map_err(|reason| invalid(kind, &name, "Labels", reason))?;
         self.note_outsider(kind, &name, spec.labels());
+        if let (ObjectSpec::Network(new), Some(ObjectSpec::Network(old))) =
+            (&mut spec, there.map(|object| &object.spec))
+        {
+            // A declaration without a subnet accepts any subnet, such as one that was chosen to avoid a route.
+            new.subnet = new.subnet.or(old.subnet);
+        }
         let (id, edit) = match there {
             None => {
                 let id = self.sealed.get(&name).filter(|_| kind == Kind::Secret).copied();

@@ -35,6 +35,7 @@ mod round_input;
 pub mod schedule;
 mod scheduler;
 mod scope;
+pub mod subnets;
 mod summary;
 pub mod taints;
 #[cfg(test)]

@@ -35,7 +35,7 @@ use super::request::{GUARD, Json, Params, Write};
 use super::state::{Api, write_deadline};
 use super::types::{AppliedObject, ApplyAnswer, ApplyRequest, ErrorBody, ObjectChange};
 use super::updates::differences;
-use super::{image_pins, new_ports, node_ids, plan, services};
+use super::{image_pins, new_ports, new_subnets, node_ids, plan, services};
 use crate::api::backend::ProposeError;
 use crate::clock::RandomIds;
 
@@ -442,15 +442,20 @@ fn current_version(view: &View, step: &Step) -> Option<Version> {
 /// Warnings about known problems of the changed services.
 async fn warnings(api: &Api, steps: &Steps, revision: Revision) -> Vec<String> {
     let view = api.view_at(revision).await;
-    let mut asked = Vec::new();
+    let (mut asked, mut created) = (Vec::new(), Vec::new());
     for step in &steps.steps {
+        if let Some(Edit::CreateObject { id, .. }) = step.edit {
+            created.push(id);
+        }
         if let Some(Edit::CreateService { id, .. } | Edit::UpdateService { id, .. }) = step.edit
             && let Some(service) = view.services.get(&id)
         {
             asked.push(warnings_of(api, &view, service));
         }
     }
-    join_all(asked).await.concat()
+    let mut warnings = new_subnets::warnings(&*api.backend, &view, &created).await;
+    warnings.extend(join_all(asked).await.concat());
+    warnings
 }
 
 /// The warnings about one service. Each warning includes the service's name.

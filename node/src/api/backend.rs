@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tokio::sync::watch;
 
+use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::config::Data;
@@ -98,6 +99,9 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The first of `ports` that this node cannot publish because another program listens on it, with the name of
     /// that program.
     fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>>;
+
+    /// The routes of the nodes that respond, including this one. The call takes at most about a second.
+    fn routes(&self) -> BoxFuture<'_, Routes>;
 
     /// Asks the leader for the lag of each replica, in log entries. The call takes at most about a second. The
     /// result is empty if the leader does not respond. Replicas whose lag is unknown are left out.

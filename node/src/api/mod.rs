@@ -39,6 +39,7 @@ mod last_line;
 mod local_logs;
 mod logs;
 mod new_ports;
+mod new_subnets;
 mod node_ids;
 mod node_log_stream;
 mod nodes;

@@ -35,6 +35,7 @@ use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
 use super::kube_secrets;
 use super::new_ports;
+use super::new_subnets;
 use super::request::{GUARD, Json, Params, Write};
 use super::resolve;
 use super::route::Route;
@@ -220,7 +221,13 @@ pub(super) async fn create<S: Declaration>(
     validate(&spec)?;
     let id = ObjectId::from_raw(api.backend.draw_id());
     let applied = store(&api, &write, id, spec, |spec| Op::create_object(id, spec)).await?;
-    Ok(answer::json(StatusCode::CREATED, &write_response::of(&applied, id)))
+    let mut done = write_response::of(&applied, id);
+    if S::KIND == Kind::Network {
+        let view = api.view_at(applied.revision).await;
+        let created: Vec<ObjectId> = done.id.parse::<ObjectId>().into_iter().collect();
+        done.warnings = new_subnets::warnings(&*api.backend, &view, &created).await;
+    }
+    Ok(answer::json(StatusCode::CREATED, &done))
 }
 
 /// Stores a new version of a config.

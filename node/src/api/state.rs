@@ -17,6 +17,7 @@ use swarm_net::task::TaskGroup;
 use super::disk_writes::DiskWrites;
 use super::errors::ApiError;
 use super::new_ports;
+use super::new_subnets::Proposer;
 use super::planning::Planning;
 use super::request::Write;
 use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError};
@@ -95,8 +96,8 @@ impl Api {
         let silence = self.backend.consensus().leader_silent.unwrap_or_default();
         let patience = patience(silence);
         let (guard, caller) = (write.if_revision, write.caller.clone());
-        let proposal = self.backend.propose_if(guard, caller, request, op, patience);
-        in_time(write.deadline, proposal).await
+        let proposer = Proposer { backend: &*self.backend, guard, caller, request, patience };
+        in_time(write.deadline, Box::pin(proposer.propose(op))).await
     }
 
     /// The error response for a failed proposal.

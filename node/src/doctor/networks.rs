@@ -2,26 +2,21 @@
 //! subnets that are not already in use on the machine.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, io};
 
+use swarm_control::subnets::Route;
 use swarm_model::subnet::Subnet;
 use swarm_net::ca::Identity;
 use swarm_network::control::{PeerStatus, Request, Response, Status};
 use swarm_network::requirements::{HostFirewall, Missing, closed_firewalls, missing};
 
 use super::Finding;
-use crate::network::client;
+use crate::network::{client, routes};
 
 /// Time limit for a response from the data plane.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The name prefix of the interfaces that belong to container networks.
-const OWN: &str = "swarm-";
-
-/// A route of this machine: its destination and its interface.
-type Route = (Subnet, String);
 
 pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
     if !rustix::process::geteuid().is_root() {
@@ -35,8 +30,7 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         findings.push(firewall(closed_firewalls(&interface), &interface));
         findings.push(frames(&status));
         findings.extend(problems(&status));
-        let routes = fs::read("/proc/net/route").unwrap_or_default();
-        findings.push(subnets(&status.networks, &read(&String::from_utf8_lossy(&routes))));
+        findings.push(subnets(&status.networks, &routes::here()));
     }
     findings
 }
@@ -145,8 +139,8 @@ fn frames(status: &Status) -> Finding {
 fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
     const CHECK: &str = "subnets";
     let overlaps = networks.iter().flat_map(|(name, subnet)| {
-        let routes = routes.iter().filter(|(to, _)| to.overlaps(*subnet));
-        routes.map(move |(to, interface)| (name, subnet, to, interface))
+        let routes = routes.iter().filter(|route| route.to.overlaps(*subnet));
+        routes.map(move |Route { to, interface }| (name, subnet, to, interface))
     });
     let overlaps: Vec<_> = overlaps.collect();
     match overlaps.first() {
@@ -168,22 +162,6 @@ fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
             Finding::warn(CHECK, found, fix)
         }
     }
-}
-
-/// The routes in `/proc/net/route`, excluding default routes and routes to containers.
-fn read(text: &str) -> Vec<Route> {
-    let address =
-        |word: &str| Some(Ipv4Addr::from(u32::from_str_radix(word, 16).ok()?.to_ne_bytes()));
-    let route = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [interface, to, _gateway, _flags, _uses, _count, _metric, mask, ..] = words[..] else {
-            return None;
-        };
-        let prefix = u8::try_from(u32::from(address(mask)?).count_ones()).ok()?;
-        let is_other = prefix > 0 && !interface.starts_with(OWN);
-        is_other.then_some((Subnet::around(address(to)?, prefix), interface.to_owned()))
-    };
-    text.lines().skip(1).filter_map(route).collect()
 }
 
 #[cfg(test)]
@@ -218,10 +196,13 @@ mod tests {
                     eth0 00000000 0100A8C0 0003 0 0 0 00000000 0 0 0\n\
                     eth0 0000A8C0 00000000 0001 0 0 0 00FFFFFF 0 0 0\n\
                     swarm-1 0500800A 0140FEA9 0007 0 0 0 FFFFFFFF 0 0 0\n\
+                    vpn0 00000000 00000000 0001 0 0 0 00000080 0 0 0\n\
                     vpn0 0000800A 00000000 0001 0 0 0 0000FFFF 0 0 0\n";
-        let routes = read(text);
+        let routes = routes::read(text);
         let expect = [("192.168.0.0/24", "eth0"), ("10.128.0.0/16", "vpn0")];
-        assert_eq!(routes, expect.map(|(to, at)| (to.parse().unwrap(), at.to_owned())));
+        let expect =
+            expect.map(|(to, at)| Route { to: to.parse().unwrap(), interface: at.to_owned() });
+        assert_eq!(routes, expect);
         let judge = |subnet: &str| {
             subnets(&BTreeMap::from([("shop".to_owned(), subnet.parse().unwrap())]), &routes)
         };

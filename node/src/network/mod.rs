@@ -13,6 +13,7 @@ mod keys;
 mod ports;
 mod reconnect;
 pub(crate) mod relay;
+pub(crate) mod routes;
 mod taken_ports;
 mod topology;
 

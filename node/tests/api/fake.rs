@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, BoxStream, StreamExt};
 use tokio::sync::watch;
 
+use swarm_control::subnets::Routes;
 use swarm_model::actor::Actor;
 use swarm_model::authority::NewAuthority;
 use swarm_model::autoscale::ScaleStep;
@@ -86,6 +87,10 @@ pub(crate) struct Fake {
     pub(crate) images: OnceLock<NodeImages>,
     /// The port on which nginx listens on this node; unset until a test sets it.
     pub(crate) taken_port: OnceLock<HostPort>,
+    /// The routes of the nodes; unset until a test sets them.
+    pub(crate) routes: OnceLock<Routes>,
+    /// Another user's change, which is applied just before the next proposal.
+    pub(crate) overtaking: Mutex<Option<Op>>,
 }
 
 impl Fake {
@@ -105,6 +110,8 @@ impl Fake {
             clock: AtomicU64::new(1_000_000),
             images: OnceLock::new(),
             taken_port: OnceLock::new(),
+            routes: OnceLock::new(),
+            overtaking: Mutex::default(),
         };
         let node = |number| NewNode {
             id: node_id(number),
@@ -409,6 +416,10 @@ impl Backend for Fake {
         async move { taken.map(|port| (port, "nginx (process 812)".to_owned())) }.boxed()
     }
 
+    fn routes(&self) -> BoxFuture<'_, Routes> {
+        async { self.routes.get().cloned().unwrap_or_default() }.boxed()
+    }
+
     fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
         async { Some("the kernel is old".to_owned()) }.boxed()
     }
@@ -425,6 +436,9 @@ impl Backend for Fake {
             if !self.quorum.load(SeqCst) {
                 let waited = patience;
                 return Err(ProposeError::NoQuorum { waited, may_apply: false });
+            }
+            if let Some(other) = self.overtaking.lock().unwrap().take() {
+                self.must(other);
             }
             let (request, actor) = (Some(request), caller.clone());
             let command = Command { request, at: self.now(), actor, op, if_revision };

@@ -10,6 +10,7 @@ mod images;
 mod input;
 mod logs;
 mod new_ports;
+mod new_subnets;
 mod nodes;
 mod plan;
 mod progress;

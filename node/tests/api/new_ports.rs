@@ -12,7 +12,7 @@ const CREATE: &str = "/v1/services/create";
 const TAKEN: HostPort = HostPort { number: 80, protocol: Protocol::Tcp };
 
 /// A service that publishes `port` on all nodes.
-fn service(name: &str, port: u16) -> Value {
+pub(crate) fn service(name: &str, port: u16) -> Value {
     let template = json!({
         "Runtime": {"Process": {"Command": ["x"], "Networks": [{"Name": "ingress"}]}},
         "Ports": [{"PublishedPort": port, "TargetPort": 8080, "PublishMode": "ingress"}],

@@ -8,7 +8,7 @@ use swarm_model::address::Holder;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::ingress::{self, INGRESS_ID};
 use swarm_model::kind::Kind;
-use swarm_model::network::{NetworkSpec, POOL, PREFIX};
+use swarm_model::network::{NetworkSpec, POOL, PREFIX, SITE_PREFIX};
 use swarm_model::object::{Declaration as _, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::spec_error::SpecError;
@@ -17,10 +17,6 @@ use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
 
 use super::Change;
-
-/// When the cluster chooses a subnet, it avoids the address range around each node's address. This is the prefix
-/// length of those ranges.
-const SITE_PREFIX: u8 = 16;
 
 fn invalid(reason: String) -> Rejection {
     Rejection::Invalid { kind: Kind::Network, error: SpecError::new("Subnet", reason) }

@@ -40,6 +40,7 @@ impl Create {
         let spec: S = self.fields.apply(json!({"Name": self.name, "Labels": labels}))?;
         let target = format!("/v1/{}s/create", S::KIND);
         let written: Written = client.post(&target, &self.guard.query(&[]), &spec).await?;
+        written.warnings.iter().for_each(|warning| output::warning(warning));
         output::line(&written.id)
     }
 }

@@ -17,6 +17,9 @@ pub const OVERLAY: &str = "overlay";
 pub const PREFIX: u8 = 20;
 /// The cluster chooses subnets in this range.
 pub const POOL: Subnet = Subnet::new(Ipv4Addr::new(10, 128, 0, 0), 9);
+/// When the cluster chooses a subnet, it avoids the address range around each node's address. This is the prefix
+/// length of those ranges.
+pub const SITE_PREFIX: u8 = 16;
 /// The shortest and the longest prefix of a subnet.
 const PREFIXES: std::ops::RangeInclusive<u8> = 8..=29;
 
