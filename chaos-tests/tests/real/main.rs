@@ -73,4 +73,5 @@ mod top;
 mod unusual_input;
 mod upgrades;
 mod volumes;
+mod without_nftables;
 mod worker_changes;

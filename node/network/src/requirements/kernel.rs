@@ -35,7 +35,7 @@ pub fn missing() -> io::Result<Vec<Missing>> {
         let mut table = Table::here(TRIAL.to_owned());
         let mut attempt = |hook, rule: Vec<Expression>| {
             let chain = Chain { name: TRIAL.to_owned(), hook: Some(hook), rules: vec![rule] };
-            let table = table.as_mut().map_err(|error| io::Error::from(error.kind()))?;
+            let table = table.as_mut().map_err(|it| io::Error::new(it.kind(), it.to_string()))?;
             table.set(Firewall { chains: vec![chain], ..Firewall::default() })
         };
         let nftables = attempt(Hook::Forward, vec![Expression::Accept]);
