@@ -52,8 +52,9 @@ pub(crate) async fn begin(runtime: &dyn TaskRuntime, launch: Launch) -> Arc<Laun
 
 pub(crate) async fn a_program_that_ends_tells_its_code_to_everyone_who_waits(bench: impl Bench) {
     let runtime = bench.runtime();
-    for (task, code) in [(bench.task(1), 0), (bench.task(2), 3)] {
-        begin(&*runtime, Launch::new(task, bench.exits(code))).await;
+    for (number, code) in [(1, 0), (2, 3)] {
+        let task = bench.task(number);
+        begin(&*runtime, bench.launch(number, bench.exits(code))).await;
         let (first, second) =
             within(async { futures::future::join(runtime.wait(task), runtime.wait(task)).await })
                 .await;
