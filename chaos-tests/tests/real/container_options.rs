@@ -13,7 +13,7 @@ const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
 /// Each case has three parts: the options, a command to run in the container, and the expected words. The command
 /// prints these words only if the options took effect.
-const OPTIONS: [(&str, &str, &str); 13] = [
+const OPTIONS: [(&str, &str, &str); 14] = [
     ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
     ("--init", "cat /proc/1/comm", "task-init"),
     ("--cap-drop ALL --cap-add CHOWN", "cat /proc/self/status", "CapBnd: 0000000000000001"),
@@ -27,6 +27,11 @@ const OPTIONS: [(&str, &str, &str); 13] = [
     ("--shm-size 8m", "busybox df -k /dev/shm", "tmpfs 8192"),
     ("--tmpfs /t:size=1m", "busybox df -k /t", "tmpfs 1024"),
     ("--mount type=tmpfs,target=/x1", "cat /proc/mounts", "tmpfs /x1 tmpfs"),
+    (
+        "--mount source=slots,target=/slot,volume-subpath={{.Task.Slot}}",
+        "cat /proc/self/mountinfo",
+        "/data/1 /slot",
+    ),
 ];
 
 /// Runs a command line on the first node. The arguments must not contain spaces.

@@ -45,7 +45,7 @@ pub(crate) async fn launch(
         ..Launch::new(task, ["idle"])
     };
     let spec = expanded_spec(spec, &context).map_err(|error| error.to_string())?;
-    let order = Order { spec, supply, volumes };
+    let order = Order { spec, templated: Vec::new(), supply, volumes };
     let ready = order.fill(&launch, &Probes::default(), Arc::new(|_text| {})).await?;
     Ok((ready.launch, ready.lease))
 }

@@ -10,7 +10,7 @@ use swarm_model::config::Data;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::lifecycle::{Hook, Sidecar};
-use swarm_model::mount::MountSource;
+use swarm_model::mount::{Mount, MountSource};
 use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
 use swarm_model::standalone::{Input, STDIN_LABEL};
@@ -298,6 +298,15 @@ pub(super) fn expanded_spec(
     Ok(spec)
 }
 
+/// The targets of the volume mounts whose subpath is a template. `expanded` is the result of [`container`].
+pub(super) fn templated_subpaths(assignment: &Assignment, expanded: &ContainerSpec) -> Vec<String> {
+    let subpath = |mount: &Mount| mount.volume().and_then(|volume| volume.subpath.clone());
+    let stored = &assignment.template.runtime.program().mounts;
+    let pairs = stored.iter().zip(&expanded.program.mounts);
+    let changed = pairs.filter(|&(before, after)| subpath(before) != subpath(after));
+    changed.map(|(mount, _after)| mount.target.clone()).collect()
+}
+
 /// A secret that a task gets as a file.
 #[derive(Debug)]
 pub(super) struct SecretFile {
@@ -359,7 +368,7 @@ mod tests {
     use swarm_model::runtime::RuntimeSpec;
 
     use swarm_model::id::{ServiceId, TaskId};
-    use swarm_model::mount::{Mount, VolumeSource};
+    use swarm_model::mount::VolumeSource;
     use swarm_model::port::{ANY, Port, Protocol, PublishMode};
     use swarm_model::runtime::{ConfigReference, NetworkReference, Program};
     use swarm_model::slot::Slot;

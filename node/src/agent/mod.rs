@@ -450,6 +450,7 @@ impl Options {
         let launch = launch::launch(record, &here).map_err(invalid)?;
         let probes = launch::probes(assignment, &here).map_err(invalid)?;
         let order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
+            templated: launch::templated_subpaths(assignment, &spec),
             spec,
             supply: self.images.clone(),
             volumes: self.volumes.clone(),

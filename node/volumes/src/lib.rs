@@ -6,9 +6,11 @@
 mod error;
 mod pack;
 mod store;
+mod subpath;
 #[cfg(test)]
 mod tests;
 
 pub use error::Error;
 pub use pack::SkippedFiles;
 pub use store::{Directory, Unused, Volumes};
+pub use subpath::create_subpath;

@@ -301,3 +301,21 @@ fn deletion_takes_one_entry_or_all_data_and_yields_to_a_new_task() {
     volumes.delete(before, "db", None).unwrap();
     assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 0);
 }
+
+#[test]
+fn a_subpath_is_created_only_within_its_volume() {
+    let home = tempfile::tempdir().unwrap();
+    let (volume, outside) = (home.path().join("volume"), home.path().join("outside"));
+    fs::create_dir_all(volume.join("old")).unwrap();
+    fs::set_permissions(volume.join("old"), Permissions::from_mode(0o700)).unwrap();
+    fs::create_dir(&outside).unwrap();
+    symlink(&outside, volume.join("link")).unwrap();
+    fs::write(volume.join("file"), "kept").unwrap();
+    for subpath in ["./old/1/data", "old/1", "file", "link/1", "../outside/1"] {
+        create_subpath(&volume, Path::new(subpath)).unwrap();
+    }
+    let mode = |path: &str| fs::metadata(volume.join(path)).unwrap().mode() & 0o7777;
+    assert_eq!(["old", "old/1", "old/1/data"].map(mode), [0o700, 0o755, 0o755]);
+    assert_eq!(fs::read_to_string(volume.join("file")).unwrap(), "kept");
+    assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
+}

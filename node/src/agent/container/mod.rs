@@ -28,6 +28,8 @@ pub use self::volumes::VolumeDisk;
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) spec: ContainerSpec,
+    /// The targets of the volume mounts whose subpath is a template. In `spec`, templates are already expanded.
+    pub(super) templated: Vec<String>,
     pub(super) supply: Arc<dyn ImageProvider>,
     pub(super) volumes: VolumeDisk,
 }
@@ -45,7 +47,8 @@ impl Order {
     ) -> Result<Ready, String> {
         let provide = |name: String| self.supply.provide(name, progress.clone());
         let mut ready = self.complete(launch, probes, &provide).await?;
-        ready.fresh = Some(self.volumes.place(&self.spec, &mut ready.launch).await?);
+        let fresh = self.volumes.place(&self.spec, &self.templated, &mut ready.launch).await?;
+        ready.fresh = Some(fresh);
         Ok(ready)
     }
 

@@ -9,7 +9,7 @@ use swarm_model::id::ObjectId;
 use swarm_model::mount::MountSource;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{Launch, Propagation, Source, is_half_filled};
-use swarm_volumes::Volumes;
+use swarm_volumes::{Volumes, create_subpath};
 
 /// Access to this node's volumes.
 #[derive(Debug, Clone)]
@@ -39,13 +39,15 @@ pub(in crate::agent) struct FreshVolumes {
 
 impl VolumeDisk {
     /// Sets the directories of the volumes that `launch` mounts, and creates missing directories. Also creates the
-    /// host directories of bind mounts, if the service requests their creation.
+    /// host directories of bind mounts, if the service requests their creation. `templated` has the targets
+    /// of the mounts whose subpath is a template; these subpaths are created, too.
     ///
     /// # Errors
     /// The reason why a volume or a directory is not available, for users.
     pub(super) async fn place(
         &self,
         spec: &ContainerSpec,
+        templated: &[String],
         launch: &mut Launch,
     ) -> Result<FreshVolumes, String> {
         let mut fresh = Vec::new();
@@ -72,6 +74,15 @@ impl VolumeDisk {
                 opened.map_err(|error| format!("volume {}: {error}", volume.name))?;
             }
             let subpath = volume.subpath.as_ref().map(PathBuf::from);
+            // In a volume that all users may write to, the runtime creates the subpath with that mode.
+            if let Some(part) = subpath.clone()
+                && templated.contains(&mount.target)
+                && !volume.writable_by_all
+            {
+                let path = there.path.clone();
+                let created = self.work.run(move || create_subpath(&path, &part)).await;
+                created.map_err(|error| format!("volume {}: {error}", volume.name))?;
+            }
             let (path, read_only) = (there.path, volume.read_only);
             // The runtime fills the volume if it is empty when the container starts.
             mount.source = if volume.no_copy {
@@ -140,24 +151,46 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_volume_that_was_mounted_before_may_still_be_filled() {
-        let home = tempfile::tempdir().unwrap();
-        let disk =
-            VolumeDisk { volumes: Arc::new(Volumes::new(home.path())), work: Blocking::Inline };
+    /// The spec and the launch of a container that mounts a volume at `/data`.
+    fn with_volume(subpath: Option<&str>) -> (ContainerSpec, Launch) {
         let (name, volume) = ("data".to_owned(), Some(ObjectId::from_raw(1)));
-        let source = MountSource::Volume(VolumeSource { name, volume, ..VolumeSource::default() });
+        let subpath = subpath.map(str::to_owned);
+        let source =
+            MountSource::Volume(VolumeSource { name, volume, subpath, ..VolumeSource::default() });
         let mut spec = ContainerSpec::default();
         spec.program.mounts.push(Mount { target: "/data".to_owned(), source });
-        let mut container = Container::new([home.path().to_owned()]);
+        let mut container = Container::new([PathBuf::from("/layer")]);
         let target = "/data".to_owned();
         container.mounts.push(swarm_runtime::Mount { target, source: Source::Own {} });
         let task = swarm_model::id::TaskId::from_raw(1);
-        let mut launch = Launch { container: Some(container), ..Launch::new(task, ["true"]) };
+        (spec, Launch { container: Some(container), ..Launch::new(task, ["true"]) })
+    }
+
+    fn disk(home: &Path) -> VolumeDisk {
+        VolumeDisk { volumes: Arc::new(Volumes::new(home)), work: Blocking::Inline }
+    }
+
+    #[tokio::test]
+    async fn a_volume_that_was_mounted_before_may_still_be_filled() {
+        let home = tempfile::tempdir().unwrap();
+        let disk = disk(home.path());
+        let (spec, mut launch) = with_volume(None);
         for _start in 0..2 {
-            disk.place(&spec, &mut launch).await.unwrap().settle().await;
+            disk.place(&spec, &[], &mut launch).await.unwrap().settle().await;
             let source = &launch.container.as_ref().unwrap().mounts[0].source;
             assert!(matches!(source, Source::Volume { .. }), "{source:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_missing_subpath_is_created_only_if_it_is_a_template() {
+        let home = tempfile::tempdir().unwrap();
+        let disk = disk(home.path());
+        let (spec, mut launch) = with_volume(Some("3"));
+        disk.place(&spec, &[], &mut launch).await.unwrap();
+        let subpath = disk.volumes.find(ObjectId::from_raw(1)).unwrap().path.join("3");
+        assert!(!subpath.exists());
+        disk.place(&spec, &["/data".to_owned()], &mut launch).await.unwrap();
+        assert!(subpath.is_dir());
     }
 }
