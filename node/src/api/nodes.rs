@@ -247,18 +247,39 @@ pub(super) async fn remove(
     let find = |view: &View| -> Result<_, ApiError> {
         let node = resolve::node(view, &reference, this)?;
         resolve::certain(Kind::Node, &reference, &node.description.hostname)?;
-        Ok((node.id, keeps_keys(node)))
+        Ok((node.id, keeps_keys(node), volumes_of(view, node.id)))
     };
-    let (id, warning) = api.settle(&reference, find).await?;
+    let (id, warning, volumes) = api.settle(&reference, find).await?;
     if id == this {
         let message = "a node cannot remove itself: use `swarm leave` on this node, or `swarm node rm` on \
                        another node";
         return Err(ApiError::conflict(message));
     }
-    let applied = api.propose(&write, Op::RemoveNode { id, force }).await?;
+    let refused = |error: ProposeError| {
+        let is_running = matches!(error, ProposeError::Rejected(Rejection::NodeNotDown { .. }));
+        let mut refusal = api.refused(error);
+        // This refusal suggests `--force`, so it has to say what that would cost.
+        if is_running && let Some(volumes) = &volumes {
+            refusal.message =
+                format!("{}; --force discards its data of {volumes}", refusal.message);
+        }
+        refusal
+    };
+    let proposed = api.try_propose(&write, write.request, Op::RemoveNode { id, force }).await;
+    let applied = proposed.map_err(refused)?;
     let mut answer = write_response::of(&applied, id);
     answer.warnings.extend(warning);
+    let lost =
+        volumes.map(|volumes| format!("the cluster has lost the data of {volumes} on {reference}"));
+    answer.warnings.extend(lost);
     Ok(answer::json(StatusCode::OK, &answer))
+}
+
+/// The volumes that have data on `node`, as a list for messages; `None` if there are none.
+fn volumes_of(view: &View, node: NodeId) -> Option<String> {
+    let names: Vec<_> =
+        view.volumes_on(node).map(|it| format!("volume {}", it.spec.name())).collect();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 #[cfg(test)]

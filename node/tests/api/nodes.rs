@@ -4,8 +4,10 @@ use std::sync::atomic::Ordering;
 
 use serde_json::json;
 use swarm_model::command::Op;
+use swarm_model::id::ObjectId;
 use swarm_model::node::Reachability;
 use swarm_model::public_key::PublicKey;
+use swarm_model::volume::VolumeSpec;
 
 use crate::Fixture;
 use crate::fake::node_id;
@@ -92,6 +94,23 @@ async fn a_node_is_removed_when_down_or_by_force_and_never_by_itself() {
     assert_eq!(it.client.delete("/v1/nodes/n3").await.code(), "not_found");
     let own = it.client.delete("/v1/nodes/self?force=true").await;
     assert!(own.message().contains("swarm leave"), "{own:?}");
+}
+
+#[tokio::test]
+async fn the_removal_of_a_running_node_names_the_volumes_that_are_lost() {
+    let it = Fixture::new(3);
+    let (volume, name) = (ObjectId::from_raw(77), "pgdata".parse().expect("a valid name"));
+    let spec =
+        VolumeSpec { name, labels: Default::default(), driver: String::new(), options: [].into() };
+    it.backend.must(Op::create_object(volume, spec.into()));
+    it.backend.must(Op::ReportVolume { node: node_id(2), volume, has_data: true });
+    let refused = it.client.delete("/v1/nodes/n2").await;
+    assert!(refused.message().contains("discards its data of volume pgdata"), "{refused:?}");
+    let forced = it.client.delete("/v1/nodes/n2?force=true").await;
+    let warnings = forced.body["Warnings"].to_string();
+    assert!(warnings.contains("has lost the data of volume pgdata on n2"), "{forced:?}");
+    let other = it.client.delete("/v1/nodes/n3?force=true").await;
+    assert!(!other.body["Warnings"].to_string().contains("volume"), "{other:?}");
 }
 
 #[tokio::test]
