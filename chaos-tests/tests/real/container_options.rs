@@ -13,7 +13,7 @@ const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
 /// Each case has three parts: the options, a command to run in the container, and the expected words. The command
 /// prints these words only if the options took effect.
-const OPTIONS: [(&str, &str, &str); 14] = [
+const OPTIONS: [(&str, &str, &str); 16] = [
     ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
     ("--init", "cat /proc/1/comm", "task-init"),
     ("--cap-drop ALL --cap-add CHOWN", "cat /proc/self/status", "CapBnd: 0000000000000001"),
@@ -22,6 +22,8 @@ const OPTIONS: [(&str, &str, &str); 14] = [
     ("--network none --sysctl net.core.somaxconn=777", "cat /proc/sys/net/core/somaxconn", "777"),
     ("--ulimit nofile=100:200", "cat /proc/self/limits", "Max open files 100 200"),
     ("--device /dev/zero:/dev/z", "busybox stat -c %t:%T /dev/z", "1:5"),
+    ("--group 4711", "busybox id -G", "4711"),
+    ("--hostname box-{{.Task.Slot}}", "hostname", "box-1"),
     ("--dns 127.0.0.9", "cat /etc/resolv.conf", "nameserver 127.0.0.9"),
     ("--add-host db:127.0.0.7", "cat /etc/hosts", "127.0.0.7 db"),
     ("--shm-size 8m", "busybox df -k /dev/shm", "tmpfs 8192"),
@@ -81,6 +83,13 @@ async fn the_options_of_a_service_reach_its_containers() -> Result<()> {
         let found = output.split_whitespace().collect::<Vec<_>>().join(" ");
         ensure!(found.contains(words), "with {options}, `{command}` shows:\n{output}");
     }
+    let copy = cluster.scratch().join("copy");
+    run(&cluster, &format!("cp web.1:/version {}", copy.display())).await?.ok()?;
+    assert_eq!(fs::read_to_string(copy)?, "main");
+
+    let privileged = "--name free --privileged app:main busybox grep Seccomp: /proc/self/status";
+    run(&cluster, &format!("{CREATE} --mode replicated-job {privileged}")).await?.ok()?;
+    shows(&cluster, "service logs --raw free", &["Seccomp:\t0"]).await?;
 
     let job = "--name job --mode replicated-job --replicas 2 app:main busybox echo {{.Task.Slot}}!";
     run(&cluster, &format!("{CREATE} {job}")).await?.ok()?;

@@ -161,6 +161,21 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_root_rejects_a_container_and_says_what_helps() -> Result<()> {
+    let mut cluster = Cluster::empty()?;
+    let dir = start(&mut cluster, None, &["init", "--foreground"]).await?;
+    cluster.settled().await?;
+    // The node rejects the task before it looks for the image, so the image need not exist.
+    let image = format!("127.0.0.1:1/app@sha256:{}", "a".repeat(64));
+    run(&dir, &format!("service create -d --name web {image}")).await?;
+    let advice = "only root can mount an image: run the daemon as root, or use --runtime process";
+    wait_until("`service ps` says what helps", SOON, async || {
+        run(&dir, "service ps --no-trunc web").await.ok()?.contains(advice).then_some(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nodes_with_and_without_root_reach_each_other() -> Result<()> {
     if !can_build() || !Path::new("/dev/net/tun").exists() {
         return skip("a node with a data plane needs root, ip and /dev/net/tun");
