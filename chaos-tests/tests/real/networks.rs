@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::{Cluster, Partition, Swarm, all_links, busybox, can_partition, wait_until};
 use swarm_chaos::real::site::{Site, can_build, ip};
+use swarm_chaos::real::{Cluster, Partition, Swarm, all_links, busybox, can_partition, wait_until};
 use swarm_model::node::Role;
 use swarm_network::control::{Client, Request, Response};
 use swarm_runtime::process::DATA_PLANE;
