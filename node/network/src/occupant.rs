@@ -8,7 +8,7 @@ use swarm_model::port::{HostPort, Protocol};
 use crate::control::TakenPort;
 use crate::kernel::{Family, Reservation, listeners, owner};
 use crate::plane::NAME;
-use crate::system_text::process_name;
+use swarm_file::system_text::process_name;
 
 /// The part of a node that opens published ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
