@@ -141,9 +141,8 @@ pub fn assemble(parts: Parts) -> BoxFuture<'static, Result<Node, AssemblyError>>
 }
 
 async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
-    let Notes { boot, quarantine, fence, loss } = notes(&mut parts).await?;
+    let Notes { incarnation, quarantine, fence, loss } = notes(&mut parts).await?;
     let (keeps_tasks, fence) = (fence.is_none(), fence.or(parts.read_only.take()));
-    let incarnation = Incarnation::of_boot(boot, low_bits(parts.ids.draw()));
     let (me, gossip) = (parts.config.node_id, start_gossip(&parts, incarnation));
     let Store { log, vote, meta, snapshots, agent_tasks, fault, .. } = parts.store;
     let consensus = Consensus::start(Options {
@@ -262,7 +261,8 @@ fn reason_of(quarantine: &Quarantine) -> String {
 
 /// What the data directory records about earlier starts.
 struct Notes {
-    boot: u64,
+    /// The incarnation of this start, which follows those of the earlier starts.
+    incarnation: Incarnation,
     quarantine: Option<Quarantine>,
     fence: Option<String>,
     loss: Option<Loss>,
@@ -288,7 +288,8 @@ async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
     if fence.is_some() || !writes {
         parts.peers.clear();
     }
-    Ok(Notes { boot, quarantine, fence: fence.map(|fence| fence.reason()), loss })
+    let incarnation = Incarnation::of_boot(boot, low_bits(parts.ids.draw()));
+    Ok(Notes { incarnation, quarantine, fence: fence.map(|fence| fence.reason()), loss })
 }
 
 /// Monitors the free disk space. A simulation must not depend on the free space of this machine, so no directory
