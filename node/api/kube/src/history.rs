@@ -42,7 +42,8 @@ impl Revision {
 
     fn read(stored: &Json) -> Option<Self> {
         let annotations = stored["annotations"].as_object()?.clone().into();
-        let template = stored["template"].as_object()?.clone().into();
+        let mut template = Json::Object(stored["template"].as_object()?.clone());
+        record::clear_wrong_shapes(&mut template, "PodTemplate");
         Some(Self { annotations, ..Self::new(stored["number"].as_u64()?, template) })
     }
 
@@ -119,7 +120,7 @@ pub(crate) fn config(
 ) -> Option<Native> {
     let key = root.key();
     let old = before.objects.get(key).filter(|_| WORKLOADS.contains(&key.kind.as_str()))?;
-    let old = record::json(&Cursor::root(old, &before.findings), &key.kind);
+    let old = record::repaired(record::json(&Cursor::root(old, &before.findings), &key.kind));
     let title = key.title();
     let waited =
         before.findings.borrow().iter().any(|it| it.is_about_missing() && it.object == title);

@@ -36,7 +36,44 @@ impl Recorded {
     pub fn of(config: &ConfigSpec) -> Option<Self> {
         let native = read(config)?.key.native();
         let waits = config.labels.contains_key(WAITING_LABEL);
-        Some(Self { json: serde_json::from_slice(config.data.as_slice()).ok()?, native, waits })
+        let json = repaired(serde_json::from_slice(config.data.as_slice()).ok()?);
+        Some(Self { json, native, waits })
+    }
+}
+
+/// A stored object without the parts that have the wrong shape. A record is a config, so users can put any JSON
+/// into it. Setting a field of a JSON value panics unless the value is an object or null.
+pub(crate) fn repaired(mut object: Json) -> Json {
+    let kind = object["kind"].as_str().unwrap_or_default().to_owned();
+    clear_wrong_shapes(&mut object, &kind);
+    // The table does not describe every kind.
+    for (name, form) in [("metadata", "Metadata"), ("spec", "{}any")] {
+        if let Some(part) = object.get_mut(name) {
+            clear_wrong_shapes(part, form);
+        }
+    }
+    object
+}
+
+/// Replaces a value with null if `form` requires a list or an object, and the value is something else. Does the
+/// same for all parts of the value. `form` is a type as written in `table/fields.txt`.
+pub(crate) fn clear_wrong_shapes(value: &mut Json, form: &str) {
+    match (value, form.strip_prefix("[]"), form.strip_prefix("{}"), TYPES.get(form)) {
+        (Json::Array(items), Some(inner), _, _) => {
+            items.iter_mut().for_each(|it| clear_wrong_shapes(it, inner));
+        }
+        (Json::Object(fields), _, Some(inner), _) => {
+            fields.values_mut().for_each(|it| clear_wrong_shapes(it, inner));
+        }
+        (Json::Object(fields), _, _, Some(known)) => {
+            for field in known {
+                if let Some(part) = fields.get_mut(field.name) {
+                    clear_wrong_shapes(part, field.form);
+                }
+            }
+        }
+        (_, None, None, None) => {}
+        (wrong, _, _, _) => *wrong = Json::Null,
     }
 }
 

@@ -170,3 +170,25 @@ fn a_named_volume_without_a_claim_is_only_shown_for_a_native_service() {
     let native = template_of(&state.services[0], &state.services[0].task_template);
     assert_eq!(native["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"], "data");
 }
+
+#[test]
+fn parts_of_an_edited_record_that_have_the_wrong_shape_are_read_as_null() {
+    let mut state = State::default();
+    apply(&mut state, &version("a"));
+    let is_meant =
+        |it: &&ConfigSpec| Recorded::of(it).is_some_and(|it| it.json["kind"] == "Deployment");
+    let config = state.objects.iter().filter_map(ConfigSpec::of).find(is_meant).unwrap();
+    let stored: Json = serde_json::from_slice(config.data.as_slice()).unwrap();
+    assert_eq!(recorded(&state), stored);
+    for pointer in
+        ["/spec", "/spec/selector", "/spec/template/metadata", "/spec/template/spec/containers/0"]
+    {
+        for wrong in [json!("text"), json!(5), json!([1])] {
+            let mut edited = stored.clone();
+            *edited.pointer_mut(pointer).unwrap() = wrong;
+            let data = edited.to_string().into_bytes().into();
+            let read = Recorded::of(&ConfigSpec { data, ..config.clone() }).unwrap();
+            assert_eq!(read.json.pointer(pointer), Some(&Json::Null), "{pointer}");
+        }
+    }
+}
