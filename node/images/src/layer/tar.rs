@@ -112,7 +112,7 @@ impl<R: Read> Members<R> {
         let mut extensions = Extensions::default();
         let mut room = EXTENSIONS_MAX;
         loop {
-            self.left += self.padding;
+            self.left = self.left.saturating_add(self.padding);
             self.padding = 0;
             io::copy(self, &mut io::sink())?;
             let Some(header) = self.header()? else { return Ok(None) };

@@ -412,6 +412,52 @@ fn zstd_is_read_frame_by_frame() {
     assert!(cut.is_err());
 }
 
+#[test]
+fn a_member_of_the_largest_size_cannot_be_skipped() {
+    let size = u64::MAX.to_string();
+    let archive = Tar::new().pax(&[("size", size.as_bytes())]).file("a", "").bytes();
+    let mut members = Members::new(archive.as_slice());
+    assert_eq!(members.next().unwrap().unwrap().size, u64::MAX);
+    assert!(members.next().is_err());
+}
+
+/// A layer with several kinds of members.
+fn mixed_layer() -> Vec<u8> {
+    let text: String = (0..300_u32).map(|at| format!("line {} of a text\n", at * at)).collect();
+    let records: &[(&str, &[u8])] =
+        &[("path", b"d/long"), ("mtime", b"12.5"), ("SCHILY.xattr.user.note", b"x")];
+    Tar::new()
+        .dir("d")
+        .pax(records)
+        .file("short", "one")
+        .symlink("d/b", "long")
+        .link("d/c", "d/long")
+        .file("d/.wh.old", "")
+        .file("text", &text)
+        .bytes()
+}
+
+/// Overwrites single bytes. Each edit has a position and the new byte.
+fn mutated(mut bytes: Vec<u8>, edits: &[(prop::sample::Index, u8)]) -> Vec<u8> {
+    for (at, byte) in edits {
+        let at = at.index(bytes.len());
+        bytes[at] = *byte;
+    }
+    bytes
+}
+
+/// Corrects the checksums of all headers, so that the reader looks at their fields.
+fn with_checksums(mut archive: Vec<u8>) -> Vec<u8> {
+    let (blocks, _rest) = archive.as_chunks_mut::<512>();
+    for block in blocks.iter_mut().filter(|block| block[257..].starts_with(b"ustar")) {
+        let mut header = Header::new_old();
+        *header.as_mut_bytes() = *block;
+        header.set_cksum();
+        *block = *header.as_bytes();
+    }
+    archive
+}
+
 /// Paths with up to four components. The component `@` stands for a directory that no layer may change.
 fn paths() -> impl Strategy<Value = String> {
     // A refused entry ends the whole layer, so components that cause a refusal are generated rarely.
@@ -440,6 +486,22 @@ fn seen(dir: &Path) -> Vec<String> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
+
+    #[test]
+    fn no_damaged_layer_causes_a_panic(
+        edits in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..6),
+    ) {
+        let layer = mixed_layer();
+        let level = ruzstd::encoding::CompressionLevel::Fastest;
+        let zstd = ruzstd::encoding::compress_to_vec(layer.as_slice(), level);
+        let tar = with_checksums(mutated(layer.clone(), &edits));
+        for blob in [tar, mutated(gzip(&layer), &edits), mutated(zstd, &edits)] {
+            let dir = tempfile::tempdir().unwrap();
+            let below = LowerLayers::default();
+            drop(unpack(blob.as_slice(), Digest::of(&layer), dir.path(), below, 0));
+            drop(plain(&blob));
+        }
+    }
 
     #[test]
     fn an_archive_touches_nothing_but_its_own_directory(
