@@ -23,6 +23,9 @@ use clap::Parser as _;
 use swarm_runtime::process;
 
 fn main() -> ExitCode {
+    if cfg!(panic = "abort") {
+        hosting::core_files::prevent_after_panic();
+    }
     // The supervisor of a task must use little memory, so its entry point runs before any threads are started or
     // options are parsed.
     if let Some(code) = process::run_if_asked(std::env::args_os()) {
