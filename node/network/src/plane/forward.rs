@@ -4,102 +4,55 @@
 //! not answer, the daemon relays the frames through the mesh.
 
 use std::io::{self, IoSliceMut};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
+use quinn_udp::RecvMeta;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::net::sockopt::set_socket_send_buffer_size_force;
 use swarm_model::id::NodeId;
 
 use super::entry;
-use super::network::Devices;
 use super::path::{Probe, Way};
 use super::paths::Paths;
 use super::peer::Peer;
 use super::peers::{Destination, Peers};
-use super::relay::Relay;
+use super::wire::{Sockets, Wire};
 use crate::frames::{Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, cut, oversized};
-use crate::kernel::{TUN_HEADER, allow_fragments, forbid_fragments};
+use crate::kernel::TUN_HEADER;
 use crate::relay::{Frames, Listener};
 
 /// Maximum number of bytes in one send call.
 const BATCH: usize = 65_000;
 /// Maximum size of a packet from a device, including its headers.
 const PACKET: usize = 64 + 65_536;
-/// Size of the socket's buffers in bytes, which is enough for bursts.
-const SOCKET_BUFFER: usize = 8 << 20;
 /// The number of buffers for one receive call.
 const BUFFERS: usize = 4;
 
 /// Where frames have come from.
 #[derive(Debug, Clone, Copy)]
-enum Source {
+pub(super) enum Source {
     /// The UDP socket, from this address.
     Direct(SocketAddr),
     /// The mesh, from this node.
     Mesh(NodeId),
 }
 
-/// Moves packets between the TUN and TAP devices and the UDP socket.
+/// Moves packets between the containers and the other nodes.
 #[derive(Debug)]
-pub(super) struct Forwarder {
-    devices: Devices,
-    socket: UdpSocket,
-    is_ipv6: bool,
-    state: UdpSocketState,
+pub(super) struct Forwarder<W = Sockets> {
+    pub(super) wire: W,
     peers: Arc<Peers>,
     paths: Arc<Paths>,
-    relay: Relay,
     lost: AtomicU64,
 }
 
 impl Forwarder {
-    /// Opens the UDP port for frames. The port is in the host's network namespace, whereas `devices` are in the
-    /// namespace of the containers' network.
-    pub(super) fn new(
-        devices: Devices,
-        listen: SocketAddr,
-        peers: Arc<Peers>,
-        paths: Arc<Paths>,
-    ) -> io::Result<Arc<Self>> {
-        // If the port is taken, any other port will do: the other nodes learn the port from the frames that they
-        // receive.
-        let any = SocketAddr::new(listen.ip(), 0);
-        let socket = UdpSocket::bind(listen).or_else(|_taken| UdpSocket::bind(any))?;
-        let state = UdpSocketState::new((&socket).into())?;
-        // Frames to a dead neighbour stay in the send buffer until ARP gives up. If the buffer were limited to
-        // `wmem_max`, such frames could fill it and block the frames to all other nodes.
-        if set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
-            state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
-        }
-        // A smaller buffer works, too.
-        state.set_recv_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
-        allow_fragments(&socket)?;
-        let (is_ipv6, lost) = (socket.local_addr()?.is_ipv6(), AtomicU64::new(0));
-        Ok(Arc::new(Self {
-            devices,
-            socket,
-            is_ipv6,
-            state,
-            peers,
-            paths,
-            relay: Relay::default(),
-            lost,
-        }))
-    }
-
     /// The port for frames.
     pub(super) fn port(&self) -> io::Result<u16> {
-        Ok(self.socket.local_addr()?.port())
-    }
-
-    /// Number of packets without a known destination.
-    pub(super) fn lost(&self) -> u64 {
-        self.lost.load(Ordering::Relaxed)
+        Ok(self.wire.socket.local_addr()?.port())
     }
 
     /// Starts a thread for each direction, and one for the frames that the daemon relays.
@@ -120,18 +73,12 @@ impl Forwarder {
         let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
         loop {
             // Retry after an error: the call was interrupted, or the device is down for a moment.
-            let Ok(length) = self.devices.overlay.read(&mut buffer) else { continue };
+            let Ok(length) = self.wire.devices.overlay.read(&mut buffer) else { continue };
             let packet = buffer[..length].split_first_chunk::<TUN_HEADER>();
-            let routes = self.peers.routes();
-            let sent = packet.and_then(|(header, packet)| {
-                self.send(
-                    (routes.to(packet)?, Destination::Containers),
-                    *header,
-                    packet,
-                    &mut frames,
-                )
-            });
-            self.count_lost(sent);
+            match packet {
+                Some((header, packet)) => self.forward(*header, packet, &mut frames),
+                None => self.count_lost(None),
+            }
         }
     }
 
@@ -139,7 +86,7 @@ impl Forwarder {
     fn answer_all(&self) {
         let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
         loop {
-            let Ok(packet) = self.devices.ingress.read(&mut buffer) else { continue };
+            let Ok(packet) = self.wire.devices.ingress.read(&mut buffer) else { continue };
             let routes = self.peers.routes();
             let sent = packet.and_then(|(hop, header, packet)| {
                 let number = entry::number_in(hop);
@@ -148,6 +95,58 @@ impl Forwarder {
             });
             self.count_lost(sent);
         }
+    }
+
+    fn receive_all(&self) {
+        let mut buffers = vec![vec![0; 65_536]; BUFFERS];
+        let mut joined = Joined::default();
+        loop {
+            let mut metas = [RecvMeta::default(); BUFFERS];
+            let mut slices: Vec<_> =
+                buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();
+            match self.wire.state.recv((&self.wire.socket).into(), &mut slices, &mut metas) {
+                Ok(count) => {
+                    for (buffer, meta) in buffers.iter_mut().zip(&metas[..count]) {
+                        let source = Source::Direct(meta.addr);
+                        self.receive(&mut buffer[..meta.len], meta.stride, source, &mut joined);
+                    }
+                }
+                // Nothing has arrived, so wait for more datagrams. All other errors are ignored, because they only
+                // report that an earlier frame was sent to a node that is gone.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    poll(&mut [PollFd::new(&self.wire.socket, PollFlags::IN)], None).ok();
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn receive_relayed(&self, daemon: &Listener) {
+        let mut joined = Joined::default();
+        self.wire.relay.serve(daemon, |Frames { node, each, bytes }| {
+            self.receive(bytes, each, Source::Mesh(node), &mut joined);
+            // Relayed frames are a reason to check the direct path.
+            self.paths.note_packet();
+        });
+    }
+}
+
+impl<W: Wire> Forwarder<W> {
+    pub(super) fn new(wire: W, peers: Arc<Peers>, paths: Arc<Paths>) -> Self {
+        Self { wire, peers, paths, lost: AtomicU64::new(0) }
+    }
+
+    /// Number of packets without a known destination.
+    pub(super) fn lost(&self) -> u64 {
+        self.lost.load(Ordering::Relaxed)
+    }
+
+    /// Sends a packet to the node that hosts its destination container. `frames` is a buffer.
+    pub(super) fn forward(&self, header: [u8; TUN_HEADER], packet: &[u8], frames: &mut Vec<u8>) {
+        let routes = self.peers.routes();
+        let send =
+            |peer: &Arc<Peer>| self.send((peer, Destination::Containers), header, packet, frames);
+        self.count_lost(routes.to(packet).and_then(send));
     }
 
     fn count_lost(&self, sent: Option<()>) {
@@ -176,7 +175,7 @@ impl Forwarder {
         });
         match oversized.flatten() {
             Some(Oversized::Refusal(answer)) => {
-                self.give(place, &[0; TUN_HEADER], &answer);
+                self.wire.give(place, &[0; TUN_HEADER], &answer);
                 return Some(());
             }
             Some(Oversized::Fragments(all)) => {
@@ -192,7 +191,7 @@ impl Forwarder {
         // The length of all frames but the last one.
         let mut each = 0;
         frames.clear();
-        let count = self.state.max_gso_segments();
+        let count = self.wire.frames_max();
         cut(header, packet, most, |content| {
             if each > 0 && (frames.len() + each > BATCH || frames.len() / each >= count) {
                 self.transmit(peer, frames, each);
@@ -217,21 +216,18 @@ impl Forwarder {
         next
     }
 
-    /// Sends a probe with "don't fragment". Returns false if the probe is too large for this host's link.
+    /// Sends a probe. Returns false if the probe is too large for this host's link.
     fn ask(&self, peer: &Peer, probe: Probe) -> bool {
-        // Other threads may send frames on the socket while "don't fragment" is set. The flag has no effect on
-        // frames that fit the MTU.
-        forbid_fragments(&self.socket).ok();
         let sent = self.tell(peer, probe.way, Message::Probe(probe.id), probe.size);
-        allow_fragments(&self.socket).ok();
         sent.err().and_then(|error| error.raw_os_error()) != Some(libc::EMSGSIZE)
     }
 
     /// Sends a message in a datagram of at least `size` bytes.
     fn tell(&self, peer: &Peer, way: Way, message: Message, size: usize) -> io::Result<()> {
         let Some(sealer) = peer.sealer() else { return Ok(()) };
+        let is_probe = matches!(message, Message::Probe(_));
         // A lost probe of the unused way does not mean that the node is silent.
-        let expects_answer = matches!(message, Message::Probe(_)) && way == peer.way();
+        let expects_answer = is_probe && way == peer.way();
         let (message, mut frame) = (message.encode(), Vec::new());
         let padding = vec![0; size.saturating_sub(OVERHEAD + message.len())];
         sealer.seal([&message, &padding], &mut frame);
@@ -239,18 +235,10 @@ impl Forwarder {
             peer.record_sent(frame.len(), 0);
         }
         if way == Way::Mesh {
-            self.relay.send(peer.node, frame.len(), &frame);
+            self.wire.relay(peer.node, frame.len(), &frame);
             return Ok(());
         }
-        self.socket.send_to(&frame, self.reachable(peer.place())).map(drop)
-    }
-
-    /// Converts an address to the form that the socket accepts.
-    fn reachable(&self, place: SocketAddr) -> SocketAddr {
-        match place.ip() {
-            IpAddr::V4(ip) if self.is_ipv6 => (ip.to_ipv6_mapped(), place.port()).into(),
-            _ => place,
-        }
+        self.wire.send_message(peer.place(), &frame, is_probe)
     }
 
     fn transmit(&self, peer: &Peer, frames: &[u8], each: usize) {
@@ -259,61 +247,19 @@ impl Forwarder {
         }
         peer.record_sent(frames.len(), each);
         if peer.way() == Way::Mesh {
-            return self.relay.send(peer.node, each, frames);
+            return self.wire.relay(peer.node, each, frames);
         }
-        let destination = self.reachable(peer.place());
-        let send = |contents: &[u8], segment_size| {
-            let transmit =
-                Transmit { destination, ecn: None, contents, segment_size, src_ip: None };
-            match self.state.try_send((&self.socket).into(), &transmit) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    poll(&mut [PollFd::new(&self.socket, PollFlags::OUT)], None)?;
-                    self.state.try_send((&self.socket).into(), &transmit)
-                }
-                sent => sent,
-            }
-        };
-        if send(frames, Some(each).filter(|each| *each < frames.len())).is_err() {
-            // The frames exceed the MTU of the link. Send them one by one, so that the kernel can fragment them.
-            // The containers retransmit any lost data.
-            frames.chunks(each).for_each(|frame| drop(send(frame, None)));
-        }
+        self.wire.send_frames(peer.place(), each, frames);
     }
 
-    fn receive_all(&self) {
-        let mut buffers = vec![vec![0; 65_536]; BUFFERS];
-        let mut joined = Joined::default();
-        loop {
-            let mut metas = [RecvMeta::default(); BUFFERS];
-            let mut slices: Vec<_> =
-                buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();
-            match self.state.recv((&self.socket).into(), &mut slices, &mut metas) {
-                Ok(count) => {
-                    for (buffer, meta) in buffers.iter_mut().zip(&metas[..count]) {
-                        let source = Source::Direct(meta.addr);
-                        self.receive(&mut buffer[..meta.len], meta.stride, source, &mut joined);
-                    }
-                }
-                // Nothing has arrived, so wait for more datagrams. All other errors are ignored, because they only
-                // report that an earlier frame was sent to a node that is gone.
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], None).ok();
-                }
-                Err(_) => {}
-            }
-        }
-    }
-
-    fn receive_relayed(&self, daemon: &Listener) {
-        let mut joined = Joined::default();
-        self.relay.serve(daemon, |Frames { node, each, bytes }| {
-            self.receive(bytes, each, Source::Mesh(node), &mut joined);
-            // Relayed frames are a reason to check the direct path.
-            self.paths.note_packet();
-        });
-    }
-
-    fn receive(&self, frames: &mut [u8], each: usize, source: Source, joined: &mut Joined) {
+    /// Handles frames from another node. `each` is the length of all frames but the last one.
+    pub(super) fn receive(
+        &self,
+        frames: &mut [u8],
+        each: usize,
+        source: Source,
+        joined: &mut Joined,
+    ) {
         let routes = self.peers.routes();
         // `joined` merges consecutive segments into one packet. `place` is the destination of that packet, and of
         // all its segments.
@@ -354,28 +300,16 @@ impl Forwarder {
             match placed {
                 Some((counter, content, next)) => {
                     if next != place {
-                        joined.finish(&mut |header, packet| self.give(place, &header, packet));
+                        joined.finish(&mut |header, packet| self.wire.give(place, &header, packet));
                         place = next;
                     }
-                    let mut give = |header, packet: &[u8]| self.give(place, &header, packet);
+                    let mut give = |header, packet: &[u8]| self.wire.give(place, &header, packet);
                     joined.add((ticket, counter), content, &mut give);
                 }
                 None => drop(peer.refused.fetch_add(1, Ordering::Relaxed)),
             }
         }
-        joined.finish(&mut |header, packet| self.give(place, &header, packet));
-    }
-
-    fn give(&self, place: Destination, header: &[u8; TUN_HEADER], packet: &[u8]) {
-        let Devices { overlay, ingress } = &self.devices;
-        let given = match place {
-            Destination::Containers => overlay.write(header, packet),
-            Destination::Entered(number) => {
-                ingress.write((entry::ethernet(number), entry::OWN), header, packet)
-            }
-        };
-        // The kernel refuses packets while the device is being set up. The sender tries again.
-        given.unwrap_or_default();
+        joined.finish(&mut |header, packet| self.wire.give(place, &header, packet));
     }
 
     /// Handles a message that has arrived by `way`. The answer to a probe returns the same way.

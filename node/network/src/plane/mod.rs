@@ -26,6 +26,7 @@ mod signal;
 mod stand_in;
 mod sweeper;
 mod watcher;
+mod wire;
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
@@ -53,6 +54,7 @@ use self::reconciler::Reconciler;
 use self::serve::Plane;
 pub use self::stand_in::StandIn;
 use self::watcher::Watcher;
+use self::wire::Sockets;
 use crate::control::Client;
 use crate::dns::Server;
 use crate::kernel::ignore_termination_signals;
@@ -116,8 +118,9 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
         .map_err(about("create the network of containers"))?;
     let peers = Arc::new(Peers::new().map_err(io::Error::other)?);
     let paths = Arc::new(Paths::default());
-    let forwarder = Forwarder::new(devices, listen, peers.clone(), paths.clone())
-        .map_err(about("open the UDP port for container traffic"))?;
+    let sockets =
+        Sockets::open(devices, listen).map_err(about("open the UDP port for container traffic"))?;
+    let forwarder = Arc::new(Forwarder::new(sockets, peers.clone(), paths.clone()));
     let shared = Arc::new(Shared::default());
     let names = network.within(|| Server::bind(shared.clone()));
     names.map_err(about("open the port of the DNS server"))?.start()?;

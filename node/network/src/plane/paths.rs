@@ -57,25 +57,34 @@ impl Paths {
         let work = move || {
             let (mut silent, mut known) = (BTreeSet::new(), 0);
             loop {
-                let next = peers.routes().all().filter_map(|peer| ask(peer)).min();
+                let next = self.check_all(&peers, &ask);
                 let now_silent = peers.silent();
                 if now_silent != silent {
                     silent = now_silent;
                     change();
                 }
-                // The pauses between probes to a silent node are long, and must not delay the checks of other
-                // nodes. The thread therefore counts as sleeping during such a pause, so that the next packet
-                // wakes it.
-                let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
-                let has_rested = self.rests.swap(rests, Ordering::Relaxed);
-                // Check once more before sleeping. The checks above may have missed a packet that was sent while
-                // they ran. Such a packet did not wake this thread either, because `rests` was still false.
-                let again = (rests && !has_rested).then(|| now() + CHECK_INTERVAL);
-                let next = [next, again, peers.retire(now())].into_iter().flatten().min();
                 known = self.news.wait(known, next);
             }
         };
         thread::Builder::new().name("paths".to_owned()).spawn(work).map(drop)
+    }
+
+    /// One round of the thread: checks all paths and drops old keys. Returns the time of the next round.
+    pub(super) fn check_all(
+        &self,
+        peers: &Peers,
+        ask: impl Fn(&Peer) -> Option<Instant>,
+    ) -> Option<Instant> {
+        let next = peers.routes().all().filter_map(|peer| ask(peer)).min();
+        // The pauses between probes to a silent node are long, and must not delay the checks of other
+        // nodes. The thread therefore counts as sleeping during such a pause, so that the next packet
+        // wakes it.
+        let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
+        let has_rested = self.rests.swap(rests, Ordering::Relaxed);
+        // Check once more before sleeping. The checks above may have missed a packet that was sent while
+        // they ran. Such a packet did not wake this thread either, because `rests` was still false.
+        let again = (rests && !has_rested).then(|| now() + CHECK_INTERVAL);
+        [next, again, peers.retire(now())].into_iter().flatten().min()
     }
 
     /// Measures the round trip to all nodes that answer.

@@ -66,7 +66,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Milliseconds since `start`.
 fn millis(start: Instant) -> u64 {
-    units::millis(start.elapsed())
+    units::millis(now().saturating_duration_since(start))
 }
 
 impl Peer {
@@ -241,7 +241,7 @@ impl Peer {
 
     pub(super) fn status(&self) -> PeerStatus {
         let path = lock(&self.path);
-        let age = lock(&self.sealers).since.map(|since| since.elapsed().as_secs());
+        let age = lock(&self.sealers).since.map(|since| millis(since) / 1000);
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let heard = load(&self.heard);
         PeerStatus {
