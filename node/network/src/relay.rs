@@ -72,7 +72,8 @@ impl Connection {
 
     /// Sends frames, or drops them if the other process is behind or gone. See [`Frames`] for the arguments.
     pub fn send(&self, node: NodeId, each: usize, frames: &[u8]) {
-        let Ok(each) = u16::try_from(each) else { return };
+        // The length can come from another node's datagram. The receiver ends the connection if the length is 0.
+        let Ok(each @ 1..) = u16::try_from(each) else { return };
         let (node, each) = (node.raw().to_be_bytes(), each.to_be_bytes());
         let parts = [&node[..], &each, frames].map(IoSlice::new);
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
@@ -151,6 +152,8 @@ mod tests {
         let mut buffer = vec![0; MESSAGE_MAX];
         assert_eq!(daemon.receive(&mut buffer).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         for (from, to) in [(&daemon, &plane), (&plane, &daemon)] {
+            // An empty datagram from the mesh must not end the connection.
+            from.send(NODE, 0, b"");
             from.send(NODE, 3, b"onetwo");
             let expected = Frames { node: NODE, each: 3, bytes: &mut b"onetwo".to_owned() };
             assert_eq!(to.receive(&mut buffer).unwrap(), expected);
