@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use swarm_model::id::NodeId;
@@ -14,6 +15,15 @@ use tokio::io::Interest;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::task::yield_now;
+use tokio::time::sleep;
+
+/// Pause after a failure, for example a lack of file descriptors.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Whether `error` means that no data plane runs, or that its version cannot relay frames.
+fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)
+}
 
 /// The connection to the data plane. The reference is weak, so the connection closes when [`Self::run`] ends.
 #[derive(Debug, Default)]
@@ -42,8 +52,13 @@ impl Relay {
         mut told: watch::Receiver<u64>,
     ) {
         while told.changed().await.is_ok() {
-            if let Err(error) = self.carry(dir, mesh).await {
+            while let Err(error) = self.carry(dir, mesh).await {
                 tracing::debug!(%error, "no container traffic is relayed through the mesh");
+                if is_gone(&error) {
+                    break;
+                }
+                // The data plane may still run, and its next state may be a long time away.
+                sleep(RETRY).await;
             }
         }
     }
@@ -68,5 +83,18 @@ impl Relay {
             // Heavy traffic must not keep the daemon's other work waiting.
             yield_now().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_data_plane_ends_the_attempts_to_connect() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(is_gone(&Connection::open(dir.path()).unwrap_err()));
+        assert!(!is_gone(&io::ErrorKind::UnexpectedEof.into()));
+        assert!(!is_gone(&rustix::io::Errno::MFILE.into()));
     }
 }
