@@ -254,7 +254,8 @@ impl Path {
         let changes = now.sent.checked_sub(last.sent).zip(now.received.checked_sub(last.received));
         let Some((sent, received)) = changes else { return };
         self.recent.sent += sent;
-        self.recent.received = (self.recent.received + received).min(self.recent.sent);
+        // The other node can report any number.
+        self.recent.received = self.recent.received.saturating_add(received).min(self.recent.sent);
         if self.recent.sent > FRAMES_MAX {
             self.recent.sent /= 2;
             self.recent.received /= 2;
@@ -308,6 +309,16 @@ mod tests {
         assert!((1000..2000).contains(&time), "{time}");
         path.check(at(time), Traffic { received: 1, ..Traffic::default() }, 102);
         assert!(!path.is_silent());
+    }
+
+    #[test]
+    fn a_false_count_in_an_answer_does_not_overflow() {
+        let (mut path, time) = (Path::new(true, now()), now());
+        let (probes, _) = path.check(time, Traffic::default(), 0);
+        for (probe, count) in probes.iter().zip([1, 0, u64::MAX]) {
+            path.answered(probe.id, count, time);
+        }
+        assert!(path.loss().is_some_and(|loss| loss <= 1000));
     }
 
     /// Sends packets for `millis`. Only the ways in `open` carry frames. Returns whether the node was ever silent.
