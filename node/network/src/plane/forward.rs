@@ -125,8 +125,6 @@ impl Forwarder {
         let mut joined = Joined::default();
         self.wire.relay.serve(daemon, |Frames { node, each, bytes }| {
             self.receive(bytes, each, Source::Mesh(node), &mut joined);
-            // Relayed frames are a reason to check the direct path.
-            self.paths.note_packet();
         });
     }
 }
@@ -289,6 +287,10 @@ impl<W: Wire> Forwarder<W> {
                     }
                 };
                 peer.heard(ticket, bytes);
+                if way == Way::Mesh {
+                    // Relayed frames are a reason to check the direct path.
+                    self.paths.note_packet();
+                }
                 if let Some(message) = Message::decode(content) {
                     self.hear(peer, way, message, opener);
                     continue;
@@ -324,8 +326,7 @@ impl<W: Wire> Forwarder<W> {
             }
             Message::Answer(id, count) => {
                 let is_other_way = way != peer.way();
-                peer.answered(id, count);
-                if is_other_way {
+                if peer.answered(id, count) && is_other_way {
                     // The way has changed or is about to, so the next probe is due.
                     self.paths.check();
                 }

@@ -234,9 +234,13 @@ impl Peer {
     }
 
     /// Records the answer to the probe `id`. `count` is the number of frames that the node has received with the
-    /// current key.
-    pub(super) fn answered(&self, id: u32, count: u64) {
-        self.change_path(|path| path.answered(id, count, now()));
+    /// current key. Returns whether the answer was awaited.
+    pub(super) fn answered(&self, id: u32, count: u64) -> bool {
+        self.change_path(|path| {
+            let is_awaited = path.awaits(id);
+            path.answered(id, count, now());
+            is_awaited
+        })
     }
 
     pub(super) fn status(&self) -> PeerStatus {

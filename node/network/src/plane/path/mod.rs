@@ -223,6 +223,11 @@ impl Path {
         probe
     }
 
+    /// Whether the probe `id` was sent and is not answered yet.
+    pub(super) fn awaits(&self, id: u32) -> bool {
+        self.awaited.iter().any(|it| it.probe.id == id)
+    }
+
     /// Records that the node has answered a probe, and that it has received `received` frames with the current
     /// key.
     pub(super) fn answered(&mut self, id: u32, received: u64, now: Instant) {
