@@ -37,6 +37,13 @@ struct Issued {
     opener: Option<Arc<Opener>>,
 }
 
+impl Issued {
+    /// Whether a frame with this ticket has arrived.
+    fn is_used(&self) -> bool {
+        self.opener.as_ref().is_some_and(|opener| opener.count() > 0)
+    }
+}
+
 /// An immutable snapshot of all peers, for the threads that forward packets.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Routes {
@@ -251,8 +258,12 @@ impl Peers {
                 issued.retain(|_, it| it.peer.node != node || it.opener.is_some());
                 order.retain(|number| issued.contains_key(number));
             }
-            let own: Vec<u32> =
+            let mut own: Vec<u32> =
                 order.iter().copied().filter(|it| issued[it].peer.node == node).collect();
+            // Keep the ticket that the node uses, because the newer tickets may never have reached the node.
+            if let Some(used) = own.iter().rposition(|it| issued[it].is_used()) {
+                own[used..].rotate_left(1);
+            }
             for oldest in own.iter().rev().skip(TICKETS_MAX - 1) {
                 issued.remove(oldest);
                 order.retain(|number| number != oldest);
@@ -280,7 +291,7 @@ impl Peers {
     pub(super) fn retire(&self, now: Instant) -> Option<Instant> {
         let routes = self.routes();
         let all = || routes.order.iter().filter_map(|number| routes.issued.get(number));
-        let used = all().filter(|it| it.opener.as_ref().is_some_and(|opener| opener.count() > 0));
+        let used = all().filter(|it| it.is_used());
         let newest: BTreeMap<NodeId, Instant> = used.map(|it| (it.peer.node, it.at)).collect();
         let end = |old: &Issued| {
             let successor = newest.get(&old.peer.node).filter(|at| old.at + OVERLAP <= **at)?;
