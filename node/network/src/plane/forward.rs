@@ -173,6 +173,8 @@ impl<W: Wire> Forwarder<W> {
         });
         match oversized.flatten() {
             Some(Oversized::Refusal(answer)) => {
+                // The packet counts as large traffic, so that the search for a larger path MTU goes on.
+                peer.record_sent(0, limit);
                 self.wire.give(place, &[0; TUN_HEADER], &answer);
                 return Some(());
             }
