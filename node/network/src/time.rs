@@ -2,12 +2,19 @@
 
 use std::time::{Duration, Instant};
 
+#[cfg(test)]
+thread_local! {
+    /// The time of the simulation that runs on this thread, if any.
+    pub(crate) static SIMULATED: std::cell::Cell<Option<Instant>> = const { std::cell::Cell::new(None) };
+}
+
 /// The present moment.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a data plane forwards real packets and is not simulated"
-)]
+#[expect(clippy::disallowed_methods, reason = "this is the only clock of a data plane")]
 pub(crate) fn now() -> Instant {
+    #[cfg(test)]
+    if let Some(now) = SIMULATED.get() {
+        return now;
+    }
     Instant::now()
 }
 

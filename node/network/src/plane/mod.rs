@@ -25,6 +25,8 @@ mod serve;
 mod signal;
 mod stand_in;
 mod sweeper;
+#[cfg(test)]
+mod tests;
 mod watcher;
 mod wire;
 

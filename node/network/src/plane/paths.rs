@@ -40,6 +40,12 @@ impl Paths {
         self.news.notify();
     }
 
+    /// How often the thread was woken.
+    #[cfg(test)]
+    pub(super) fn wakeups(&self) -> u64 {
+        self.news.count()
+    }
+
     /// Records that a node has answered a probe.
     pub(super) fn note_answer(&self) {
         self.answers.notify();
