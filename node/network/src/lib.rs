@@ -26,7 +26,9 @@ pub use change::Change;
 pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Start, Ticket};
 pub use occupant::{Publisher, occupant};
-pub use plane::{ARGUMENT, StandIn, interface, parse_mac, readdress, run_if_asked, set_mac};
+pub use plane::{
+    ARGUMENT, StandIn, interface, parse_mac, readdress, remove_leftovers, run_if_asked, set_mac,
+};
 pub use start::start;
 pub use topology::hostname;
 

@@ -36,6 +36,7 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 
 pub use self::frames_port::for_frames;
+use crate::config::NodeConfig;
 use crate::core::Core;
 
 pub(crate) use ipv6::subnet as ipv6_subnet;
@@ -249,6 +250,14 @@ pub fn end_data_plane(data_dir: &Path) {
 
 /// Removes the networks of a node that has left its cluster. Blocking.
 pub(crate) fn clean_up(data_dir: &Path) {
-    // Usually the node has no networks, so an error is ignored.
-    client(data_dir).ask(&Request::Remove, PATIENCE).ok();
+    // The directory only exists if the node has started a data plane.
+    if !data_dir.join(DIR).exists() || client(data_dir).ask(&Request::Remove, PATIENCE).is_ok() {
+        return;
+    }
+    // The data plane was stopped, or has failed.
+    if let Ok(config) = NodeConfig::load(data_dir)
+        && let Err(error) = swarm_network::remove_leftovers(config.node_id)
+    {
+        tracing::warn!(%error, "cannot remove all parts of the container networks");
+    }
 }

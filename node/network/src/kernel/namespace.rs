@@ -39,6 +39,11 @@ impl Namespace {
         Ok(Self(File::open(&path)?))
     }
 
+    /// Whether this name exists.
+    pub(crate) fn exists(name: &str) -> bool {
+        Path::new(NAMES).join(name).exists()
+    }
+
     /// Opens the namespaces whose names begin with `prefix`.
     pub(crate) fn all(prefix: &str) -> io::Result<Vec<Self>> {
         let entries = match fs::read_dir(NAMES) {

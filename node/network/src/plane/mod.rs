@@ -12,6 +12,7 @@ mod host_ipv6;
 mod host_ports;
 mod interface;
 mod ipv6;
+mod leftovers;
 mod mac;
 mod network;
 mod path;
@@ -47,6 +48,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 use self::fatal::exit_on_panic;
 use self::forward::Forwarder;
 pub use self::interface::readdress;
+pub use self::leftovers::remove_leftovers;
+use self::leftovers::undo_on_failure;
 pub use self::mac::{parse_mac, set_mac};
 use self::network::ContainerNetwork;
 pub use self::network::interface;
@@ -111,6 +114,11 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     exit_on_panic(&dir.join(crate::FAILURE));
     // Wait for the lock, because the previous data plane may still be exiting.
     flock(&lock, FlockOperation::LockExclusive)?;
+    undo_on_failure(node, || start_and_serve(dir, node, listen))
+}
+
+/// Returns after a request to exit. Only the start can fail.
+fn start_and_serve(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     let about = |what: &str| {
         let what = what.to_owned();
         move |error: io::Error| io::Error::new(error.kind(), format!("{what}: {error}"))
@@ -142,6 +150,5 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     Arc::new(Plane { reconciler, peers, forwarder, shared, paths, watcher, ends }).serve(&listener);
     fs::remove_file(&socket).ok();
     Listener::remove(dir);
-    drop(lock);
     Ok(())
 }

@@ -362,6 +362,11 @@ impl ContainerNetwork {
         &self.device
     }
 
+    /// The name of the host's table that limits forwarding to the packets of containers.
+    pub(super) fn guard(&self) -> String {
+        format!("{}-guard", self.name())
+    }
+
     /// The name of an interface that another program has removed, if any.
     pub(super) fn lost(&self) -> Option<&str> {
         let Interfaces { overlay, ingress, host } = self.interfaces;

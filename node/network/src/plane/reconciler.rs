@@ -101,7 +101,7 @@ impl Reconciler {
         shared: Arc<Shared>,
         watcher: Arc<Watcher>,
     ) -> io::Result<Arc<Self>> {
-        let forwarding = HostForwarding::here(format!("{}-guard", network.name()))?;
+        let forwarding = HostForwarding::here(network.guard())?;
         let links = [LinkEvents::here()?, network.within(LinkEvents::here)?];
         let tables =
             Watch::new(&[network.host_table(), network.host_ipv6().table(), forwarding.table()])?;
