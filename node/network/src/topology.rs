@@ -177,6 +177,9 @@ pub struct Endpoint {
 pub struct LocalTask {
     /// Its addresses by network.
     pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
+    /// Its networks in the order in which names are looked up. Older daemons send no order, and the networks are
+    /// then searched in the order of their ids.
+    pub order: Vec<ObjectId>,
     /// The ports that outside clients may reach through other nodes.
     pub ports: Vec<(Protocol, u16)>,
     /// The DNS servers for names outside the cluster. If the list is empty, the host's servers are used.

@@ -213,6 +213,10 @@ mod tests {
         add(&mut view, 1, &both, &[(HERE, &both)]);
         view.set_address(network, Holder::Task(TaskId::from_raw(11)), Some([10, 1, 0, 99].into()));
         assert_eq!(leads(&view, HERE), [(80, vec![11]), (81, vec![99])]);
+
+        // Names are looked up in the order of the template, too.
+        let topology = crate::network::topology::of(&view, HERE, &BTreeSet::new());
+        assert_eq!(topology.tasks[&TaskId::from_raw(11)].order, [NETWORK, network]);
     }
 
     #[test]

@@ -97,7 +97,8 @@ fn local(
         view.services.get(&task.service).map(|it| StandaloneOptions::of(&it.template).links);
     let links = links.into_iter().flatten();
     let links = links.map(|(alias, link)| (alias.to_lowercase(), link.name.to_lowercase()));
-    LocalTask { addresses, ports, resolvers: dns.servers, links: links.collect() }
+    let order = task.template.runtime.program().networks.iter().map(|it| it.network).collect();
+    LocalTask { addresses, order, ports, resolvers: dns.servers, links: links.collect() }
 }
 
 /// Whether a task can take connections, as far as node `own` knows.

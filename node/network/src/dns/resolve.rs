@@ -28,6 +28,7 @@ pub(crate) struct Zone {
 /// A local container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Member {
+    /// Its networks. The first network that has a name provides the answer.
     networks: Vec<ObjectId>,
     /// Whether the container can connect to the outside, and so may use the upstream servers.
     is_outward: bool,
@@ -166,8 +167,10 @@ fn members(topology: &Topology) -> BTreeMap<Ipv4Addr, Member> {
     let mut members = BTreeMap::new();
     for task in topology.tasks.values() {
         let mut networks = task.addresses.keys().filter_map(|id| topology.networks.get(id));
+        let mut ordered: Vec<ObjectId> = task.addresses.keys().copied().collect();
+        ordered.sort_by_key(|id| task.order.iter().position(|it| it == id));
         let member = Member {
-            networks: task.addresses.keys().copied().collect(),
+            networks: ordered,
             is_outward: networks.any(|it| !it.is_internal),
             links: task.links.clone(),
         };
@@ -269,6 +272,25 @@ mod tests {
         topology.networks.get_mut(&ObjectId::from_raw(1)).unwrap().name = "shop".to_owned();
         let question = Question::read(&question("web", TYPE_A, None), Transport::Udp).unwrap();
         assert_eq!(Zone::new(&topology).answer(INSIDE, &question), Source::Own(Answer::Missing));
+    }
+
+    #[test]
+    fn a_name_in_two_networks_is_resolved_in_the_first_network_of_the_container() {
+        let [back, shop] = [1, 2].map(ObjectId::from_raw);
+        let check = |order: &[ObjectId], name: &str| {
+            let mut topology = topology();
+            let own = service("db", Some([10, 0, 1, 1]), &[]);
+            topology.networks.get_mut(&back).unwrap().services.push(own);
+            let task = topology.tasks.get_mut(&TaskId::from_raw(1)).unwrap();
+            task.addresses.insert(shop, [10, 0, 2, 251].into());
+            task.order = order.to_vec();
+            ask_in(&Zone::new(&topology), INSIDE, name, TYPE_A)
+        };
+        assert_eq!(check(&[back, shop], "db"), "10.0.1.1");
+        assert_eq!(check(&[shop, back], "db"), "10.0.2.5");
+        assert_eq!(check(&[shop, back], "db.back"), "10.0.1.1");
+        assert_eq!(check(&[], "db"), "10.0.1.1", "an older daemon sends no order");
+        assert_eq!(check(&[], "web"), "10.0.2.1");
     }
 
     #[test]
