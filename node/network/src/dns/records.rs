@@ -83,7 +83,10 @@ impl Names {
         let hosts = || addresses.iter().filter_map(|address| self.host(*address));
         let services = hosts().flat_map(|host| {
             let ports = host.ports.iter().filter(|it| port.is_none_or(|port| port == **it));
-            ports.map(|(_, number)| Record::Service(*number, host.name.clone()))
+            // A record has no protocol, and several published ports may have the same target.
+            let mut seen = BTreeSet::new();
+            let numbers = ports.map(|it| it.1).filter(move |number| seen.insert(*number));
+            numbers.map(|number| Record::Service(number, host.name.clone()))
         });
         Some(match wanted {
             Wanted::Services => services.collect(),

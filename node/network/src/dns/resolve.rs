@@ -429,6 +429,17 @@ mod tests {
     }
 
     #[test]
+    fn a_port_that_is_listed_twice_has_one_record() {
+        let mut topology = topology();
+        let web = &mut topology.networks.get_mut(&ObjectId::from_raw(2)).unwrap().services[0];
+        web.ports = vec![(Protocol::Tcp, 80), (Protocol::Udp, 80), (Protocol::Tcp, 80)];
+        for name in ["web", "_80._tcp.web", "_80._udp.web"] {
+            let found = ask_in(&Zone::new(&topology), OUTSIDE, name, TYPE_SERVICE);
+            assert_eq!(found, "web.shop.swarm.internal:80", "{name}");
+        }
+    }
+
+    #[test]
     fn only_containers_with_a_way_to_the_outside_look_up_other_names() {
         assert_eq!(ask(OUTSIDE, "example.org", TYPE_A), "others");
         assert_eq!(ask(INSIDE, "example.org", TYPE_A), "missing");
