@@ -45,7 +45,7 @@ pub(crate) use ports::of as published_ports;
 pub(crate) use taken_ports::{
     first as first_taken_port, of as taken_ports_of, tell as tell_taken_ports,
 };
-pub(crate) use topology::{addresses, takes_connections};
+pub(crate) use topology::{addresses, takes_connections, templates_in_use};
 
 /// Time limit for a response from the data plane.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use swarm_model::address::Holder;
 use swarm_model::endpoint::EndpointMode;
@@ -10,6 +11,7 @@ use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
 
@@ -22,18 +24,17 @@ use crate::standalone_options::StandaloneOptions;
 /// unreachable nodes get no connections, even if there is no leader to declare those nodes down.
 pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
     let mut topology = Topology { ipv6: ipv6::of(view), ..Topology::default() };
+    let mut by_network = services(view, own, heard);
     for (id, spec) in view.networks() {
         let Some(subnet) = view.subnet(id) else { continue };
         // Containers join the ingress network only to publish ports, so they are isolated from each other in it.
         let is_isolated = spec.name.as_str() == INGRESS;
-        let services = view.services.values().filter(|_service| !is_isolated);
-        let services = services.filter_map(|it| service(view, id, it, own, heard));
         let network = Network {
             name: spec.name.to_string(),
             subnet,
             is_internal: spec.internal,
             is_isolated,
-            services: services.collect(),
+            services: by_network.remove(&id).filter(|_services| !is_isolated).unwrap_or_default(),
         };
         topology.networks.insert(id, network);
     }
@@ -106,19 +107,69 @@ pub(crate) fn takes_connections(task: &Task, own: NodeId, heard: &BTreeSet<NodeI
     task.takes_work() && task.node.is_some_and(|node| node == own || heard.contains(&node))
 }
 
-/// The topology of a service in `network`; `None` if the service does not use this network.
-fn service(
+/// The templates that give a service its names: its current template, and those of its running tasks. Old tasks
+/// thus keep their networks, aliases and ports during an update, which may wait or fail.
+pub(crate) fn templates_in_use<'a>(
+    view: &'a View,
+    service: &'a Service,
+) -> Vec<&'a Arc<TaskTemplate>> {
+    let mut templates = vec![&service.template];
+    // A standalone container leaves a network at once.
+    if service.template.standalone().is_some() {
+        return templates;
+    }
+    for task in view.tasks_of(service.id).filter(|task| task.status.runs()) {
+        if !templates.contains(&&task.template) {
+            templates.push(&task.template);
+        }
+    }
+    templates
+}
+
+/// The services of each network.
+fn services(
+    view: &View,
+    own: NodeId,
+    heard: &BTreeSet<NodeId>,
+) -> BTreeMap<ObjectId, Vec<topology::Service>> {
+    let mut all: BTreeMap<ObjectId, Vec<topology::Service>> = BTreeMap::new();
+    for service in view.services.values() {
+        let mut entries: BTreeMap<ObjectId, topology::Service> = BTreeMap::new();
+        for template in templates_in_use(view, service) {
+            for joined in &template.runtime.program().networks {
+                let new = || entry(view, joined.network, service, own, heard);
+                let found = entries.entry(joined.network).or_insert_with(new);
+                add_new(&mut found.aliases, joined.aliases.iter().map(ToString::to_string));
+                add_new(&mut found.ports, template.ports.iter().map(|it| (it.protocol, it.target)));
+            }
+        }
+        for (network, found) in entries {
+            all.entry(network).or_default().push(found);
+        }
+    }
+    all
+}
+
+/// Appends the items that `list` does not have yet.
+fn add_new<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
+    for item in items {
+        if !list.contains(&item) {
+            list.push(item);
+        }
+    }
+}
+
+/// The topology of a service in `network`, without its aliases and ports.
+fn entry(
     view: &View,
     network: ObjectId,
     service: &Service,
     own: NodeId,
     heard: &BTreeSet<NodeId>,
-) -> Option<topology::Service> {
-    let joined = &service.template.runtime.program().networks;
-    let reference = joined.iter().find(|it| it.network == network)?;
+) -> topology::Service {
     let address = view.addresses.get(&(network, Holder::Service(service.id)));
     let endpoint = service.spec.endpoint;
-    let member = |task: &std::sync::Arc<Task>| {
+    let member = |task: &Arc<Task>| {
         let address = *view.addresses.get(&(network, Holder::Task(task.id)))?;
         let is_ready = takes_connections(task, own, heard);
         task.status.runs().then(|| Endpoint {
@@ -128,12 +179,76 @@ fn service(
             hostname: hostname::of(view, task),
         })
     };
-    Some(topology::Service {
+    topology::Service {
         name: service.spec.name.to_string(),
         address: address.copied().filter(|_address| endpoint.mode == EndpointMode::Vip),
         balance: endpoint.balance,
-        aliases: reference.aliases.iter().map(ToString::to_string).collect(),
+        aliases: Vec::new(),
         tasks: view.tasks_of(service.id).filter_map(member).collect(),
-        ports: service.template.ports.iter().map(|port| (port.protocol, port.target)).collect(),
-    })
+        ports: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::meta::{Meta, Version};
+    use swarm_model::reference::NetworkReference;
+    use swarm_model::service::{ServiceMode, ServiceSpec};
+    use swarm_model::task_state::ObservedState;
+
+    use super::*;
+    use crate::dispatch::assignments::testing;
+
+    const SHOP: ObjectId = ObjectId::from_raw(7);
+    const OTHER: ObjectId = ObjectId::from_raw(8);
+
+    fn template(network: ObjectId, alias: &str) -> TaskTemplate {
+        let mut template = TaskTemplate::clone(&testing::task(1, "api").template);
+        let (name, aliases) = (network.to_string(), vec![alias.parse().unwrap()]);
+        template.runtime.program_mut().networks =
+            vec![NetworkReference { network, name, aliases, address: None }];
+        template
+    }
+
+    /// The services of `SHOP` while `api` is updated to `new`. Its old task has the alias `db` in `SHOP`, and is
+    /// in `state`.
+    fn in_shop(new: TaskTemplate, state: ObservedState) -> Vec<topology::Service> {
+        let (mut view, mut task) = (View::default(), testing::task(1, "api"));
+        let spec = ServiceSpec::new("api".parse().unwrap(), ServiceMode::Global {}, new.clone());
+        view.put_service(Service {
+            id: task.service,
+            meta: Meta::default(),
+            spec: Arc::new(spec),
+            previous_spec: None,
+            template_version: Version(2),
+            template: Arc::new(new),
+            removing: false,
+            update: None,
+            schedule: None,
+            scaling: None,
+            created_by: None,
+        });
+        task.template = Arc::new(template(SHOP, "db"));
+        task.status.state = state;
+        view.set_address(SHOP, Holder::Service(task.service), Some([10, 0, 0, 1].into()));
+        view.set_address(SHOP, Holder::Task(task.id), Some([10, 0, 0, 2].into()));
+        view.put_task(task);
+        services(&view, testing::NODE, &BTreeSet::new()).remove(&SHOP).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_service_stays_in_a_removed_network_while_a_task_runs_there() {
+        let found = in_shop(template(OTHER, "store"), ObservedState::Running);
+        assert_eq!(found[0].address.map(|it| it.octets()), Some([10, 0, 0, 1]));
+        assert_eq!(found[0].aliases, ["db"]);
+        assert_eq!(found[0].tasks.len(), 1);
+        assert!(in_shop(template(OTHER, "store"), ObservedState::Shutdown).is_empty());
+    }
+
+    #[test]
+    fn a_removed_alias_stays_while_a_task_with_it_runs() {
+        let aliases = |state| in_shop(template(SHOP, "store"), state).remove(0).aliases;
+        assert_eq!(aliases(ObservedState::Running), ["store", "db"]);
+        assert_eq!(aliases(ObservedState::Shutdown), ["store"]);
+    }
 }

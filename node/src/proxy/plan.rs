@@ -15,7 +15,7 @@ use swarm_model::view::View;
 use super::endpoints::Endpoints;
 use super::route::{Route, Target};
 use super::{loopback, scope};
-use crate::network::{addresses, published_ports, takes_connections};
+use crate::network::{addresses, published_ports, takes_connections, templates_in_use};
 
 /// What the proxy of a node without root has to provide.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -59,9 +59,12 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
     // hashes collide.
     services.sort_by_key(|service| (service.meta.created_at, service.id));
     let (mut all, mut taken) = (BTreeMap::<ObjectId, Names<'_>>::new(), BTreeSet::new());
-    for service in services {
-        let ports = scope::ports(service, &service.template);
-        let networks = service.template.runtime.program().networks.iter();
+    let templates = services.into_iter().flat_map(|service| {
+        templates_in_use(view, service).into_iter().map(move |template| (service, template))
+    });
+    for (service, template) in templates {
+        let ports = scope::ports(service, template);
+        let networks = template.runtime.program().networks.iter();
         // Tasks in the ingress network do not reach each other.
         for reference in networks.filter(|it| it.name != INGRESS) {
             let names = reference.aliases.iter().chain([&service.spec.name]);
@@ -76,7 +79,10 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
                     (at.expect("there are fewer endpoints than addresses"), Vec::new())
                 };
                 let entry = all.entry(reference.network).or_default().entry((name.clone(), port));
-                entry.or_insert_with(free).1.push(service);
+                let (_, behind) = entry.or_insert_with(free);
+                if behind.iter().all(|it| it.id != service.id) {
+                    behind.push(service);
+                }
             }
         }
     }

@@ -163,6 +163,17 @@ fn an_alias_leads_to_all_its_services() {
 }
 
 #[test]
+fn old_tasks_keep_their_endpoint_during_an_update() {
+    for (network, label) in [(BANK, "9000"), (SHOP, "9000,9001")] {
+        let mut view = cluster();
+        let ports = [port(8081, 81, PublishMode::Ingress)];
+        add(&mut view, 1, spec("api", network, Some(label), &ports), &[]);
+        let plan = plan_of(&view, HERE);
+        assert_eq!(tasks(&plan.services[&endpoint(&plan, "api", 9000)].targets), [11, 12, 13]);
+    }
+}
+
+#[test]
 fn names_that_would_share_a_variable_get_none() {
     let at = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1);
     let endpoints = Endpoints(["a-b", "a.b", "c-d"].map(|name| ((name.to_owned(), 80), at)).into());
