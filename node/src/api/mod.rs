@@ -38,6 +38,7 @@ mod kube_secrets;
 mod last_line;
 mod local_logs;
 mod logs;
+mod name_clashes;
 mod new_ports;
 mod new_subnets;
 mod node_ids;

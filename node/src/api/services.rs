@@ -31,6 +31,7 @@ use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
 use super::image_pins;
 use super::image_volumes;
+use super::name_clashes;
 use super::node_ids;
 use super::objects::ask_for_newest;
 use super::published;
@@ -263,7 +264,8 @@ pub(super) fn warnings(view: &View, service: &Service) -> Vec<String> {
     });
     let old = out_of_date(view, spec);
     let rootless = crate::proxy::warnings(view, spec);
-    own.into_iter().flatten().chain(missing).chain(files).chain(old).chain(rootless).collect()
+    let own = own.into_iter().flatten().chain(name_clashes::warnings(view, service));
+    own.chain(missing).chain(files).chain(old).chain(rootless).collect()
 }
 
 /// A warning if the service uses `{{.Configs}}` or `{{.Secrets}}`, and a node runs a version without these fields.
