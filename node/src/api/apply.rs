@@ -35,7 +35,7 @@ use super::request::{GUARD, Json, Params, Write};
 use super::state::{Api, write_deadline};
 use super::types::{AppliedObject, ApplyAnswer, ApplyRequest, ErrorBody, ObjectChange};
 use super::updates::differences;
-use super::{image_pins, new_ports, new_subnets, node_ids, plan, services};
+use super::{admission, image_pins, new_subnets, node_ids, plan, services};
 use crate::api::backend::ProposeError;
 use crate::clock::RandomIds;
 
@@ -159,7 +159,7 @@ async fn make(
             }
             return describe(&view, &steps, view.revision, None);
         };
-        new_ports::check(&*api.backend, &op).await?;
+        admission::check(&*api.backend, &op).await?;
         match api.try_propose(write, request, op).await {
             Ok(applied) => {
                 let version = Version::from(applied.revision);

@@ -3,6 +3,7 @@
 //! [`Server`] accepts connections, `routes` lists all routes, and each noun has its own file. The API accesses the
 //! node only through [`Backend`].
 
+mod admission;
 mod answer;
 mod apply;
 mod archives;

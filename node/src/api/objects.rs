@@ -27,6 +27,7 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::task_template::OnChange;
 use swarm_model::view::View;
 
+use super::admission;
 use super::answer;
 use super::change::Change;
 use super::consistency::Read;
@@ -34,7 +35,6 @@ use super::errors::ApiError;
 use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
 use super::kube_secrets;
-use super::new_ports;
 use super::new_subnets;
 use super::request::{GUARD, Json, Params, Write};
 use super::resolve;
@@ -198,7 +198,7 @@ async fn store<S: Declaration>(
     loop {
         let stored = stored(api, id, spec.clone().into()).await?;
         let change = op(stored);
-        new_ports::check(&*api.backend, &change).await?;
+        admission::check(&*api.backend, &change).await?;
         match api.try_propose(write, write.request, change).await {
             Err(ProposeError::Rejected(Rejection::KeyReplaced)) if attempts.next().is_some() => {}
             applied => return applied.map_err(|error| api.refused(error)),

@@ -19,9 +19,9 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_state::machine::Machine;
 
+use super::admission;
 use super::consistency::Read;
 use super::errors::ApiError;
-use super::new_ports;
 use super::node_ids;
 use super::nodes;
 use super::objects::ask_for_newest;
@@ -95,7 +95,7 @@ pub(super) async fn forecast_of(
     ops: Vec<Op>,
 ) -> Result<Forecast, ApiError> {
     for op in &ops {
-        new_ports::check(&*api.backend, op).await?;
+        admission::check(&*api.backend, op).await?;
     }
     let (machine, now) = (Machine::trial(view.clone()), api.backend.now());
     let make = move || {

@@ -14,9 +14,9 @@ use swarm_model::meta::Revision;
 use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
 
+use super::admission;
 use super::disk_writes::DiskWrites;
 use super::errors::ApiError;
-use super::new_ports;
 use super::new_subnets::Proposer;
 use super::planning::Planning;
 use super::request::Write;
@@ -79,13 +79,13 @@ impl Api {
         Self { backend, ending, disk_writes, tasks, sessions, commits, planning, turn }
     }
 
-    /// Proposes `op` on behalf of the API request `write`, unless `op` publishes a port that is taken here.
+    /// Proposes `op` on behalf of the API request `write`, unless [`admission::check`] refuses it.
     pub(super) async fn propose(&self, write: &Write, op: Op) -> Result<Applied, ApiError> {
-        new_ports::check(&*self.backend, &op).await?;
+        admission::check(&*self.backend, &op).await?;
         self.try_propose(write, write.request, op).await.map_err(|error| self.refused(error))
     }
 
-    /// Proposes a change with the request id `request`. Unlike `propose`, does not check new ports, and does not
+    /// Proposes a change with the request id `request`. Unlike `propose`, does not check the change, and does not
     /// convert the error for the API.
     pub(super) async fn try_propose(
         &self,

@@ -77,3 +77,19 @@ async fn a_named_subnet_that_overlaps_with_a_route_gets_a_warning_with_node_and_
         assert!(warning.contains("route to 10.128.0.0/24 through vpn0 on node n2"), "{reply:?}");
     }
 }
+
+#[tokio::test]
+async fn the_names_host_and_none_are_reserved() {
+    let it = Fixture::new(1);
+    let before = it.backend.view().revision;
+    for name in ["host", "none"] {
+        let network = json!({"Name": name});
+        let file = json!({"Networks": [{"Name": name}]});
+        for (target, body) in [(CREATE, network), ("/v1/apply", file)] {
+            let reply = it.client.post(target, &body).await;
+            assert_eq!((reply.status, reply.code()), (400, "invalid"), "{reply:?}");
+            assert!(reply.message().contains("is reserved"), "{reply:?}");
+        }
+    }
+    assert_eq!(it.backend.view().revision, before);
+}
