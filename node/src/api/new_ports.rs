@@ -4,22 +4,24 @@
 //! reported after the change.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::object::{Declaration as _, ObjectSpec};
-use swarm_model::port::{HostPort, Port};
+use swarm_model::port::{HostPort, Port, Protocol};
 use swarm_model::service::ServiceSpec;
 use swarm_model::view::View;
 
 use super::backend::Backend;
 use super::errors::ApiError;
+use crate::network::for_frames;
 
 /// Checks the ingress ports that `op` adds to the cluster.
 ///
 /// # Errors
-/// When another program on this node listens on one of these ports. The error names the program.
+/// When the cluster or another program on this node uses one of these ports. The error names the program.
 pub(super) async fn check(backend: &dyn Backend, op: &Op) -> Result<(), ApiError> {
     let declared = declared(op);
     if declared.is_empty() {
@@ -30,12 +32,25 @@ pub(super) async fn check(backend: &dyn Backend, op: &Op) -> Result<(), ApiError
     if new.is_empty() {
         return Ok(());
     }
-    let Some((port, program)) = backend.first_taken_port(new).await else { return Ok(()) };
     let id = backend.node_id();
+    let mesh = view.nodes.get(&id).and_then(|it| it.status.addr.parse::<SocketAddr>().ok());
+    if let Some(port) = mesh.and_then(|mesh| first_of_cluster(&new, mesh)) {
+        return Err(ApiError::in_use(format!(
+            "port {port} is reserved for the traffic between nodes: publish another port"
+        )));
+    }
+    let Some((port, program)) = backend.first_taken_port(new).await else { return Ok(()) };
     let node = view.nodes.get(&id).map_or_else(|| id.short(), |it| it.description.hostname.clone());
     Err(ApiError::in_use(format!(
         "port {port} is in use by {program} on node {node}: stop that program, or publish another port"
     )))
+}
+
+/// The first of `ports` that a node with the address `mesh` needs for the mesh or for frames. The port for frames
+/// counts even if no data plane runs yet.
+fn first_of_cluster(ports: &[HostPort], mesh: SocketAddr) -> Option<HostPort> {
+    let own = [mesh.port(), for_frames(mesh).port()];
+    ports.iter().copied().find(|port| port.protocol == Protocol::Udp && own.contains(&port.number))
 }
 
 /// The ingress ports in the specs of `op`. A rollback has no spec, so it is never refused.

@@ -57,6 +57,19 @@ async fn a_new_port_that_a_program_has_taken_is_refused_with_the_name_of_the_pro
 }
 
 #[tokio::test]
+async fn the_udp_ports_of_the_cluster_are_refused() {
+    let it = Fixture::new(1);
+    for port in [2377, 4789] {
+        let mut web = service("web", port);
+        web["TaskTemplate"]["Ports"][0]["Protocol"] = json!("udp");
+        let reply = it.client.post(CREATE, &web).await;
+        assert_eq!((reply.status, reply.code()), (409, "in_use"), "{reply:?}");
+        assert!(reply.message().contains("reserved for the traffic between nodes"), "{reply:?}");
+    }
+    create(&it, &service("web", 4789)).await;
+}
+
+#[tokio::test]
 async fn a_port_that_is_already_published_is_not_checked_again() {
     let it = Fixture::new(1);
     let mut web = service("web", 80);
