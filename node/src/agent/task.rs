@@ -404,13 +404,15 @@ impl TaskActor {
             return self.ended(exit, (!by_itself).then_some(stopped));
         };
         tracing::warn!(task_id = %task, error = why, "stopping the task: it is unhealthy");
-        let stopped = self.stop().await;
+        let exit = self.drain(&watcher, &mut end).await;
+        let stopped = if exit.is_none() { Some(self.stop().await) } else { None };
+        let exit = if let Some(exit) = exit { exit } else { end.await };
         TaskStatus {
             state: ObservedState::Failed,
             message: "stopped because it was unhealthy".to_owned(),
             error: format!("unhealthy: {why}"),
             health: watcher.last().and_then(|last| last.health),
-            ..self.ended(end.await, Some(stopped))
+            ..self.ended(exit, stopped)
         }
     }
 
@@ -424,13 +426,13 @@ impl TaskActor {
         self.ended(self.runtime.wait(self.launch.task).await, None)
     }
 
-    /// Drains a task before it is stopped: marks the task as not ready and waits for the service's drain delay.
+    /// Drains a task before it is stopped: marks the task as not ready and waits for the rest of the drain delay.
     /// Returns the task's result if the task ends before the delay is over.
     async fn drain(&self, watcher: &Watcher, end: &mut BoxFuture<'_, Exit>) -> Option<Exit> {
-        if self.drain_delay.is_zero() || !watcher.drain() {
+        if self.drain_delay.is_zero() {
             return None;
         }
-        tokio::time::timeout(self.drain_delay, end).await.ok()
+        tokio::time::timeout(watcher.drain(self.drain_delay), end).await.ok()
     }
 
     /// Stops the task, repeating the attempt if necessary. Returns the message for the task's status.

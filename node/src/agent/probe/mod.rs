@@ -106,6 +106,10 @@ struct Seen {
     ready: Option<Health>,
     /// The time at which the task began to count as running.
     runs_since: Option<Timestamp>,
+    /// Whether the cluster's last news of the task is that the task is ready.
+    is_ready: bool,
+    /// When the task last ceased to be ready.
+    ready_until: Option<Instant>,
     draining: bool,
     posted: Option<(TaskStatus, Instant)>,
 }
@@ -132,11 +136,15 @@ impl Watcher {
         let fresh = |probe: &Option<Probe>| {
             probe.as_ref().map(|it| Health::new(it, head_start, probes.pace(it, recorded.as_ref())))
         };
+        let is_ready = origin == Origin::Adopted
+            && views.borrow().tasks.get(&task).is_some_and(|it| it.status.is_ready());
         let seen = Seen {
             companions: CompanionHealth::new(&probes.companions, recorded.as_ref()),
             health: fresh(&probes.health),
             ready: fresh(&probes.ready),
             runs_since: (!waits || probes.only_report).then_some(started.at),
+            is_ready,
+            ready_until: None,
             draining: false,
             posted: None,
         };
@@ -271,16 +279,21 @@ impl Watcher {
         }
     }
 
-    /// Posts that a ready task is no longer ready. Returns whether the task was ready.
-    pub(super) fn drain(&self) -> bool {
+    /// Posts that a ready task is no longer ready. Returns the rest of `delay`, which counts from the last moment
+    /// at which the task was ready.
+    pub(super) fn drain(&self, delay: Duration) -> Duration {
         let mut seen = self.lock();
-        let was_ready = self.is_unasked(&seen)
-            || seen.posted.as_ref().is_some_and(|(status, _)| status.is_ready());
-        if was_ready {
-            seen.draining = true;
-            self.post(&mut seen);
+        if !seen.is_ready && !self.is_unasked(&seen) {
+            let rest = |until: Instant| delay.saturating_sub(until.elapsed());
+            return seen.ready_until.map_or(Duration::ZERO, rest);
         }
-        was_ready
+        if seen.is_ready && seen.runs_since.is_none() {
+            // No probe of this adopted task has succeeded yet. The cluster would ignore the state `Starting`.
+            seen.runs_since = Some(self.runs_since());
+        }
+        seen.draining = true;
+        self.post(&mut seen);
+        delay
     }
 
     /// Whether the readiness of an adopted task is still unknown. The task may be ready.
@@ -313,6 +326,12 @@ impl Watcher {
             if *before == status || only_words && at.elapsed() < MESSAGE_PAUSE {
                 return;
             }
+        }
+        if status.state == ObservedState::Running {
+            if seen.is_ready && !status.is_ready() {
+                seen.ready_until = Some(Instant::now());
+            }
+            seen.is_ready = status.is_ready();
         }
         self.board.post(self.task, status.clone());
         seen.posted = Some((status, Instant::now()));

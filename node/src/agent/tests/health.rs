@@ -247,6 +247,48 @@ async fn only_a_ready_task_is_drained_before_its_stop_signal() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unhealthy_task_is_drained_before_its_stop_signal() {
+    for is_adopted in [false, true] {
+        let drained = |template: &mut TaskTemplate| {
+            (template.health, template.drain_delay_ms) = (Some(probe()), 5000);
+        };
+        let machine = Machine::new();
+        let mut daemon = machine.boot().await;
+        daemon.assign(vec![with("web", drained)]).await;
+        let task = on_record(daemon.sees("ready", TaskStatus::is_ready).await);
+        machine.views.send_modify(|view| Arc::make_mut(view).put_task(task));
+        machine.runtime.condition("web", Condition::Ill);
+        if is_adopted {
+            daemon.stop().await;
+            daemon = machine.boot().await;
+        }
+        daemon.sees("drained", |it| it.runs() && !it.is_ready()).await;
+        tokio::time::sleep(Duration::from_millis(4900)).await;
+        assert_eq!(signals(&machine), 0, "adopted: {is_adopted}");
+        let end = daemon.until(1, FAILED).await.expect("a status");
+        assert!(end.error.starts_with("unhealthy: "), "{}", end.error);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_drain_delay_counts_from_the_last_moment_of_readiness() {
+    let drained = |template: &mut TaskTemplate| {
+        (template.ready, template.drain_delay_ms) = (Some(probe()), 5000);
+    };
+    let machine = Machine::new();
+    let mut daemon = machine.boot().await;
+    daemon.assign(vec![with("web", drained)]).await;
+    daemon.sees("ready", TaskStatus::is_ready).await;
+    machine.runtime.condition("web", Condition::Ill);
+    daemon.sees("not ready", |it| !it.is_ready()).await;
+    let began = Instant::now();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    daemon.assign(vec![wanted(with("web", drained), DesiredState::Shutdown)]).await;
+    daemon.until(1, SHUTDOWN).await;
+    assert!((4900..5200).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_crash_during_the_drain_delay_is_reported_at_once() {
     let drained = |template: &mut TaskTemplate| template.drain_delay_ms = 60_000;
     let machine = Machine::new();
