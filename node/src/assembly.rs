@@ -373,6 +373,7 @@ async fn start_agent(
         devices,
         runtimes: core.runtimes.clone(),
         proxy: core.proxy.clone(),
+        publisher: crate::network::publisher(core),
         images: match &core.images {
             Some(images) => Arc::new(images.clone()),
             None => Arc::new(NoImages),

@@ -6,6 +6,7 @@ pub mod companion_health;
 pub mod container;
 mod devices;
 mod event_loop;
+mod host_ports;
 pub(crate) mod idle;
 mod launch;
 pub mod node_settings;
@@ -40,6 +41,7 @@ use swarm_state::store::{AgentTable, AgentWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::container::{ImageProvider, Order, VolumeDisk};
+use self::host_ports::HostPorts;
 use self::launch::Here;
 use self::record::Record;
 use self::renewal::Renewer;
@@ -80,6 +82,8 @@ pub struct Options {
     pub runtimes: Registry,
     /// Connects tasks to their networks if the daemon does not run as root.
     pub proxy: Proxy,
+    /// The part of this node that opens the published ports of tasks in networks, if there is one.
+    pub publisher: Option<swarm_network::Publisher>,
     /// The source of images for containers.
     pub images: Arc<dyn ImageProvider>,
     /// The containers' volumes.
@@ -472,6 +476,7 @@ impl Options {
             proxy: here.is_proxied.then(|| self.proxy.clone()),
             drain_delay: drain_delay(assignment),
             chosen_ports: record.chosen_ports().collect(),
+            host_ports: HostPorts::of(assignment, self.publisher, self.work),
             runtime,
             board: self.board.clone(),
             clock: self.clock.clone(),

@@ -20,6 +20,7 @@ use swarm_model::view::View;
 use tokio::sync::watch;
 
 use super::container::{FreshVolumes, Order, Progress, Ready};
+use super::host_ports::HostPorts;
 use super::launch::SecretFile;
 use super::port_conflict;
 use super::probe::{Origin, Probes, Watcher};
@@ -83,6 +84,8 @@ pub(super) struct TaskActor {
     pub(super) drain_delay: Duration,
     /// The published ports that this node chose.
     pub(super) chosen_ports: Vec<HostPort>,
+    /// The ports that this node forwards to the task's address in a network.
+    pub(super) host_ports: HostPorts,
     /// The runtime that runs the task.
     pub(super) runtime: Arc<dyn TaskRuntime>,
     /// The table to which the task's statuses are posted.
@@ -252,6 +255,10 @@ impl TaskActor {
         // Another program may have taken a port while the task waited for its image and its start.
         if may_move && self.chosen_ports.iter().any(|port| !self.runtime.can_listen(*port)) {
             return End::PortTaken;
+        }
+        if let Some(error) = self.host_ports.conflict(&*self.runtime).await {
+            let end = self.status(ObservedState::Rejected, "did not start");
+            return End::Over(TaskStatus { error, ..end });
         }
         let message = if self.launch.has_pre() { PRE_RUNS } else { "starting" };
         self.post(ObservedState::Starting, message);

@@ -87,6 +87,7 @@ impl Machine {
             devices: self.devices.clone(),
             runtimes: Registry::new([Arc::new(self.runtime.clone()) as Arc<dyn TaskRuntime>]),
             proxy: Proxy::default(),
+            publisher: Some(swarm_network::Publisher::DataPlane),
             images: Arc::new(container::NoImages),
             volumes: VolumeDisk {
                 volumes: Arc::new(swarm_volumes::Volumes::new(Path::new("/none"))),

@@ -43,7 +43,7 @@ pub(crate) use ipv6::subnet as ipv6_subnet;
 pub(crate) use keys::serve;
 pub(crate) use ports::of as published_ports;
 pub(crate) use taken_ports::{
-    first as first_taken_port, of as taken_ports_of, tell as tell_taken_ports,
+    first as first_taken_port, of as taken_ports_of, publisher, tell as tell_taken_ports,
 };
 pub(crate) use topology::{addresses, takes_connections, templates_in_use};
 

@@ -21,14 +21,19 @@ fn holder(taken: &TakenPort) -> String {
     }
 }
 
+/// The part of this node that opens published ports; `None` if the node opens none.
+pub(crate) fn publisher(core: &Core) -> Option<Publisher> {
+    match core.addr().ip().to_canonical() {
+        _ if rustix::process::geteuid().is_root() => Some(Publisher::DataPlane),
+        // Without root, only the node's address counts, because tasks use the same ports on loopback addresses.
+        IpAddr::V4(address) => Some(Publisher::Proxy(address)),
+        IpAddr::V6(_) => None,
+    }
+}
+
 /// The first of `ports` that another program on this node occupies now, with that program.
 pub(crate) async fn first(core: &Core, ports: Vec<HostPort>) -> Option<(HostPort, String)> {
-    let publisher = match core.addr().ip().to_canonical() {
-        _ if rustix::process::geteuid().is_root() => Publisher::DataPlane,
-        // Without root, only the node's address counts, because tasks use the same ports on loopback addresses.
-        IpAddr::V4(address) => Publisher::Proxy(address),
-        IpAddr::V6(_) => return None,
-    };
+    let publisher = publisher(core)?;
     let taken = move |port: HostPort| Some((port, holder(&occupant(publisher, port)?)));
     core.work.run(move || ports.into_iter().find_map(taken)).await
 }

@@ -148,6 +148,28 @@ async fn a_node_where_another_program_has_a_fixed_port_rejects_the_task() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_task_in_a_network_is_rejected_if_another_program_has_its_host_port() {
+    let foreign = std::net::TcpListener::bind("127.0.0.1:0").expect("there is a free port");
+    let taken = port(80, foreign.local_addr().expect("the listener is bound").port());
+    let machine = Machine::new();
+    machine.runtime.occupy([taken.host()]);
+    let mut daemon = machine.boot().await;
+    let joined = |task: u128, published: Port| {
+        let mut asked = publishes(task, &[published], DesiredState::Running);
+        asked.addresses.insert(Default::default(), [10, 0, 0, 2].into());
+        asked
+    };
+    let ingress = Port { mode: PublishMode::Ingress, ..taken };
+    daemon.assign(vec![joined(1, taken), joined(2, ingress)]).await;
+    let end = daemon.until(1, Some(ObservedState::Rejected)).await.expect("the task was assigned");
+    let expect = format!("port {} is in use by another program of this node (", taken.host());
+    assert!(end.error.starts_with(&expect), "{}", end.error);
+    assert_eq!(machine.starts(1), 0);
+    // The other nodes serve an ingress port, so the task is still useful here.
+    daemon.until(2, RUNNING).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replacement_gets_the_port_that_the_cluster_has_recorded() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
