@@ -91,7 +91,14 @@ pub(super) fn judge(
     if there == desired && left == 0 && settled && known {
         return Verdict::Converged { tasks: there };
     }
-    let unserved = || wanted.iter().copied().filter(|it| !served.contains(&it.task.slot));
+    // After a scale-down, the slots that are removed or about to be removed do not matter.
+    let has_enough =
+        matches!(service.spec.mode, ServiceMode::Replicated { .. }) && there >= desired;
+    let kept = tasks.iter().filter(|it| it.task.desired != DesiredState::Remove);
+    let kept: BTreeSet<Slot> = kept.map(|it| it.task.slot).collect();
+    let needed = if has_enough { &served } else { &kept };
+    let is_open = |slot: &Slot| needed.contains(slot) && !served.contains(slot);
+    let unserved = || wanted.iter().copied().filter(|it| is_open(&it.task.slot));
     if let Some(reason) = unserved().find_map(|summary| given_up(summary, seen)) {
         return Verdict::Stuck(reason);
     }
@@ -115,7 +122,8 @@ pub(super) fn judge(
         let task = &summary.task;
         task.desired > DesiredState::Running && task.status.state == ObservedState::Running
     });
-    let reasons = reasons(told.chain(stopping), condition, seen);
+    let told = told.chain(stopping).filter(|it| needed.contains(&it.task.slot));
+    let reasons = reasons(told, condition, seen);
     Verdict::Waiting { running: there, desired, reasons, next }
 }
 

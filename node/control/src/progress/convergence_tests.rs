@@ -276,6 +276,17 @@ fn a_task_that_no_node_starts_ends_the_wait() {
 }
 
 #[test]
+fn slots_that_a_scale_down_removes_do_not_affect_the_wait() {
+    let mut surplus = task(2, 2, ObservedState::Rejected, "no free address");
+    surplus.rejected_everywhere = true;
+    let before_removal = at_once(&replicated(1), &[running(1, 1), surplus.clone()], SECOND);
+    assert_eq!(waits(before_removal), (1, 1, vec![]));
+    surplus.task.desired = DesiredState::Remove;
+    let starting = task(1, 1, ObservedState::Preparing, "");
+    assert_eq!(waits(at_once(&replicated(1), &[starting, surplus], SECOND)), (0, 1, vec![]));
+}
+
+#[test]
 fn a_task_that_is_given_up_ends_the_wait() {
     for (state, condition) in [
         (ObservedState::Failed, RestartCondition::Any),
