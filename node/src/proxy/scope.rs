@@ -12,8 +12,8 @@ use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
-/// The engine label of a node whose daemon does not run as root. Its value is `true`.
-pub(crate) const ROOTLESS_LABEL: &str = "swarm.rootless";
+pub(crate) use swarm_model::node::ROOTLESS_LABEL;
+
 /// The service label that declares TCP ports without publishing them, like `9000,9001`.
 pub(super) const PORTS_LABEL: &str = "swarm.ports";
 /// Maximum number of ports in [`PORTS_LABEL`].

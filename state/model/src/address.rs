@@ -70,6 +70,15 @@ impl View {
         all.take_while(move |it| (it.0, it.1) == (network, address)).map(|it| it.2)
     }
 
+    /// Whether a network has no free address. The first and the last address of a subnet are reserved.
+    pub fn is_network_full(&self, network: ObjectId) -> bool {
+        let Some(subnet) = self.subnet(network) else { return false };
+        let first = u64::from(u32::from(subnet.first()));
+        let usable = first + 1..first + subnet.size() - 1;
+        let mut usable = usable.filter_map(|it| u32::try_from(it).ok());
+        usable.all(|it| self.holders(network, Ipv4Addr::from(it)).next().is_some())
+    }
+
     /// Assigns an address to `holder`; `None` removes the holder's address.
     pub fn set_address(&mut self, network: ObjectId, holder: Holder, address: Option<Ipv4Addr>) {
         let before = match address {

@@ -16,6 +16,9 @@ use crate::spec_error::{SpecError, at_most};
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
+/// The engine label of a node whose daemon does not run as root. Its value is `true`.
+pub const ROOTLESS_LABEL: &str = "swarm.rootless";
+
 /// The role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

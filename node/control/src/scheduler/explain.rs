@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::explanation::{NodeVerdict, PreferenceScore, Score};
 use swarm_model::id::NodeId;
+use swarm_model::node::{Node, ROOTLESS_LABEL};
 use swarm_model::node_name::NodeName;
 use swarm_model::placement::{Affinity, Preference};
 use swarm_model::service::Service;
@@ -52,11 +53,15 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
     let level_ranks = level_ranks(&nodes, &class, &counted);
     let scores = preference_scores(facts, &nodes, &class, &level_ranks);
     let rejections = rejections(view, service);
+    let networks = &service.template.runtime.program().networks;
+    let full = networks.iter().find(|it| view.is_network_full(it.network));
     let mut verdicts = Vec::new();
     let mut refused = Vec::new();
     for (at, (level_rank, preferences)) in level_ranks.into_iter().zip(scores).enumerate() {
         let place = class.candidate(&nodes, at);
         let mut refusals = filter::refusals(&place);
+        refusals.extend(lacks_root(service, place.node).then_some(Refusal::Rootless));
+        refusals.extend(full.map(|it| Refusal::FullNetwork(&it.name)));
         refusals.extend(rejections.get(&place.node.id).copied().map(Refusal::Rejected));
         refused.extend(refusals.first().copied());
         let rank = class::rank(&nodes, &class.shares, at, packs);
@@ -81,7 +86,8 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
     let refusal =
         if fits { String::new() } else { no_suitable_node(refused.into_iter(), nodes.len()) };
     let node_names = NodeNames::of(view);
-    let room = if !fits && may { preempt::outlook(facts, &mut nodes, &class) } else { None };
+    let may_preempt = !fits && may && full.is_none();
+    let room = if may_preempt { preempt::outlook(facts, &mut nodes, &class) } else { None };
     OneMore {
         refusal,
         preemption: room
@@ -89,6 +95,12 @@ pub(crate) fn one_more(facts: RoundContext<'_>, service: &Service, may: bool) ->
             .unwrap_or_default(),
         nodes: verdicts.into_iter().map(|(_, verdict)| verdict).collect(),
     }
+}
+
+/// Whether the tasks of `service` are containers, and the daemon of `node` does not run as root.
+fn lacks_root(service: &Service, node: &Node) -> bool {
+    service.template.runtime.container().is_some()
+        && node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
 }
 
 /// The latest error message of each node that rejected the current version of `service`.

@@ -9,6 +9,7 @@ mod capacity;
 mod choosing;
 mod constraint_updates;
 mod depending;
+mod explaining;
 mod falling_back;
 mod faulty_leaders;
 mod forecasting;

@@ -57,6 +57,10 @@ pub(crate) enum Refusal<'a> {
     Platform(&'a str),
     /// The node has the maximum number of tasks of the service.
     MaxPerNode(u32),
+    /// The task is a container, and the node's daemon does not run as root. Only `explain` reports this refusal.
+    Rootless,
+    /// The task's network with this name has no free address. Only `explain` reports this refusal.
+    FullNetwork(&'a str),
     /// The node rejected this version of the service. Only `explain` reports this refusal. The scheduler does not
     /// exclude such nodes, but ranks them last.
     Rejected(&'a str),
@@ -117,6 +121,8 @@ impl fmt::Display for Refusal<'_> {
             Self::MaxPerNode(most) => {
                 write!(f, "has {most} tasks of this service, at most {most} allowed")
             }
+            Self::Rootless => f.write_str("cannot run containers without root"),
+            Self::FullNetwork(name) => write!(f, "network {name} has no free address"),
             Self::Rejected(why) => write!(f, "rejected this version: {why}"),
             Self::Memory { needs, free } => {
                 write!(f, "insufficient memory, needs {needs}, {has} {free} free")
