@@ -437,7 +437,8 @@ impl Options {
         for network in &process.networks {
             if !assignment.addresses.contains_key(&network.network) {
                 return Err(format!(
-                    "network {} has no free address: remove tasks, or create a network with a larger --subnet",
+                    "network {} has no free address: remove tasks, or create a network with a larger --subnet; \
+                     an update needs a spare address unless it has --update-order stop-first",
                     network.name
                 ));
             }
