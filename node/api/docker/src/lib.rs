@@ -32,6 +32,7 @@ mod objects;
 mod query;
 mod reply;
 mod response_cache;
+mod retry;
 mod routes;
 mod services;
 mod session;

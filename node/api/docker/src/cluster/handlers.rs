@@ -19,6 +19,7 @@ use crate::error::Error;
 use crate::networks;
 use crate::node::{Node, path};
 use crate::reply::{self, Reply};
+use crate::retry;
 
 /// Scripts match on Docker's wording of these errors.
 const ALREADY_A_MEMBER: &str = "This node is already part of a swarm.";
@@ -97,6 +98,10 @@ async fn store(node: &Node, before: &Cluster, spec: &ClusterSpec) -> Result<(), 
 async fn init(call: &mut Call) -> Result<Reply, Error> {
     let Parsed { value: request, warnings } = call.body::<Init>().await?;
     let node = &call.node;
+    retry::on_conflict(|| init_once(node, request.clone(), warnings.clone())).await
+}
+
+async fn init_once(node: &Node, request: Init, warnings: Vec<String>) -> Result<Reply, Error> {
     let (stored, info) = current(node).await?;
     if info.nodes > 1 || stored.record.phase == Phase::Initialised {
         let hint = "Use \"docker swarm update\" to change its settings.";
@@ -126,6 +131,10 @@ async fn join(node: &Node) -> Error {
 
 /// Ends the swarm of a single node. Containers, images and volumes stay.
 async fn leave(call: &Call) -> Result<Reply, Error> {
+    retry::on_conflict(|| leave_once(call)).await
+}
+
+async fn leave_once(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
     let (mut stored, info) = current(node).await?;
     require_one_node(&info)?;

@@ -21,7 +21,7 @@ use crate::spec::millis;
 const LISTEN_DEFAULT: &str = "0.0.0.0:2377";
 
 /// The body of `init`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Init {
     listen_addr: String,
@@ -37,7 +37,7 @@ pub(super) struct Init {
 }
 
 /// The body of `update`. A missing field keeps its value.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Spec {
     name: String,
@@ -51,13 +51,13 @@ pub(super) struct Spec {
     encryption_config: Encryption,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Orchestration {
     task_history_retention_limit: Option<u32>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Raft {
     snapshot_interval: u64,
@@ -65,7 +65,7 @@ struct Raft {
     others: BTreeMap<String, Value>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct CaConfig {
     node_cert_expiry: i64,
@@ -75,7 +75,7 @@ struct CaConfig {
     others: BTreeMap<String, Value>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Encryption {
     auto_lock_managers: bool,

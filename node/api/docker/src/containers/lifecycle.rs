@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::lines::{failure, translated};
 use crate::node::{Node, Pairs};
 use crate::reply::{self, Reply};
+use crate::retry;
 use crate::volumes::{ANONYMOUS, local_path};
 
 /// Pairs of phrases: a part of a start error from the native API, and the phrase to append to that error. Docker's
@@ -24,7 +25,9 @@ const EXIT_WORDS: [(&str, &str); 2] = [
 
 /// Posts an action to the native API. Responds with 304 if nothing has changed.
 async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Result<Reply, Error> {
-    let done = call.node.post::<bool>(&route(container, action), query, &()).await;
+    let path = route(container, action);
+    // A start is an update of the container's job, so it can conflict with another change.
+    let done = retry::on_conflict(|| call.node.post::<bool>(&path, query, &())).await;
     let is_changed = done.map_err(missing(container)).map_err(|mut error| {
         let words = EXIT_WORDS.iter().find(|(own, _)| error.message.contains(own));
         error.message.extend(words.map(|(_, words)| format!(" ({words})")));

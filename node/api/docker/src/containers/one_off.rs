@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::networks;
 use crate::node::Node;
 use crate::reply::Reply;
+use crate::retry;
 
 /// The label that Compose sets to `True` on the containers of `docker compose run`.
 const ONE_OFF: &str = "com.docker.compose.oneoff";
@@ -39,7 +40,8 @@ async fn disconnect_leftovers(node: &Node, network: ObjectId) -> Result<bool, Er
         }
     }
     for container in &leftovers {
-        Box::pin(update::disconnect_stopped(node, container, network)).await?;
+        // Compose removes its networks in parallel, so several requests may change the same container.
+        retry::on_conflict(|| update::disconnect_stopped(node, container, network)).await?;
     }
     Ok(!leftovers.is_empty())
 }

@@ -1,4 +1,6 @@
 //! Updates existing containers: name, limits, restart policy and networks.
+//!
+//! Docker's requests for these changes have no version, so each change is repeated after a version conflict.
 
 use http::StatusCode;
 use serde::Deserialize;
@@ -24,6 +26,7 @@ use crate::networks;
 use crate::node::Node;
 use crate::objects::Object;
 use crate::reply::{self, Reply};
+use crate::retry;
 
 /// An editable copy of the job behind a standalone container.
 struct Draft {
@@ -57,18 +60,28 @@ impl Draft {
 /// Renames a container.
 pub(crate) async fn rename(call: &Call, container: &str) -> Result<Reply, Error> {
     let name = call.query.text("name").unwrap_or_default();
-    let mut draft = Draft::of(&call.node, container).await?;
-    draft.spec.name = create::name(name)?;
-    draft.store(&call.node).await.map_err(create::name_conflict(name))?;
+    let renamed = retry::on_conflict(|| store_name(&call.node, container, name)).await;
+    renamed.map_err(create::name_conflict(name))?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
+}
+
+async fn store_name(node: &Node, container: &str, name: &str) -> Result<(), Error> {
+    let mut draft = Draft::of(node, container).await?;
+    draft.spec.name = create::name(name)?;
+    draft.store(node).await
 }
 
 /// Changes limits and the restart policy.
 pub(crate) async fn update(call: &mut Call, container: &str) -> Result<Reply, Error> {
     let body = json!({ "HostConfig": call.body::<Value>().await?.value });
+    let node = &call.node;
+    retry::on_conflict(|| update_once(node, container, &body)).await
+}
+
+async fn update_once(node: &Node, container: &str, body: &Value) -> Result<Reply, Error> {
     let Parsed { value: request, mut warnings } =
         body::parse::<Box<Request>>(body.to_string().as_bytes())?;
-    let (wanted, mut draft) = (&request.host_config, Draft::of(&call.node, container).await?);
+    let (wanted, mut draft) = (&request.host_config, Draft::of(node, container).await?);
     let template = &mut draft.spec.task_template;
     let mut options = StandaloneOptions::read(template.standalone()).map_err(Error::conflict)?;
     let (old, before) =
@@ -95,33 +108,41 @@ pub(crate) async fn update(call: &mut Call, container: &str) -> Result<Reply, Er
         if wanted.memory_swap != 0 {
             annotations.remove("HostConfig.MemorySwap");
         }
-        ignored::keep(&body, &warnings, standalone);
+        ignored::keep(body, &warnings, standalone);
         options.write(standalone);
     }
-    draft.store(&call.node).await?;
+    draft.store(node).await?;
     if draft.is_active && (limits, options.cpu) != before {
-        apply_limits(&call.node, container, old).await?;
+        apply_limits(node, container, &old).await?;
     }
     reply::ok(&json!({ "Warnings": warnings }))
 }
 
 /// Applies the stored limits to the running program. If the kernel refuses the limits, the `old` template is
 /// stored again, because the new limits would also make the next start fail.
-async fn apply_limits(node: &Node, container: &str, old: Box<TaskTemplate>) -> Result<(), Error> {
+async fn apply_limits(node: &Node, container: &str, old: &TaskTemplate) -> Result<(), Error> {
     let path = route(container, "limit");
     let Err(refusal) = node.post::<bool>(&path, &[], &()).await else { return Ok(()) };
-    let mut draft = Draft::of(node, container).await?;
-    // Keep the current `force_update`, because changing it would restart the container.
-    let force_update = draft.spec.task_template.force_update;
-    draft.spec.task_template = TaskTemplate { force_update, ..*old };
-    draft.store(node).await?;
+    retry::on_conflict(|| restore(node, container, old)).await?;
     // If restoring the old limits fails too, report only the first refusal.
     drop(node.post::<bool>(&path, &[], &()).await);
     Err(refusal)
 }
 
+async fn restore(node: &Node, container: &str, old: &TaskTemplate) -> Result<(), Error> {
+    let mut draft = Draft::of(node, container).await?;
+    // Keep the current `force_update`, because changing it would restart the container.
+    let force_update = draft.spec.task_template.force_update;
+    draft.spec.task_template = TaskTemplate { force_update, ..old.clone() };
+    draft.store(node).await
+}
+
 /// Removes the link named `alias` from a container. Links are created with `docker run --link`.
 pub(crate) async fn unlink(call: &Call, container: &str, alias: &str) -> Result<Reply, Error> {
+    retry::on_conflict(|| unlink_once(call, container, alias)).await
+}
+
+async fn unlink_once(call: &Call, container: &str, alias: &str) -> Result<Reply, Error> {
     let mut draft = Draft::of(&call.node, container).await?;
     let template = &mut draft.spec.task_template;
     let mut options = StandaloneOptions::read(template.standalone()).map_err(Error::conflict)?;
@@ -206,7 +227,26 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     if let Some(warning) = warnings.into_iter().next() {
         return Err(Error::invalid(warning));
     }
-    let mut draft = Draft::of(&call.node, &wanted.container).await?;
+    let node = &call.node;
+    let store = || store_connection(node, &wanted, network, &member, joins);
+    let is_active = retry::on_conflict(store).await?;
+    if joins && is_active && member.address.is_none() {
+        // The container is connected even if this step fails. Its next restart then changes the address.
+        drop(retry::on_conflict(|| keep_address(node, &wanted.container, &member)).await);
+    }
+    Ok(reply::empty(StatusCode::OK))
+}
+
+/// Stores that a container joins or leaves the network of `member`, which the client calls `network`. Returns
+/// whether the container is active.
+async fn store_connection(
+    node: &Node,
+    wanted: &Connection,
+    network: &str,
+    member: &NetworkReference,
+    joins: bool,
+) -> Result<bool, Error> {
+    let mut draft = Draft::of(node, &wanted.container).await?;
     if StandaloneOptions::of(&draft.spec.task_template).sharing.network.is_some() {
         let name = &wanted.container;
         return Err(Error::conflict(format!(
@@ -214,11 +254,11 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
         )));
     }
     if draft.is_active {
-        let entry = find(&call.node, &wanted.container).await?;
-        networks::prepare_change(&entry, &mut draft.spec, joins.then_some(&member))?;
+        let entry = find(node, &wanted.container).await?;
+        networks::prepare_change(&entry, &mut draft.spec, joins.then_some(member))?;
     }
     if joins && !wanted.endpoint_config.links.is_empty() {
-        link(&call.node, &mut draft.spec, &member, &wanted.endpoint_config.links).await?;
+        link(node, &mut draft.spec, member, &wanted.endpoint_config.links).await?;
     }
     let template = &mut draft.spec.task_template;
     let is_host = template.runtime.container().is_some_and(|it| it.network == Some(Network::Host));
@@ -240,17 +280,14 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     } else {
         membership::leave(template, member.network);
     }
-    let endpoint = if joins { wanted.endpoint_config } else { Endpoint::default() };
-    choose_mac(&call.node, &mut draft, &endpoint).await?;
-    draft.store(&call.node).await?;
-    if joins && draft.is_active && member.address.is_none() {
-        // The container is connected even if this step fails. Its next restart then changes the address.
-        drop(Box::pin(keep_address(&call.node, &wanted.container, &member)).await);
-    }
-    Ok(reply::empty(StatusCode::OK))
+    let endpoint = if joins { wanted.endpoint_config.clone() } else { Endpoint::default() };
+    choose_mac(node, &mut draft, &endpoint).await?;
+    draft.store(node).await?;
+    Ok(draft.is_active)
 }
 
-/// Disconnects a container from `network`. Does nothing if the container is running.
+/// Disconnects a container from `network`. Does nothing if the container is running. The caller retries
+/// after a version conflict.
 pub(super) async fn disconnect_stopped(
     node: &Node,
     container: &str,
