@@ -49,10 +49,11 @@ mod tests {
     use super::*;
     use swarm_model::cluster::{ClusterSpec, WorkerChanges};
     use swarm_model::command::{Command, Op};
+    use swarm_model::container::ContainerSpec;
     use swarm_model::edit::Edit;
     use swarm_model::fuzz::sample;
     use swarm_model::meta::{Revision, Term};
-    use swarm_model::probe::{Check, Probe};
+    use swarm_model::probe::{Check, Probe, ProbeTiming};
     use swarm_model::task_template::TaskTemplate;
 
     use crate::codec;
@@ -139,6 +140,17 @@ mod tests {
         };
         assert!(all(true, env!("CARGO_PKG_VERSION")) && !all(true, "0.5.2"));
         assert!(all(false, "0.5.2"));
+    }
+
+    #[test]
+    fn timing_for_the_health_check_of_an_image_needs_the_seventh_format() {
+        let all = |health_timing, other| {
+            let spec = ContainerSpec { health_timing, ..ContainerSpec::default() };
+            all_read(cluster(&["0.6.0", other]).view(), NodeId::from_raw(1), &spec)
+        };
+        let timing = Some(ProbeTiming { retries: 5, ..ProbeTiming::default() });
+        assert!(all(timing, env!("CARGO_PKG_VERSION")) && !all(timing, "0.5.2"));
+        assert!(all(None, "0.5.2"));
     }
 
     #[test]

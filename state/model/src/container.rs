@@ -12,6 +12,7 @@ use crate::image_name::validate_image;
 use crate::labels::{validate_labels, weight};
 use crate::lifecycle::validate_command;
 use crate::mount::validate_mounts;
+use crate::probe::ProbeTiming;
 use crate::runtime::Program;
 pub use crate::seccomp::Seccomp;
 use crate::spec_error::SpecError;
@@ -78,6 +79,9 @@ pub struct ContainerSpec {
     pub companions: Vec<CompanionSpec>,
     /// Set only for a standalone container.
     pub standalone: Option<StandaloneSpec>,
+    /// Replaces settings of the image's own health check. It has no effect on a probe of the template.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_timing: Option<ProbeTiming>,
 }
 
 /// A resource limit of processes. An unset number means unlimited.
@@ -198,6 +202,9 @@ impl ContainerSpec {
             validate_command("TaskTemplate.Runtime.Container.Entrypoint", entrypoint)?;
         }
         validate_labels("TaskTemplate.Runtime.Container.Labels", &self.labels)?;
+        if let Some(timing) = self.health_timing {
+            timing.validate("TaskTemplate.Runtime.Container.HealthTiming")?;
+        }
         companion::validate(&self.companions, &self.program.sidecars)?;
         if self.network.is_some() && !self.program.networks.is_empty() {
             let reason = "a container uses either the node's network, no network, or cluster networks: choose one";

@@ -160,6 +160,55 @@ impl Probe {
     }
 }
 
+/// Settings that replace those of another probe, such as the health check of an image. A field that is 0 replaces
+/// nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProbeTiming {
+    /// Time between two probes.
+    pub interval_ms: u64,
+    /// Time limit of a probe.
+    pub timeout_ms: u64,
+    /// Number of consecutive failed probes after which the task is unhealthy.
+    pub retries: u32,
+    /// Failures within this time after the start do not count.
+    pub start_period_ms: u64,
+    /// Time between two probes before the first success.
+    pub start_interval_ms: u64,
+}
+
+impl ProbeTiming {
+    /// `None` if no field is set.
+    pub fn non_empty(self) -> Option<Self> {
+        (self != Self::default()).then_some(self)
+    }
+
+    /// `probe` with the fields that are set here. Intervals are raised to the shortest one allowed.
+    pub fn applied_to(self, probe: Probe) -> Probe {
+        let or = |given: u64, kept: u64| if given > 0 { given } else { kept };
+        let interval = |given: u64, kept: u64| or(given, kept).max(PROBE_INTERVAL_MIN_MS);
+        Probe {
+            interval_ms: interval(self.interval_ms, probe.interval_ms),
+            timeout_ms: or(self.timeout_ms, probe.timeout_ms),
+            retries: if self.retries > 0 { self.retries } else { probe.retries },
+            start_period_ms: or(self.start_period_ms, probe.start_period_ms),
+            start_interval_ms: interval(self.start_interval_ms, probe.start_interval_ms),
+            ..probe
+        }
+    }
+
+    /// Checks the limits of the fields. `field` is the name of these settings in the spec.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub(crate) fn validate(self, field: &str) -> Result<(), SpecError> {
+        // The other probe's interval is not known yet, so the timeout may be longer, as with Docker's timing.
+        let valid = Probe { docker_timing: true, ..Probe::new(Check::Tcp { port: 1 }) };
+        self.applied_to(valid).validate(field)
+    }
+}
+
 impl Check {
     fn validate(&self, field: &str) -> Result<(), SpecError> {
         let refused = |reason: String| Err(SpecError::new(field, reason));
@@ -280,6 +329,15 @@ mod tests {
             check(&is(wrong), Some("HealthCheck.Check"));
         }
         check(&is(Check::Command(vec!["check".to_owned(), "{{.Task.Slot}}".to_owned()])), None);
+    }
+
+    #[test]
+    fn timing_has_the_limits_of_a_probe() {
+        let check = |timing: ProbeTiming| timing.validate("T").err().map(|error| error.field);
+        let unset = ProbeTiming::default();
+        assert_eq!(check(ProbeTiming { interval_ms: 1, timeout_ms: 60_000, ..unset }), None);
+        let refused = check(ProbeTiming { start_period_ms: u64::MAX, ..unset });
+        assert_eq!(refused.as_deref(), Some("T.StartPeriodMs"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The health check of a service.
 
-use swarm_model::probe::Probe;
+use swarm_model::probe::{Probe, ProbeTiming};
 use swarm_model::template::literal;
 
 use super::diagnostic::{Fault, Notes};
@@ -8,13 +8,12 @@ use super::item::{Item, Value};
 use super::keys::HEALTH;
 use super::section::Section;
 use crate::docker;
-use crate::docker::health::Timing;
 
 /// The health check of a service.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Health {
-    /// The image's health check, if it has one.
-    Image,
+    /// The image's health check, if it has one, and the settings that the service replaces in it.
+    Image(Option<ProbeTiming>),
     /// No health check, even if the image has one.
     Disabled,
     Own(Probe),
@@ -24,27 +23,25 @@ pub(super) enum Health {
 pub(super) fn health(service: &Section<'_>, notes: &mut Notes) -> Health {
     let section = service.section("healthcheck", HEALTH, notes);
     if section.is_empty() {
-        return Health::Image;
+        return Health::Image(None);
     }
     let is_disabled = section.flag("disable", notes);
-    let Some(test) = section.read("test", notes, |item, _| test(item)) else {
-        if !is_disabled && section.item("test").is_none() {
-            let reason =
-                "healthcheck has no effect without test: the image's own check stays as it is";
-            notes.warn(section.place(), reason);
-        }
-        return if is_disabled { Health::Disabled } else { Health::Image };
-    };
-    let Some(command) = test.filter(|_| !is_disabled) else { return Health::Disabled };
+    let test = section.read("test", notes, |item, _| test(item));
+    if is_disabled || test == Some(None) {
+        return Health::Disabled;
+    }
     let given = |key: &str, notes: &mut Notes| section.millis(key, notes).unwrap_or_default();
-    let timing = Timing {
-        interval: given("interval", notes),
-        timeout: given("timeout", notes),
-        start_period: given("start_period", notes),
-        start_interval: given("start_interval", notes),
+    let timing = ProbeTiming {
+        interval_ms: given("interval", notes),
+        timeout_ms: given("timeout", notes),
+        start_period_ms: given("start_period", notes),
+        start_interval_ms: given("start_interval", notes),
         retries: section.number("retries", notes).unwrap_or_default(),
     };
-    Health::Own(timing.probe(command))
+    match test.flatten() {
+        Some(command) => Health::Own(docker::health::probe(command, timing)),
+        None => Health::Image(timing.non_empty()),
+    }
 }
 
 /// The command in `healthcheck.test`; `None` for `NONE`.

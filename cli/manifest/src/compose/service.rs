@@ -32,7 +32,7 @@ const ORIGINS: [(&str, &str); 20] = [
     ("Placement", "deploy"),
     ("Restart", "deploy"),
     ("Labels", "deploy"),
-    ("HealthCheck", "healthcheck"),
+    ("Health", "healthcheck"),
     ("Ports", "ports"),
     ("Mounts", "volumes"),
     ("Env", "environment"),
@@ -156,7 +156,7 @@ impl Scope<'_> {
         }
         let mut template = TaskTemplate::default();
         match health(service, notes) {
-            Health::Image => {}
+            Health::Image(timing) => container.health_timing = timing,
             Health::Disabled => container.no_healthcheck = true,
             Health::Own(probe) => template.health = Some(probe),
         }

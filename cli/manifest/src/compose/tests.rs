@@ -154,6 +154,7 @@ const ISOLATION: &[(&str, &str, &str)] = &[
     ("network_mode: host", "%/Network", r#""host""#),
     ("network_mode: none", "%/Network", r#""none""#),
     ("healthcheck: {disable: true}", "%/NoHealthcheck", "true"),
+    ("healthcheck: {start_period: 1m}", "%/HealthTiming/StartPeriodMs", "60000"),
     ("healthcheck: {test: [NONE]}", "%/NoHealthcheck", "true"),
 ];
 
@@ -283,7 +284,7 @@ fn what_is_different_is_said_with_its_line() {
         ("volumes: ['/var/run/docker.sock:/s.sock']", "line 4: volumes: /var/run/docker.sock only"),
         ("environment: {N: '{{- .Task.Slot -}}'}", "line 4: N: the template is not expanded"),
         ("healthcheck: {test: a, interval: 2s}", ""),
-        ("healthcheck: {interval: 5s}", "healthcheck has no effect without test"),
+        ("healthcheck: {interval: 5s}", ""),
     ] {
         let said: Vec<&str> = [said].into_iter().filter(|said| !said.is_empty()).collect();
         check(keys, "/Name", &any, &said);

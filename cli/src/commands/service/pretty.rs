@@ -38,7 +38,7 @@ fn defaults() -> &'static Value {
             spec.ok().and_then(|spec| serde_json::to_value(spec).ok()).unwrap_or_default()
         };
         let mut both = least(json!({"Process": {"Command": ["x"]}}));
-        let mut other = least(json!({"Container": {"Image": "x"}}));
+        let mut other = least(json!({"Container": {"Image": "x", "HealthTiming": {}}}));
         both["TaskTemplate"]["Runtime"]["Container"] =
             other["TaskTemplate"]["Runtime"]["Container"].take();
         both

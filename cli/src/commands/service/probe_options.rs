@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use swarm_manifest::duration;
-use swarm_model::probe::{Check, PROBE_RETRIES_MAX, Probe};
+use swarm_model::probe::{Check, PROBE_RETRIES_MAX, Probe, ProbeTiming};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 
@@ -130,6 +130,36 @@ fn check(command: Option<String>, http: Option<Target>, tcp: Option<u16>) -> Opt
 }
 
 impl Given {
+    /// Applies the options to the health probe. If a container has no probe of its own and no check is given, the
+    /// options apply to the health check of its image.
+    fn apply_to_health(self, template: &mut TaskTemplate) -> Result<(), Failure> {
+        if let RuntimeSpec::Container(container) = &mut template.runtime
+            && template.health.is_none()
+            && !container.no_healthcheck
+        {
+            let old = container.health_timing.take().unwrap_or_default();
+            let Some(check) = &self.check else {
+                container.health_timing = self.timing(old).non_empty();
+                return Ok(());
+            };
+            // Earlier options stay in effect, as they do when the check of any other probe is replaced.
+            template.health = Some(old.applied_to(Probe::new(check.clone())));
+        }
+        self.apply(&mut template.health)
+    }
+
+    /// `old` with the settings that are given.
+    fn timing(&self, old: ProbeTiming) -> ProbeTiming {
+        let or = |span: Option<Duration>, kept: u64| span.map_or(kept, duration::millis);
+        ProbeTiming {
+            interval_ms: or(self.interval, old.interval_ms),
+            timeout_ms: or(self.timeout, old.timeout_ms),
+            retries: self.retries.unwrap_or(old.retries),
+            start_period_ms: or(self.start_period, old.start_period_ms),
+            start_interval_ms: or(self.start_interval, old.start_interval_ms),
+        }
+    }
+
     fn apply(self, probe: &mut Option<Probe>) -> Result<(), Failure> {
         let Self { name, check, interval, timeout, retries, start_period, start_interval } = self;
         let spans = [interval, timeout, start_period, start_interval];
@@ -177,6 +207,7 @@ impl ProbeOptions {
             template.health = None;
             if let RuntimeSpec::Container(container) = &mut template.runtime {
                 container.no_healthcheck = true;
+                container.health_timing = None;
             }
         }
         if self.no_readycheck {
@@ -191,7 +222,7 @@ impl ProbeOptions {
             start_period: self.health_start_period,
             start_interval: self.health_start_interval,
         }
-        .apply(&mut template.health)?;
+        .apply_to_health(template)?;
         Given {
             name: "ready",
             check: check(self.ready_cmd, self.ready_http, self.ready_tcp),
@@ -213,6 +244,29 @@ impl ProbeOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn timing_without_a_check_applies_to_the_health_check_of_the_image() {
+        let changed = |options: ProbeOptions, old: &TaskTemplate| {
+            let mut template = old.clone();
+            options.apply(&mut template).expect("is valid");
+            template
+        };
+        let timing = |it: &TaskTemplate| it.runtime.container().and_then(|it| it.health_timing);
+        let none = ProbeOptions::default;
+        let runtime = RuntimeSpec::Container(Box::default());
+        let plain = TaskTemplate { runtime, ..TaskTemplate::default() };
+        assert_eq!(changed(none(), &plain), plain);
+        let health_start_period = Some(Duration::from_secs(50));
+        let first = changed(ProbeOptions { health_start_period, ..none() }, &plain);
+        let both = changed(ProbeOptions { health_retries: Some(9), ..none() }, &first);
+        let want = ProbeTiming { start_period_ms: 50_000, retries: 9, ..ProbeTiming::default() };
+        assert_eq!((timing(&both), both.health.is_some()), (Some(want), false));
+        let own = changed(ProbeOptions { health_tcp: Some(80), ..none() }, &both);
+        assert_eq!(timing(&own), None);
+        assert_eq!(own.health.map(|it| (it.start_period_ms, it.retries)), Some((50_000, 9)));
+        assert_eq!(timing(&changed(ProbeOptions { no_healthcheck: true, ..none() }, &both)), None);
+    }
 
     #[test]
     fn targets_are_path_and_port() {

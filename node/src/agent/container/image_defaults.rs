@@ -65,7 +65,8 @@ pub(in crate::agent) fn complete(
     }
     let mut probes = probes.clone();
     if probes.health.is_none() && !spec.no_healthcheck {
-        probes.health = config.healthcheck.as_ref().and_then(probe);
+        let timing = spec.health_timing.unwrap_or_default();
+        probes.health = config.healthcheck.as_ref().and_then(probe).map(|it| timing.applied_to(it));
     }
     Ok(Ready { launch, probes, lease, fresh: None })
 }
@@ -140,6 +141,7 @@ mod tests {
     use super::*;
     use swarm_images::Digest;
     use swarm_model::id::TaskId;
+    use swarm_model::probe::ProbeTiming;
     use swarm_runtime::Access;
 
     fn words(text: &str) -> Vec<String> {
@@ -229,6 +231,25 @@ mod tests {
         assert_eq!(ready.probes.health, None);
         let lang: Vec<_> = ready.launch.env.iter().filter(|(name, _)| name == "LANG").collect();
         assert_eq!(lang, [&("LANG".to_owned(), "de".to_owned())]);
+    }
+
+    #[test]
+    fn timing_of_the_service_replaces_single_fields_of_the_images_health_check() {
+        let timing = ProbeTiming { start_period_ms: 60_000, retries: 9, ..ProbeTiming::default() };
+        let spec = ContainerSpec { health_timing: Some(timing), ..ContainerSpec::default() };
+        let health = |healthcheck| {
+            filled(&spec, &launch(""), ImageConfig { healthcheck, ..postgres() }).probes.health
+        };
+        let check = Healthcheck {
+            test: words("CMD ready"),
+            interval: Duration::from_secs(1),
+            retries: 2,
+            ..Healthcheck::default()
+        };
+        let made = health(Some(check)).expect("the image has a health check");
+        assert_eq!((made.interval_ms, made.start_period_ms, made.retries), (1000, 60_000, 9));
+        assert_eq!(made.check, Check::Command(words("ready")));
+        assert_eq!(health(None), None);
     }
 
     #[test]

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use swarm_manifest::docker::capability;
-use swarm_manifest::docker::health::{self, Timing};
+use swarm_manifest::docker::health;
 use swarm_manifest::docker::templates::{UNEXPANDED, expanded, is_unexpanded};
 use swarm_model::container::{self, Dns, HostEntry};
-use swarm_model::probe::Probe;
+use swarm_model::probe::{Check, Probe, ProbeTiming};
 use swarm_model::runtime::{ConfigReference, Program, RuntimeSpec, SecretReference, Signal};
 use swarm_model::task_template::{DEFAULT_STOP_GRACE_MS, TaskTemplate};
 use swarm_model::template::literal;
@@ -74,10 +74,43 @@ pub(super) fn change(
     }
     if wanted.healthcheck != shown.healthcheck {
         let check = wanted.healthcheck.as_ref().filter(|it| **it != Healthcheck::default());
-        (template.health, container.no_healthcheck) = health_probe(check, warnings)?;
+        change_health(&mut template.health, container, check, warnings)?;
     }
     change_program(&mut container.program, shown, &wanted, warnings)?;
     isolate(container, shown, wanted)
+}
+
+/// Applies a health check. A check without a test only changes the timing of the image's own check.
+fn change_health(
+    probe: &mut Option<Probe>,
+    container: &mut container::ContainerSpec,
+    wanted: Option<&Healthcheck>,
+    warnings: &mut Vec<String>,
+) -> Result<(), Error> {
+    let Some(check) = wanted.filter(|it| it.test.is_empty()) else {
+        (*probe, container.no_healthcheck) = health_probe(wanted, warnings)?;
+        container.health_timing = None;
+        return Ok(());
+    };
+    // Docker's clients do not see an HTTP or TCP probe, so they cannot mean to remove it.
+    if probe.as_ref().is_some_and(|it| !matches!(it.check, Check::Command(_))) {
+        let reason = "Healthcheck has no effect without Test: the service has an HTTP or TCP probe";
+        warnings.push(reason.to_owned());
+        return Ok(());
+    }
+    (*probe, container.no_healthcheck) = (None, false);
+    container.health_timing = timing(check).non_empty();
+    Ok(())
+}
+
+fn timing(wanted: &Healthcheck) -> ProbeTiming {
+    ProbeTiming {
+        interval_ms: millis(wanted.interval),
+        timeout_ms: millis(wanted.timeout),
+        start_period_ms: millis(wanted.start_period),
+        start_interval_ms: millis(wanted.start_interval),
+        retries: wanted.retries,
+    }
 }
 
 /// Translates a health check. Returns the probe, and whether the image's own check is disabled.
@@ -87,21 +120,14 @@ pub(crate) fn health_probe(
 ) -> Result<(Option<Probe>, bool), Error> {
     let Some(wanted) = wanted else { return Ok((None, false)) };
     if wanted.test.is_empty() {
-        let reason = "Healthcheck has no effect without Test: the image's own check stays as it is";
+        let reason = "Healthcheck has no effect without Test: the image has no health check";
         warnings.push(reason.to_owned());
         return Ok((None, false));
     }
     let command = health::command(&wanted.test);
     let command =
         command.map_err(|reason| Error::invalid(format!("Healthcheck.Test: {reason}")))?;
-    let timing = Timing {
-        interval: millis(wanted.interval),
-        timeout: millis(wanted.timeout),
-        start_period: millis(wanted.start_period),
-        start_interval: millis(wanted.start_interval),
-        retries: wanted.retries,
-    };
-    Ok((command.clone().map(|command| timing.probe(command)), command.is_none()))
+    Ok((command.clone().map(|command| health::probe(command, timing(wanted))), command.is_none()))
 }
 
 /// Applies the settings that all runtimes share.

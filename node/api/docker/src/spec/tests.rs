@@ -7,7 +7,7 @@ use swarm_model::endpoint::{Balance, EndpointMode, EndpointSpec};
 use swarm_model::fuzz::sample;
 use swarm_model::id::ObjectId;
 use swarm_model::mount::MountSource;
-use swarm_model::probe::{Check, Probe};
+use swarm_model::probe::{Check, Probe, ProbeTiming};
 use swarm_model::runtime::{ConfigReference, NetworkReference, RuntimeSpec};
 use swarm_model::service::{self, ServiceMode};
 use swarm_model::share::Share;
@@ -96,6 +96,26 @@ fn a_health_check_keeps_an_interval_that_is_shorter_than_its_timeout() {
     assert_eq!((health.interval_ms, health.timeout_ms), (10_000, 30_000));
     assert!(health.docker_timing);
     assert_eq!(spec.validate(), Ok(()));
+}
+
+#[test]
+fn a_health_check_without_a_test_changes_the_timing_of_the_images_check() {
+    let body = |health: &str| {
+        format!(
+            r#"{{"Name":"web","TaskTemplate":{{"ContainerSpec":{{"Image":"app:1"{health}}}}}}}"#
+        )
+    };
+    let timing = |spec: &service::ServiceSpec| {
+        spec.task_template.runtime.container().and_then(|it| it.health_timing)
+    };
+    let (spec, warnings) = created(&body(r#","Healthcheck":{"StartPeriod":60000000000}"#));
+    assert!(warnings.is_empty() && spec.task_template.health.is_none(), "{warnings:?}");
+    let expected = ProbeTiming { start_period_ms: 60_000, ..ProbeTiming::default() };
+    assert_eq!(timing(&spec), Some(expected));
+    let after = |body: &str| timing(&sent(&spec, body, NEWEST).expect("is valid").0);
+    assert_eq!(after(&super::round_trip::show(&spec, false).to_string()), Some(expected));
+    assert_eq!(after(&body("")), None);
+    assert_eq!(after(&body(r#","Healthcheck":{"Test":["CMD","check"]}"#)), None);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use swarm_model::container::{ContainerSpec as Container, Network, Seccomp as Fil
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::placement::Preference as Goal;
 use swarm_model::port;
-use swarm_model::probe::{Check, Probe};
+use swarm_model::probe::{Check, Probe, ProbeTiming};
 use swarm_model::resources::ResourceRequirements;
 use swarm_model::restart;
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
@@ -215,6 +215,10 @@ fn isolated(shown: ContainerSpec, container: &Container) -> ContainerSpec {
         name => format!("CAP_{name}"),
     };
     let words = |words: &Vec<String>| words.iter().map(|word| plain(word)).collect();
+    let of_image = match container.no_healthcheck {
+        true => Some(none()),
+        false => container.health_timing.map(without_test),
+    };
     ContainerSpec {
         image: container.image.clone(),
         labels: container.labels.clone(),
@@ -233,7 +237,7 @@ fn isolated(shown: ContainerSpec, container: &Container) -> ContainerSpec {
         init: container.init,
         tty: container.tty,
         read_only: container.read_only,
-        healthcheck: shown.healthcheck.clone().or_else(|| container.no_healthcheck.then(none)),
+        healthcheck: shown.healthcheck.clone().or(of_image),
         hosts: container.hosts.iter().map(|it| format!("{} {}", it.address, it.name)).collect(),
         dns_config: DnsConfig {
             nameservers: dns.servers.iter().map(ToString::to_string).collect(),
@@ -260,6 +264,18 @@ fn healthcheck(probe: &Probe) -> Option<Healthcheck> {
         start_interval: nanos(probe.start_interval_ms),
         retries: probe.retries,
     })
+}
+
+/// The health check that only changes the timing of the image's own check.
+fn without_test(timing: ProbeTiming) -> Healthcheck {
+    Healthcheck {
+        test: Vec::new(),
+        interval: nanos(timing.interval_ms),
+        timeout: nanos(timing.timeout_ms),
+        start_period: nanos(timing.start_period_ms),
+        start_interval: nanos(timing.start_interval_ms),
+        retries: timing.retries,
+    }
 }
 
 fn file(target: &str, uid: Option<u32>, gid: Option<u32>, mode: u32) -> File {
