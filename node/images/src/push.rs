@@ -5,17 +5,23 @@ use std::sync::Arc;
 use crate::manifest::{Document, Manifest, OCI_INDEX, OCI_MANIFEST};
 use crate::pull::{Progress, blocking};
 use crate::registry::{Credentials, Session};
-use crate::store::Way;
+use crate::store::{ByUser, Way};
 use crate::{Digest, Error, Images, Reference};
 
 /// Called with the progress of each blob. It must not block.
 pub type Report = Arc<dyn Fn(Progress) + Send + Sync>;
 
+/// Whether this node has received its own push: an upload has set the pushed tag between `before` and `after`.
+fn is_received(before: &ByUser, after: &ByUser) -> bool {
+    after.upload.is_some() && after != before
+}
+
 impl Images {
     /// Pushes the image `name` to its registry, under its tag. Blobs that the registry already has are not sent
     /// again. If this node stores only some platforms of an index, only the image for this node's platform is
     /// pushed. After the push, the image counts as pulled, unless it also has a name in another repository. The
-    /// name of a pulled image is looked up in the registry, which may have a newer image by then.
+    /// name of a pulled image is looked up in the registry, which may have a newer image by then. A push to
+    /// the registry that this node serves leaves the image a loaded one.
     ///
     /// # Errors
     /// Why the push failed.
@@ -31,6 +37,7 @@ impl Images {
         let own = self.find(name)?;
         let mut lease = self.lease();
         lease.add(own);
+        let tagged_before = self.tag_origin(name);
         let session = self.registries().origin(name, credentials.into(), "pull,push").await?;
         let reference = name.tag().map_or_else(|| own.to_string(), str::to_owned);
         let images = self.clone();
@@ -49,9 +56,16 @@ impl Images {
         };
         let bytes = self.blobs().document("manifest", digest)?;
         session.put_manifest(&reference, kind, &bytes).await?;
-        let (images, name) = (self.clone(), name.clone());
-        blocking(move || images.note_pushed(&name, own)).await?;
+        if !is_received(&tagged_before, &self.tag_origin(name)) {
+            let (images, name) = (self.clone(), name.clone());
+            blocking(move || images.note_pushed(&name, own)).await?;
+        }
         Ok(digest)
+    }
+
+    /// When and how a user set the tag of `name`.
+    fn tag_origin(&self, name: &Reference) -> ByUser {
+        name.tagged().map(|tag| self.names().by_user(&tag)).unwrap_or_default()
     }
 
     /// Records that the registry of `name` has the image. No tag is set, because the tag may have moved to another
@@ -105,5 +119,22 @@ impl Images {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::units::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn only_an_upload_during_a_push_shows_that_this_node_is_the_registry() {
+        let tagged = |millis| ByUser { at: Some(Timestamp::from_millis(millis)), upload: None };
+        let uploaded = |millis| ByUser { upload: "app:1".parse().ok(), ..tagged(millis) };
+        assert!(is_received(&tagged(1), &uploaded(2)));
+        assert!(is_received(&uploaded(1), &uploaded(2)));
+        assert!(!is_received(&uploaded(1), &uploaded(1)));
+        assert!(!is_received(&tagged(1), &tagged(2)));
     }
 }
