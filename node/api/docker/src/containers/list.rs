@@ -8,7 +8,7 @@ use swarm_model::port::Port;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 
-use super::{details, find, layer, route, summary};
+use super::{details, find, inherited, layer, route, summary};
 use crate::addresses::Addresses;
 use crate::call::Call;
 use crate::error::Error;
@@ -120,10 +120,12 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let by_state = !Filters::of(&call.query)?.take("status").is_empty();
     let all = call.query.flag("all") || most.is_some() || by_state;
     let (found, now) = (filtered(call).await?, SystemClock.now());
-    let found = found.iter().filter(|it| {
+    let found = found.into_iter().filter(|it| {
         all || matches!(it.state, ContainerState::Running | ContainerState::Restarting)
     });
-    let found: Vec<_> = found.take(most.unwrap_or(usize::MAX)).collect();
+    let mut entries: Vec<_> = found.take(most.unwrap_or(usize::MAX)).collect();
+    inherited::add_defaults(&call.node, &mut entries).await;
+    let found: Vec<_> = entries.iter().collect();
     let data_dir = data_dir(&call.node, &found).await?;
     let templates: Vec<_> = found.iter().map(|it| &it.task_template).collect();
     let addresses = Addresses::read(&call.node, templates).await?;
@@ -142,7 +144,8 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 
 /// Shows one container.
 pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error> {
-    let entry = find(&call.node, container).await?;
+    let mut entry = find(&call.node, container).await?;
+    inherited::add_defaults(&call.node, std::slice::from_mut(&mut entry)).await;
     let mut shown = details::to_docker(&entry);
     let data_dir = data_dir(&call.node, &[&entry]).await?;
     summary::add_volume_paths(&entry, &data_dir, &mut shown);

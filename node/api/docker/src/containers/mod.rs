@@ -9,6 +9,7 @@ pub(crate) mod create;
 mod details;
 mod host;
 mod ignored;
+mod inherited;
 pub(crate) mod layer;
 pub(crate) mod lifecycle;
 mod links;
