@@ -46,8 +46,8 @@ pub use history::{History, Revision};
 pub use kinds::{has_namespace, recorded_kinds, refused_kinds, why_refused, why_unknown};
 pub use missing::missing;
 pub use names::{
-    CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RECORD_LABEL, RELEASED_LABEL, REVISION_ANNOTATION, pod_name,
-    secret_key, template_volume,
+    CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RECORD_LABEL, RELEASED_LABEL, REVISION_ANNOTATION,
+    is_label_key, is_label_value, pod_name, secret_key, template_volume,
 };
 pub use object::{Object, is_manifest, read};
 pub use pod_metadata::PodMetadata;

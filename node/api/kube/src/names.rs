@@ -143,3 +143,21 @@ pub(crate) fn is_dns(text: &str, longest: usize) -> bool {
     };
     text.len() <= longest && text.split('.').all(is_label)
 }
+
+/// Whether a text is valid as the value of a Kubernetes label. The empty text is valid.
+pub fn is_label_value(text: &str) -> bool {
+    const MARKS: [char; 3] = ['-', '_', '.'];
+    text.len() <= 63
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || MARKS.contains(&c))
+        && !text.starts_with(MARKS)
+        && !text.ends_with(MARKS)
+}
+
+/// Whether a text is valid as the key of a Kubernetes label, like `app` or `example.com/app`.
+pub fn is_label_key(text: &str) -> bool {
+    let is_name = |name: &str| !name.is_empty() && is_label_value(name);
+    match text.split_once('/') {
+        Some((prefix, name)) => is_dns(prefix, 253) && is_name(name),
+        None => is_name(text),
+    }
+}

@@ -6,24 +6,16 @@ use swarm_kube::has_namespace;
 use crate::call::Call;
 use crate::reply::Error;
 use crate::resource::Target;
+use crate::selector::{self, Rule, Test};
 
 const NAMESPACE: &str = "/metadata/namespace";
 const NAME: &str = "/metadata/name";
 const LABELS: &str = "/metadata/labels/";
 
-/// One condition of a selector.
-#[derive(Debug)]
-struct Rule {
-    /// The JSON pointer of the label or field.
-    pointer: String,
-    /// The values that match; `None` if any value matches.
-    values: Option<Vec<String>>,
-    is_negated: bool,
-}
-
 /// The conditions that an object has to meet.
 #[derive(Debug)]
 pub(crate) struct Filter {
+    /// The key of each rule is a JSON pointer.
     rules: Vec<Rule>,
     /// Whether the request is limited to one namespace, or is for a kind without namespaces.
     is_placed: bool,
@@ -35,13 +27,12 @@ impl Filter {
     /// # Errors
     /// When a selector cannot be parsed, or uses a field that is not selectable for the kind.
     pub(crate) fn of(call: &Call, target: &Target) -> Result<Self, Error> {
-        let mut rules = parse(call.get("labelSelector"), &label)?;
+        let mut rules = label_rules(call.get("labelSelector"))?;
         rules.extend(field_rules(target.resource.kind, call.get("fieldSelector"))?);
         for (pointer, value) in [(NAMESPACE, &target.namespace), (NAME, &target.name)] {
-            let values = Some(vec![value.clone()]);
             rules.extend((!value.is_empty()).then(|| Rule {
-                pointer: pointer.to_owned(),
-                values,
+                key: pointer.to_owned(),
+                test: Test::In(vec![value.clone()]),
                 is_negated: false,
             }));
         }
@@ -53,9 +44,9 @@ impl Filter {
     pub(crate) fn has_one_name(&self) -> bool {
         self.is_placed
             && self.rules.iter().any(|it| {
-                it.pointer == NAME
+                it.key == NAME
                     && !it.is_negated
-                    && it.values.as_ref().is_some_and(|all| all.len() == 1)
+                    && matches!(&it.test, Test::In(all) if all.len() == 1)
             })
     }
 
@@ -69,7 +60,7 @@ impl Filter {
     ) -> bool {
         let mut needs_object = false;
         for rule in &self.rules {
-            match rule.pointer.as_str() {
+            match rule.key.as_str() {
                 NAMESPACE if !rule.allows(Some(namespace)) => return false,
                 NAME if !rule.allows(Some(name)) => return false,
                 NAMESPACE | NAME => {}
@@ -80,29 +71,31 @@ impl Filter {
     }
 
     pub(crate) fn allows(&self, object: &Value) -> bool {
-        self.rules.iter().all(|rule| {
-            match object.pointer(&rule.pointer) {
-                Some(Value::String(text)) => rule.allows(Some(text)),
-                Some(Value::Null) | None if rule.pointer.starts_with(LABELS) => rule.allows(None),
-                // Unlike a label, a missing field counts as empty.
-                Some(Value::Null) | None => rule.allows(Some("").filter(|_| rule.values.is_some())),
-                Some(other) => rule.allows(Some(&other.to_string())),
-            }
+        self.rules.iter().all(|rule| match object.pointer(&rule.key) {
+            Some(Value::String(text)) => rule.allows(Some(text)),
+            Some(Value::Null) | None => rule.allows(omitted(&rule.key)),
+            Some(other) => rule.allows(Some(&other.to_string())),
         })
     }
 }
 
-impl Rule {
-    fn allows(&self, value: Option<&str>) -> bool {
-        let is_in =
-            |value: &str| self.values.as_ref().is_none_or(|all| all.iter().any(|it| it == value));
-        value.is_some_and(is_in) != self.is_negated
+/// The value that stands for a missing label or field. Unlike a label, a field has the zero value of its type.
+fn omitted(pointer: &str) -> Option<&'static str> {
+    match pointer {
+        "/spec/hostNetwork" => Some("false"),
+        "/status/succeeded" | "/status/replicas" => Some("0"),
+        _ if pointer.starts_with(LABELS) => None,
+        _ => Some(""),
     }
 }
 
-/// The JSON pointer of a label.
-fn label(key: &str) -> String {
-    format!("{LABELS}{}", key.replace('/', "~1"))
+/// The rules of a label selector.
+fn label_rules(text: &str) -> Result<Vec<Rule>, Error> {
+    let located = |rule: Rule| {
+        let key = format!("{LABELS}{}", rule.key.replace('/', "~1"));
+        Rule { key, ..rule }
+    };
+    Ok(selector::labels(text)?.into_iter().map(located).collect())
 }
 
 /// The fields that a field selector may use for objects of `kind`, besides the name and the namespace.
@@ -129,13 +122,13 @@ fn selectable(kind: &str) -> &'static str {
 
 /// The rules of a field selector. Unknown fields are refused, because a misspelt field with `!=` would select all
 /// objects, even for a deletion.
-fn field_rules(kind: &str, selector: &str) -> Result<Vec<Rule>, Error> {
+fn field_rules(kind: &str, text: &str) -> Result<Vec<Rule>, Error> {
     let known = ["metadata.name", "metadata.namespace"]
         .into_iter()
         .chain(selectable(kind).split_whitespace());
     let known: Vec<&str> = known.collect();
     let located = |rule: Rule| {
-        let pointer = match rule.pointer.as_str() {
+        let key = match rule.key.as_str() {
             field if !known.contains(&field) => {
                 return Err(Error::bad(format!(
                     "field label not supported: {field}: use {}",
@@ -146,37 +139,9 @@ fn field_rules(kind: &str, selector: &str) -> Result<Vec<Rule>, Error> {
             "status.successful" => "/status/succeeded".to_owned(),
             field => format!("/{}", field.replace('.', "/")),
         };
-        Ok(Rule { pointer, ..rule })
+        Ok(Rule { key, ..rule })
     };
-    parse(selector, &str::to_owned)?.into_iter().map(located).collect()
-}
-
-/// The rules of a selector like `a=1,b notin (2,3),!c`.
-fn parse(selector: &str, pointer: &dyn Fn(&str) -> String) -> Result<Vec<Rule>, Error> {
-    let mut is_in_list = false;
-    let separates = move |c: char| {
-        is_in_list = c == '(' || is_in_list && c != ')';
-        c == ',' && !is_in_list
-    };
-    let rule = |text: &str| {
-        let signs = [("!=", true), ("==", false), ("=", false), (" notin ", true), (" in ", false)];
-        let found =
-            signs.iter().find_map(|(sign, is_negated)| Some((text.split_once(sign)?, *is_negated)));
-        let (key, values, is_negated) = match found {
-            Some(((key, values), is_negated)) => {
-                let values = values.trim().trim_matches(['(', ')']).split(',');
-                (key.trim(), Some(values.map(|it| it.trim().to_owned()).collect()), is_negated)
-            }
-            None => (text.trim_start_matches('!'), None, text.starts_with('!')),
-        };
-        match !key.is_empty()
-            && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c))
-        {
-            true => Ok(Rule { pointer: pointer(key), values, is_negated }),
-            false => Err(Error::bad(format!("{text:?} is not a selector like app=web"))),
-        }
-    };
-    selector.split(separates).map(str::trim).filter(|it| !it.is_empty()).map(rule).collect()
+    selector::fields(text)?.into_iter().map(located).collect()
 }
 
 #[cfg(test)]
@@ -184,20 +149,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selectors_compare_with_values_and_lists() {
-        let object = serde_json::json!({"a": "1", "b": "2", "d": false});
-        let allows = |text| {
-            parse(text, &|key| format!("/{key}"))
-                .map(|rules| Filter { rules, is_placed: false }.allows(&object))
-                .ok()
-        };
-        for text in ["", "a=1,b==2", "a in (0, 1),b notin (1,3)", "a,!c", "c!=1", "c=", "d=false"] {
-            assert_eq!(allows(text), Some(true), "{text}");
+    fn a_missing_field_has_its_zero_value_and_a_missing_label_has_none() {
+        let object = serde_json::json!({"metadata": {"labels": {"example.com/a": "1"}}});
+        for (rules, expected) in [
+            (label_rules("example.com/a=1,!b"), true),
+            (label_rules("b="), false),
+            (field_rules("Pod", "spec.nodeName=,spec.hostNetwork=false"), true),
+            (field_rules("Job", "status.successful!=0"), false),
+        ] {
+            let filter = Filter { rules: rules.unwrap(), is_placed: false };
+            assert_eq!(filter.allows(&object), expected, "{filter:?}");
         }
-        for text in ["a=2", "a=1,c", "!a", "b notin (2)", "c in (1)"] {
-            assert_eq!(allows(text), Some(false), "{text}");
-        }
-        assert_eq!(allows("a>1"), None);
     }
 
     #[test]

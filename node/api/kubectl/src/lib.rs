@@ -40,6 +40,7 @@ mod reviews;
 mod rollout;
 mod routes;
 mod secret;
+mod selector;
 mod show;
 mod snapshot;
 mod streams;
