@@ -65,6 +65,9 @@ fn value(at: &Cursor<'_>, form: &str) {
         if is_object {
             fields(at, known);
         }
+        if form == "Selector" {
+            crate::selector::check(at);
+        }
         (is_object, "an object with fields".to_owned())
     } else {
         scalar(at, form)

@@ -12,6 +12,21 @@ pub(crate) fn has_all(wanted: &Cursor<'_>, labels: &BTreeMap<String, String>) ->
     wanted.map().iter().all(|(name, value)| labels.get(name) == Some(value))
 }
 
+/// Refuses the expressions of a label selector that would select all objects or none by mistake.
+pub(crate) fn check(selector: &Cursor<'_>) {
+    for rule in selector.get("matchExpressions").items() {
+        let (operator, values) = (rule.get("operator"), rule.get("values"));
+        match (operator.str(), values.is_empty()) {
+            ("In" | "NotIn", true) => values.refuse("is required for In and NotIn"),
+            ("Exists" | "DoesNotExist", false) => {
+                values.refuse("must be empty for Exists and DoesNotExist");
+            }
+            ("Gt" | "Lt", _) => operator.refuse("must be In or NotIn or Exists or DoesNotExist"),
+            _ => {}
+        }
+    }
+}
+
 /// Like [`selects_labels`], for a selector in a manifest.
 pub(crate) fn selects(selector: &Cursor<'_>, labels: &BTreeMap<String, String>) -> bool {
     selects_labels(&record::json(selector, "Selector"), &json!(labels))

@@ -67,6 +67,19 @@ fn what_would_change_the_meaning_is_refused_by_name() {
 }
 
 #[test]
+fn a_malformed_expression_of_a_selector_is_refused() {
+    for (rule, want) in [
+        ("operator: NotIn", "values: is required"),
+        ("operator: Exists, values: [web]", "values: must be empty"),
+        ("operator: Gt, values: ['1']", "operator: must be In"),
+    ] {
+        let selector = format!("matchExpressions: [{{key: app, {rule}}}]");
+        let refusal = refusal(&web("", "").replace("matchLabels: {app: web}", &selector));
+        assert!(refusal.contains(&format!("selector.matchExpressions[0].{want}")), "{refusal}");
+    }
+}
+
+#[test]
 fn fields_without_effect_get_a_warning_unless_they_are_empty() {
     let text = web("", "serviceAccountName: a\n      hostPID: false\n      imagePullSecrets: []");
     let warnings = apply(&mut State::default(), &text).warnings;
