@@ -10,6 +10,9 @@ use swarm_node::api::types::NodeEntry;
 use crate::snapshot::Snapshot;
 use crate::taints;
 
+/// The label with the name of a namespace. Every namespace has this label.
+pub(super) const NAME_LABEL: &str = "kubernetes.io/metadata.name";
+
 /// The fields of the metadata that the cluster sets.
 pub(super) fn metadata(uid: impl ToString, meta: &Meta) -> Value {
     json!({
@@ -83,6 +86,7 @@ pub(super) fn implied_namespaces(snapshot: &Snapshot) -> Vec<Value> {
     }
     let namespace = |(name, deleted): (&str, Option<&str>)| {
         let mut metadata = json!({"name": name, "uid": name, "resourceVersion": "1"});
+        metadata["labels"][NAME_LABEL] = name.into();
         if let Some(time) = deleted {
             metadata["deletionTimestamp"] = time.into();
         }

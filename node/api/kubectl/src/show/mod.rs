@@ -141,7 +141,10 @@ fn shown(snapshot: &Snapshot, record: &Record) -> Option<Value> {
             json!({})
         }
         "Secret" => json!({"type": "Opaque"}),
-        "Namespace" => json!({"status": {"phase": "Active"}}),
+        "Namespace" => {
+            object["metadata"]["labels"][cluster::NAME_LABEL] = record.name().into();
+            json!({"status": {"phase": "Active"}})
+        }
         "PersistentVolumeClaim" => claims::complete(snapshot, record),
         _ => json!({}),
     };
