@@ -106,7 +106,8 @@ pub(crate) async fn evict(
 fn check_budgets(snapshot: &Snapshot, pod: &Located) -> Result<(), Error> {
     let is_owner =
         |it: &&Record| snapshot.service(it).is_some_and(|it| it.service.id == pod.task.service);
-    let Some(workload) = snapshot.workloads().find(is_owner).filter(|_| pod.task.takes_work())
+    let Some(workload) =
+        snapshot.workloads().find(is_owner).filter(|_| snapshot.is_ready(&pod.task))
     else {
         return Ok(());
     };

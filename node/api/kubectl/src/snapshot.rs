@@ -16,6 +16,7 @@ use swarm_model::object::Object;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 use swarm_node::api::Reading;
 use swarm_node::api::types::{NodeEntry, ServiceEntry, TaskEntry};
@@ -200,7 +201,8 @@ impl Snapshot {
     /// The tasks that have not ended yet although their workload was deleted, each with the workload's record.
     pub(crate) fn terminating(&self) -> impl Iterator<Item = (&Record, &TaskEntry)> {
         self.deleted.iter().flat_map(|(id, record)| {
-            let tasks = self.tasks_of_service(*id).iter().filter(|it| it.task.holds_node());
+            let tasks = self.tasks_of_service(*id).iter();
+            let tasks = tasks.filter(|it| it.task.holds_node() && !self.is_abandoned(&it.task));
             tasks.map(move |it| (record, it))
         })
     }
@@ -208,8 +210,18 @@ impl Snapshot {
     /// Whether the pod of a task is ready. A pod on a node that is down is not ready, because the status of its
     /// task is outdated.
     pub(crate) fn is_ready(&self, task: &Task) -> bool {
+        task.takes_work() && !self.is_on_down_node(task)
+    }
+
+    /// Whether a task should stop, but its node is down. Such a task is not shown as a pod. The cluster does not
+    /// wait for the task, and a client that waits for the pod to disappear would hang until the node returns.
+    pub(crate) fn is_abandoned(&self, task: &Task) -> bool {
+        task.desired > DesiredState::Running && task.holds_node() && self.is_on_down_node(task)
+    }
+
+    fn is_on_down_node(&self, task: &Task) -> bool {
         let node = task.node.and_then(|id| self.view.nodes.get(&id));
-        task.takes_work() && node.is_none_or(|it| it.status.reachability != Reachability::Down)
+        node.is_some_and(|it| it.status.reachability == Reachability::Down)
     }
 
     fn tasks_of_service(&self, id: ServiceId) -> &[TaskEntry] {

@@ -45,6 +45,12 @@ impl From<Error> for Failure {
 /// When the object is missing, exists already, has changed meanwhile, or is refused.
 pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Error> {
     let kind = target.resource.kind;
+    if kind == "Node" && call.method == Method::DELETE {
+        return Err(Error::unsupported(format!(
+            "kubectl cannot delete nodes: use `swarm node rm {}`",
+            target.name
+        )));
+    }
     if target.resource.is_derived() {
         let why = swarm_kube::why_refused(kind).unwrap_or("change the workload that owns it");
         return Err(Error::unsupported(format!("the kind {kind} is read-only: {why}")));

@@ -94,7 +94,9 @@ impl<'a> Pod<'a> {
                     Some(own) => service.spec.schedule.is_some() || Some(own) == run,
                     None => at == 0 && entry.current && !was_stopped(entry),
                 };
-                if has_ended(entry) && (!is_kept || task.desired == DesiredState::Remove) {
+                let is_gone =
+                    has_ended(entry) && (!is_kept || task.desired == DesiredState::Remove);
+                if is_gone || snapshot.is_abandoned(task) {
                     continue;
                 }
                 let is_earlier = |it: &&TaskEntry| {
