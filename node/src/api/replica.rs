@@ -87,6 +87,11 @@ impl Reading {
         &self.read.view
     }
 
+    /// Whether newer changes may be missing. After [`Replica::read`], this means that no majority has answered.
+    pub fn is_stale(&self) -> bool {
+        self.read.stale
+    }
+
     /// The services, sorted by name, without those that are being removed.
     pub fn services(&self) -> Vec<ServiceEntry> {
         let view = self.view();

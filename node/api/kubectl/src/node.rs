@@ -1,20 +1,40 @@
 //! Requests to the native API.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::{Bytes, BytesMut};
 use futures::Stream;
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use serde::de::DeserializeOwned;
 use swarm_node::api::types::ErrorBody;
-use swarm_node::api::{Body, Native, json};
+use swarm_node::api::{Body, Native, Reading, json};
 
 use crate::reply::{Error, Reply};
 
-/// A client for the native API of the node that serves the request.
+/// A client for the native API of the node that serves the request. Each request has its own client, whose
+/// clones share the flag of [`Self::is_stale`].
 #[derive(Debug, Clone)]
-pub(crate) struct Node(pub(crate) Native);
+pub(crate) struct Node(pub(crate) Native, Arc<AtomicBool>);
 
 impl Node {
+    pub(crate) fn new(native: Native) -> Self {
+        Self(native, Arc::default())
+    }
+
+    /// The state with everything that was committed before the call; the local state if there is no quorum.
+    pub(crate) async fn read(&self) -> Reading {
+        let reading = self.0.replica().read().await;
+        self.1.store(reading.is_stale(), Ordering::Relaxed);
+        reading
+    }
+
+    /// Whether the latest [`Self::read`] had no quorum.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.1.load(Ordering::Relaxed)
+    }
+
     /// Sends a request; returns the response if it is successful.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::{Method, Request};
+use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use swarm_node::api::Native;
 use tokio::sync::Semaphore;
@@ -24,14 +24,35 @@ const NO_DEBUG: &str = "containers cannot be added to a running pod: use `kubect
     debug a copy of the pod with `kubectl debug POD -it --copy-to NAME --container FIRST --image IMAGE \
     --share-processes=false -- sh`";
 
+/// The warning for a response that no majority has confirmed.
+const NO_QUORUM: &str =
+    "no quorum: this answer comes from the node's local state, which may be outdated";
+
 /// Answers a request. A request that applies or deletes objects holds `write_lock` while it does so.
 pub(crate) fn answer(
     native: Native,
     write_lock: Arc<Semaphore>,
     request: Request<Incoming>,
 ) -> BoxFuture<'static, Reply> {
-    let answer = async move { route(Call::read(Node(native), request).await?, &write_lock).await };
-    answer.map(|it| it.unwrap_or_else(|error| reply::json(error.code, &error.status()))).boxed()
+    let node = Node::new(native);
+    let reader = node.clone();
+    let answer = async move { route(Call::read(reader, request).await?, &write_lock).await };
+    let finish = move |result: Result<Reply, Error>| {
+        // A refusal needs the warning too: an object that is not found may exist.
+        let reply = result.unwrap_or_else(|error| reply::json(error.code, &error.status()));
+        reply::warned(reply, node.is_stale().then(|| NO_QUORUM.to_owned()).as_slice())
+    };
+    answer.map(finish).boxed()
+}
+
+/// Answers `/readyz`. A node without a quorum is not ready, so that a load balancer prefers other nodes.
+async fn ready(node: &Node) -> Result<Reply, Error> {
+    Snapshot::read(node).await?;
+    if node.is_stale() {
+        let message = "no quorum: this node cannot reach a majority of the managers";
+        return Err(Error::new(StatusCode::SERVICE_UNAVAILABLE, message));
+    }
+    Ok(healthy())
 }
 
 fn healthy() -> Reply {
@@ -50,7 +71,7 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         ["openapi", "v2"] if call.method == Method::GET => return Ok(discovery::openapi_v2()),
         ["healthz" | "livez"] if call.method == Method::GET => return Ok(healthy()),
         ["readyz"] if call.method == Method::GET => {
-            return Snapshot::read(&call.node).await.map(|_snapshot| healthy());
+            return ready(&call.node).await;
         }
         ["api", version, rest @ ..] => Target::of(version, rest),
         ["apis", group, version, rest @ ..] => Target::of(&format!("{group}/{version}"), rest),

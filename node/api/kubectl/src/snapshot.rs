@@ -78,12 +78,13 @@ impl Deref for Snapshot {
 }
 
 impl Snapshot {
-    /// The state with all changes that were committed before the call.
+    /// The state with all changes that were committed before the call. Without a quorum, it is the local state,
+    /// and the response gets a warning.
     ///
     /// # Errors
     /// When the node has not received the state of its cluster yet.
     pub(crate) async fn read(node: &Node) -> Result<Self, Error> {
-        let reading = node.0.replica().read().await;
+        let reading = node.read().await;
         if reading.view().cluster.is_none() {
             let message = "this node does not have the state of the cluster yet: try again";
             return Err(Error::new(http::StatusCode::SERVICE_UNAVAILABLE, message));

@@ -82,7 +82,7 @@ impl ListenerHandle {
                 "only root and the node's own user may manage the port for kubectl",
             );
         }
-        let call = Call::read(Node(native), request).await;
+        let call = Call::read(Node::new(native), request).await;
         let command = match call.as_ref().map(|it| (it.method.clone(), it.get("listen"))) {
             Ok((Method::DELETE, _)) => Command::Close,
             Ok((Method::POST, listen))
