@@ -8,7 +8,7 @@ use swarm_kube::{Object, has_namespace, schema};
 use crate::field_managers::{self, Manager};
 use crate::reply::Error;
 use crate::resource::Target;
-use crate::{fields, noop_update, patch, protobuf, secret, show, versions};
+use crate::{fields, node_ports, noop_update, patch, protobuf, secret, show, versions};
 
 /// Maximum length of the name of a field manager, as in Kubernetes.
 const MANAGER_MAX: usize = 128;
@@ -161,15 +161,20 @@ impl Edit {
         if let Some(old) = old.filter(|_| applies) {
             noop_update::remove_defaults(&mut new, old);
         }
+        let without_ports = |new: &Value| node_ports::dropped(&views.as_ref()?.1, new);
         let old = old.map(|it| versions::stored(it.declared.clone())).unwrap_or_default();
         let Verb::Apply { force } = self.verb else {
-            let new = versions::replacing(&old, new);
+            let new = versions::replacing(&old, without_ports(&new).unwrap_or(new));
             return Ok(field_managers::update(&old, new, &manager, &self.now));
         };
         if new["metadata"]["managedFields"].as_array().is_some_and(|it| !it.is_empty()) {
             return Err(Error::bad("metadata.managedFields must be nil"));
         }
-        field_managers::apply(&old, &versions::stored(new), &manager, force, &self.now)
+        let new = field_managers::apply(&old, &versions::stored(new), &manager, force, &self.now)?;
+        Ok(match without_ports(&new) {
+            Some(rest) => field_managers::update(&new, rest, &manager, &self.now),
+            None => new,
+        })
     }
 
     /// The patched object, or the object in the body. A merge patch changes `declared`, the object as it was

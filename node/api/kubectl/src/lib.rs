@@ -27,6 +27,7 @@ mod logs;
 mod metrics;
 mod node;
 mod node_change;
+mod node_ports;
 mod noop_update;
 mod page;
 mod patch;
