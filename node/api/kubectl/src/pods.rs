@@ -57,6 +57,23 @@ impl Located {
         }))
     }
 
+    /// Like [`Self::read`], for requests that need a task.
+    ///
+    /// # Errors
+    /// When the pod does not exist, or has no task yet.
+    pub(crate) async fn require(node: &Node, target: &Target) -> Result<Self, Error> {
+        if let Some(pod) = Self::read(node, target).await? {
+            return Ok(pod);
+        }
+        let (snapshot, name) = (Snapshot::read(node).await?, &target.name);
+        Err(match show::find(&snapshot, target) {
+            Some(_) => {
+                Error::bad(format!("pod {name} is waiting to start: see `kubectl describe pod`"))
+            }
+            None => target.not_found(),
+        })
+    }
+
     fn name(&self) -> &str {
         self.object["metadata"]["name"].as_str().unwrap_or_default()
     }

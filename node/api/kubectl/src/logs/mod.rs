@@ -58,7 +58,7 @@ pub(crate) type Lines = BoxStream<'static, Line>;
 /// # Errors
 /// When the pod or the container does not exist, or a parameter is invalid.
 pub(crate) async fn of_pod(call: &Call, target: &Target) -> Result<Reply, Error> {
-    let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
+    let pod = Located::require(&call.node, target).await?;
     let container = pod.container(call.get("container"))?;
     let number = |it: &str| it.parse::<usize>().ok();
     let ago = |it: &str| {

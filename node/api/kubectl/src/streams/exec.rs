@@ -38,7 +38,7 @@ const NO_INPUT: &str = "only the first container of a pod takes input, and only 
 /// # Errors
 /// When the pod is not running, or has no such container.
 pub(crate) async fn exec(call: &Call, target: &Target) -> Result<Reply, Error> {
-    let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
+    let pod = Located::require(&call.node, target).await?;
     let container = pod.container(call.get("container"))?.name().map(str::to_owned);
     let (task, node, wanted) = (pod.running()?, call.node.clone(), Wanted::of(call)?);
     let spec = ExecSpec {
@@ -121,7 +121,7 @@ async fn relay(
 /// When the container does not exist or is not running, or when the client wants to send input through a terminal
 /// but the container's stdin is closed.
 pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error> {
-    let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
+    let pod = Located::require(&call.node, target).await?;
     let (container, wanted) = (pod.container(call.get("container"))?, Wanted::of(call)?);
     let is_set = |name: &str| {
         container == Container::First && pod.object["spec"]["containers"][0][name] == true

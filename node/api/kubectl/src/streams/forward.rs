@@ -61,7 +61,7 @@ struct Connection {
 /// # Errors
 /// When the pod is not running, or a port is invalid.
 pub(crate) async fn forward(call: &Call, target: &Target) -> Result<Reply, Error> {
-    let found = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
+    let found = Located::require(&call.node, target).await?;
     let pod = Pod { node: call.node.clone(), task: found.running()? };
     let protocol = handshake::choose(call, &PROTOCOLS)?;
     if protocol != CHANNELS {
