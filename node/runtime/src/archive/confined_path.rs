@@ -14,9 +14,32 @@ const TRIES: u32 = 100;
 /// The mode for parent directories that have no entry in the archive.
 const DIR_MODE: u32 = 0o755;
 
+/// How the links in a user's path are resolved. In both cases, the path cannot leave the directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Links {
+    /// A link is refused if its target is absolute or outside of the directory.
+    Beneath,
+    /// The directory is the root of a container, so absolute targets start there.
+    InRoot,
+}
+
 /// Opens `path` below `root`, following only links that stay inside; an empty path is `root` itself.
 pub(super) fn open(root: impl AsFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
-    let inside = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+    open_with(root, path, flags, Links::Beneath)
+}
+
+/// Like [`open`], but `links` says how links are resolved.
+pub(super) fn open_with(
+    root: impl AsFd,
+    path: &Path,
+    flags: OFlags,
+    links: Links,
+) -> Result<OwnedFd, Errno> {
+    let confined = match links {
+        Links::Beneath => ResolveFlags::BENEATH,
+        Links::InRoot => ResolveFlags::IN_ROOT,
+    };
+    let inside = confined | ResolveFlags::NO_MAGICLINKS;
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let mut last = Errno::AGAIN;
     for _try in 0..TRIES {

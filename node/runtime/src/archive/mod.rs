@@ -23,15 +23,17 @@ mod walk;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub(crate) use confined_path::Links;
 pub use confined_path::enter;
 pub use error::ArchiveError;
 pub use metadata::FileFacts;
 pub(crate) use metadata::look;
-pub(crate) use pack::pack_entry;
 pub use pack::{pack, pack_as};
+pub(crate) use pack::{pack_entry, pack_with};
 pub use restore::Owners;
 pub(crate) use restore::{Ownership, restore};
 pub use skipped_files::SkippedFiles;
+pub(crate) use unpack::unpack_with;
 pub use unpack::{Naming, unpack};
 
 /// A transfer. Paths are relative to a directory; `/` is the directory itself.

@@ -13,6 +13,7 @@ use rustix::fs::{
 };
 use tar::{Builder, EntryType, Header};
 
+use super::confined_path::Links;
 use super::error::plain;
 use super::{ArchiveError, SkippedFiles, confined_path};
 
@@ -27,13 +28,26 @@ const SYSFS_MAGIC: rustix::fs::FsWord = 0x6265_6572;
 /// # Errors
 /// At the first file that cannot be read or packed.
 pub fn pack(root: impl AsFd, path: &str, out: impl Write) -> Result<SkippedFiles, ArchiveError> {
+    pack_with(root, path, Links::Beneath, out)
+}
+
+/// Like [`pack`], but `links` says how the links in `path` are resolved.
+///
+/// # Errors
+/// At the first file that cannot be read or packed.
+pub(crate) fn pack_with(
+    root: impl AsFd,
+    path: &str,
+    links: Links,
+    out: impl Write,
+) -> Result<SkippedFiles, ArchiveError> {
     let inside = confined_path::of_person(path)?;
     let contents = path.ends_with("/.") || path == ".";
     let name = match inside.file_name() {
         Some(name) if !contents => PathBuf::from(name),
         Some(_) | None => PathBuf::from("."),
     };
-    pack_as(root, &inside, &name, out)
+    pack_named(root, &inside, &name, links, out)
 }
 
 /// Like [`pack`], but the names in the archive begin with `name`.
@@ -46,9 +60,19 @@ pub fn pack_as(
     name: &Path,
     out: impl Write,
 ) -> Result<SkippedFiles, ArchiveError> {
+    pack_named(root, path, name, Links::Beneath, out)
+}
+
+fn pack_named(
+    root: impl AsFd,
+    path: &Path,
+    name: &Path,
+    links: Links,
+    out: impl Write,
+) -> Result<SkippedFiles, ArchiveError> {
     let shown = if path.as_os_str().is_empty() { name } else { path };
     let failed = |error| ArchiveError::at("open", shown, error);
-    let looked = confined_path::open(&root, path, OFlags::PATH).map_err(failed)?;
+    let looked = confined_path::open_with(&root, path, OFlags::PATH, links).map_err(failed)?;
     let stat = fstat(&looked).map_err(failed)?;
     let mut packer = Packer::new(out, Style::Plain);
     let kind = FileType::from_raw_mode(stat.st_mode);
@@ -57,7 +81,7 @@ pub fn pack_as(
         FileType::Directory => OFlags::RDONLY | OFlags::DIRECTORY,
         other => return Err(ArchiveError::refused(shown, word(other))),
     };
-    let opened = confined_path::open(&root, path, flags).map_err(failed)?;
+    let opened = confined_path::open_with(&root, path, flags, links).map_err(failed)?;
     let packed = packer.opened(opened, name).and_then(|first| packer.below(first));
     packer.finish(packed)
 }

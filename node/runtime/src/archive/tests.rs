@@ -185,3 +185,22 @@ fn an_archive_that_failed_does_not_look_complete() {
     assert!(refused.to_string().contains("named pipe"), "{refused}");
     assert_eq!(out.len(), 3 * 512, "two headers and one block of content");
 }
+
+#[test]
+fn absolute_links_in_a_user_s_path_start_at_the_root_of_a_container() {
+    let ((home, root), (outside, _file)) = (dir(), dir());
+    plant(home.path());
+    symlink("/tree", home.path().join("link")).unwrap();
+    symlink(outside.path(), home.path().join("out")).unwrap();
+    let refused = pack(&root, "/link/a", Vec::<u8>::new());
+    assert!(matches!(refused, Err(ArchiveError::Outside { .. })));
+    let mut bytes = Vec::new();
+    pack_with(&root, "/link/a", Links::InRoot, &mut bytes).unwrap();
+    let copy_to = |path: &str| unpack_with(&root, path, Naming::Copied, Links::InRoot, &bytes[..]);
+    for (to, at) in [("/link/inner/", "tree/inner/a"), ("/link/new", "tree/new")] {
+        copy_to(to).unwrap();
+        assert_eq!(fs::read(home.path().join(at)).unwrap(), b"one", "{to}");
+    }
+    assert!(matches!(copy_to("/out/"), Err(ArchiveError::Missing { .. })));
+    assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+}

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tar::{Entry, EntryType};
 use utoipa::ToSchema;
 
+use super::confined_path::Links;
 use super::partial_file::Part;
 use super::{ArchiveError, SkippedFiles, confined_path, input, link};
 
@@ -43,14 +44,31 @@ pub fn unpack(
     naming: Naming,
     input: impl Read,
 ) -> Result<SkippedFiles, ArchiveError> {
+    unpack_with(root, path, naming, Links::Beneath, input)
+}
+
+/// Like [`unpack`], but `links` says how the links in `path` are resolved. The entries of the archive stay
+/// confined to the destination.
+///
+/// # Errors
+/// At the first entry that is refused or cannot be written, and if the archive's end is missing.
+pub(crate) fn unpack_with(
+    root: impl AsFd,
+    path: &str,
+    naming: Naming,
+    links: Links,
+    input: impl Read,
+) -> Result<SkippedFiles, ArchiveError> {
     let inside = confined_path::of_person(path)?;
+    let flags = OFlags::PATH | OFlags::DIRECTORY;
+    let open_dir = |dir: &Path| confined_path::open_with(&root, dir, flags, links);
     let failed = |error| ArchiveError::at("open", Path::new(path), error);
-    let (base, top) = match (confined_path::open_dir(&root, &inside), naming) {
+    let (base, top) = match (open_dir(&inside), naming) {
         (Ok(base), _) => (base, None),
         (Err(Errno::NOENT | Errno::NOTDIR), Naming::Copied) if !path.ends_with('/') => {
             let name = inside.file_name().ok_or_else(|| failed(Errno::NOENT))?;
             let above = inside.parent().unwrap_or(Path::new(""));
-            (confined_path::open_dir(&root, above).map_err(failed)?, Some(name.to_owned()))
+            (open_dir(above).map_err(failed)?, Some(name.to_owned()))
         }
         (Err(error), _) => return Err(failed(error)),
     };

@@ -14,8 +14,8 @@ use rustix::stdio;
 use super::descriptors;
 use super::fork::SpawnOptions;
 use crate::archive::{
-    ArchiveError, Owners, Ownership, SkippedFiles, Transfer, enter, look, pack, pack_entry,
-    restore, unpack,
+    ArchiveError, Links, Owners, Ownership, SkippedFiles, Transfer, enter, look, pack_entry,
+    pack_with, restore, unpack_with,
 };
 
 /// Bytes per read and write.
@@ -74,10 +74,15 @@ fn tell(carried: Result<SkippedFiles, ArchiveError>) -> i32 {
 /// Performs the transfer. Only the working directory is accessible, or the whole root directory in a container.
 fn carry(transfer: &Transfer, place: Place) -> Result<SkippedFiles, ArchiveError> {
     let here = enter(Path::new("."))?;
+    let is_root = || std::env::current_dir().is_ok_and(|dir| dir == Path::new("/"));
+    let links = match place {
+        Place::Container { .. } if is_root() => Links::InRoot,
+        Place::Container { .. } | Place::Host => Links::Beneath,
+    };
     match transfer {
         Transfer::Pack { path } => {
             let output = file(stdio::stdout()).map_err(ArchiveError::Unread)?;
-            pack(here, path, BufWriter::with_capacity(PART, output))
+            pack_with(here, path, links, BufWriter::with_capacity(PART, output))
         }
         Transfer::PackEntry { path } => {
             let output = file(stdio::stdout()).map_err(ArchiveError::Unread)?;
@@ -91,7 +96,7 @@ fn carry(transfer: &Transfer, place: Place) -> Result<SkippedFiles, ArchiveError
         Transfer::Unpack { path, naming } => {
             let input = file(stdio::stdin()).map_err(ArchiveError::Damaged)?;
             let input = BufReader::with_capacity(PART, input);
-            unpack(here, path, *naming, input)
+            unpack_with(here, path, *naming, links, input)
         }
         Transfer::Restore { path, owners } => {
             let refused = |why: String| ArchiveError::refused(Path::new(path), why);
