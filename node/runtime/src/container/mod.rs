@@ -69,7 +69,7 @@ pub use spec::{
     Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
     Propagation, Seccomp, Sharing, Source, StandaloneState, Ulimit,
 };
-pub(crate) use volumes::own_path as volume_path;
+pub(crate) use volumes::{own_path as volume_path, shared_mounts};
 
 /// The base directory for relative config targets, as in Docker: `nginx.conf` is `/nginx.conf`.
 pub(crate) const CONFIGS: &str = "/";

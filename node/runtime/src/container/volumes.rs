@@ -57,6 +57,36 @@ pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
     dir.join(format!("volume-{position}"))
 }
 
+/// The mounts that a hook or sidecar with its own image gets from the task's container `spec`. `dir` is the task's
+/// run directory.
+///
+/// Volumes are shared as plain directories, because only the task's own image may fill them. The task's container
+/// is built first, so the directories of its unnamed volumes exist. A tmpfs belongs to one container.
+pub(crate) fn shared_mounts(dir: &Path, spec: &Container) -> Vec<Mount> {
+    let dir = spec.kept.as_ref().map_or(dir, |kept| kept.dir.as_path());
+    let plain = |path, subpath, read_only| Source::Bind {
+        path,
+        subpath,
+        read_only,
+        propagation: Propagation::Private,
+    };
+    let shared = |(index, mount): (usize, &Mount)| {
+        let source = match mount.source.clone() {
+            Source::Bind { path, subpath, read_only, .. } if is_shared(&path) => {
+                plain(dir.join(path), subpath, read_only)
+            }
+            Source::Volume { path, subpath, read_only } => plain(path, subpath, read_only),
+            Source::Own {} => plain(own_path(dir, index), None, false),
+            // Configs and secrets come first in the list of mounts, so each keeps its index when other mounts are
+            // left out.
+            source @ (Source::Bind { .. } | Source::File { .. }) => source,
+            Source::Tmpfs { .. } => return None,
+        };
+        Some(Mount { target: mount.target.clone(), source })
+    };
+    spec.mounts.iter().enumerate().filter_map(shared).collect()
+}
+
 /// Creates and opens a new directory for the task. The new directory may contain set-user-ID programs, so only
 /// root can access its parent directory on the host.
 fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
@@ -252,4 +282,34 @@ pub(super) fn write(
         fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
     }
     Ok(fchmod(file, Mode::from_raw_mode(mode & 0o777))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hook_with_its_own_image_gets_the_unnamed_volumes_of_the_task() {
+        let mount = |target: &str, source| Mount { target: target.to_owned(), source };
+        let bound = |path: &str| Source::Bind {
+            path: path.into(),
+            subpath: None,
+            read_only: false,
+            propagation: Propagation::Private,
+        };
+        let memory = Source::Tmpfs { size: None, mode: OPEN, noexec: false, owner: (0, 0) };
+        let mounts = vec![
+            mount("/cache", memory),
+            mount("/data", Source::Own {}),
+            mount("/keyed", bound("shared-a")),
+            mount("/host", bound("/srv")),
+        ];
+        let spec = Container { mounts, ..Container::default() };
+        let expect = [
+            mount("/data", bound("/task/volume-1")),
+            mount("/keyed", bound("/task/shared-a")),
+            mount("/host", bound("/srv")),
+        ];
+        assert_eq!(shared_mounts(Path::new("/task"), &spec), expect);
+    }
 }

@@ -17,9 +17,7 @@ use super::processes::ProcessRef;
 use crate::cgroup::Group;
 use crate::launch::STOP_GRACE;
 use crate::logs::LogLimits;
-use crate::{
-    Access, Container, Interface, Launch, Mount, Propagation, Source, container, path_text,
-};
+use crate::{Access, Container, Interface, Launch, Mount, Source, container, path_text};
 
 /// Grace period of sidecars after the program has ended.
 pub(super) const SIDECAR_GRACE: Duration = Duration::from_secs(5);
@@ -324,26 +322,10 @@ impl Apart {
     /// Adapts the launch record of `task` to this container.
     pub(super) fn of(&self, task: &LaunchRecord) -> LaunchRecord {
         let inside = task.inside.clone().map(|inside| {
-            // Memory file systems and private directories belong to one container and are not shared. Volumes are
-            // shared as plain directories, because only the task's own image may fill them.
-            let shared = |mount: &Mount| match mount.source.clone() {
-                Source::Bind { path, .. } if path.is_relative() => None,
-                Source::Volume { path, subpath, read_only } => {
-                    let propagation = Propagation::Private;
-                    let source = Source::Bind { path, subpath, read_only, propagation };
-                    Some(Mount { source, ..mount.clone() })
-                }
-                // Configs and secrets are mounted in this container too. They come first in the list of mounts, so
-                // each keeps its index when other mounts are left out.
-                Source::Bind { .. } | Source::File { .. } => Some(mount.clone()),
-                Source::Own {} | Source::Tmpfs { .. } => None,
-            };
             let (base, groups, mounts) = match &self.own {
-                None => (
-                    &inside.spec,
-                    Vec::new(),
-                    inside.spec.mounts.iter().filter_map(shared).collect(),
-                ),
+                None => {
+                    (&inside.spec, Vec::new(), container::shared_mounts(&inside.dir, &inside.spec))
+                }
                 Some((own, start)) => (
                     &**own,
                     inside.groups.clone(),
