@@ -109,7 +109,7 @@ impl fmt::Display for Beside {
 
 /// The container of a hook or sidecar that has its own image. A companion has the same isolation as the task's
 /// container, and shares that container's host name, network, IPC namespace, configs, secrets, bind mounts and
-/// volumes. A companion has its own root file system, processes and in-memory file systems.
+/// volumes. A companion has its own root file system, processes and tmpfs mounts, but shares `/dev/shm`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Companion {
     /// The name of the image, as in [`Container::image`].

@@ -57,7 +57,7 @@ pub(crate) use etc::of_program as file_of_program;
 pub(crate) use kernel::fork_sibling;
 pub(crate) use limits::set_network_defaults;
 pub(crate) use mount_points::make as make_mount_points;
-pub(crate) use mounted::{Replacement, namespace_of, shared, shared_memory};
+pub(crate) use mounted::{Replacement, namespace_of, shared, shared_memory, task_memory};
 pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};
 pub(crate) use ptmx::open_master;
 pub use remove::remove;

@@ -231,6 +231,22 @@ pub(crate) fn shared_memory(namespace: &OwnedFd) -> io::Result<OwnedFd> {
     })
 }
 
+/// The `/dev/shm` that the container of `program` got at its start, to be shared with the task's other containers.
+/// `None` if a requested mount covers it, because that mount may be meant for one container only. This process
+/// must have one thread.
+pub(crate) fn task_memory(program: &OwnedFd) -> io::Result<Option<OwnedFd>> {
+    let (home, spot) = (Home::open()?, Spot::Directory("/dev/shm".into()));
+    home.away(program, || {
+        // The list includes covered mounts, so a second tmpfs at this path is a requested mount.
+        let list = home.read("mountinfo")?;
+        if list.lines().filter_map(Row::parse).filter(|row| row.is(&spot)).count() != 1 {
+            return Ok(None);
+        }
+        let Some(found) = home.find(&spot)? else { return Ok(None) };
+        Ok(Some(again(found, "")?))
+    })
+}
+
 /// New configs and secrets for the running programs of a task. This process must have one thread, and a private
 /// mount namespace.
 #[derive(Debug)]

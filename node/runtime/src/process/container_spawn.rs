@@ -300,7 +300,7 @@ pub(super) fn set_up(
 
 /// Creates the container and enters it, but does not mount `/proc` yet. Runs in the first process of the
 /// container. If `beside` is set, it refers to a program in another container, and the new container shares that
-/// container's network, IPC namespace and host name.
+/// container's network, IPC namespace, `/dev/shm` and host name.
 fn settle(
     launch: &LaunchRecord,
     inside: &Inside,
@@ -308,9 +308,14 @@ fn settle(
     terminal: Option<&Path>,
 ) -> Result<(), StartError> {
     umask(Mode::empty());
-    let shared_memory = |peer: ProcessRef| container::shared_memory(&peer.namespace("mnt")?);
-    let shared_memory = inside.peers.ipc.map(shared_memory).transpose();
-    let shared_memory = shared_memory.map_err(|error| Step::Peers.failed(&error))?;
+    let of_peer = |peer: ProcessRef| container::shared_memory(&peer.namespace("mnt")?);
+    let shared_memory = match beside {
+        Some(program) => container::task_memory(program).of(Part::Dev)?,
+        None => {
+            let found = inside.peers.ipc.map(of_peer).transpose();
+            found.map_err(|error| Step::Peers.failed(&error))?
+        }
+    };
     let (shared, _unchanged) = match beside {
         None => {
             found(launch, inside)?;

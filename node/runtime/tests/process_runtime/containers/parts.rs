@@ -204,6 +204,26 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_share_network_memory_and_
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_hook_with_its_own_image_shares_unnamed_volumes_and_shared_memory_but_no_tmpfs() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let mount = |target: &str, source| Mount { target: target.to_owned(), source };
+    let memory = Source::Tmpfs { size: None, mode: 0o1777, noexec: false, owner: (0, 0) };
+    for (target, expect) in [("/cache", "a b"), ("/dev/shm", "a")] {
+        let mounts = vec![mount("/data", Source::Own {}), mount(target, memory.clone())];
+        let companion = Companion { layers: vec![image.layer()], ..Companion::default() };
+        let launch = Launch {
+            pre: Some(Hook::new(words("touch /data/a /dev/shm/b"), 20_000)),
+            companions: BTreeMap::from([(Beside::Pre, companion)]),
+            ..image.with("echo $(ls /data) $(ls /dev/shm)", |it| it.mounts = mounts)
+        };
+        assert_eq!(bench.script(launch).await, [expect], "{target}");
+    }
+}
+
 /// The cgroup of a privileged task allows all devices, so its unprivileged containers must not have `CAP_MKNOD`.
 #[tokio::test]
 async fn an_unprivileged_container_in_a_privileged_task_cannot_create_devices() {
