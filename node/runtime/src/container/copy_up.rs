@@ -4,24 +4,26 @@
 //! Other processes may have the volume open, so all names are looked up relative to a descriptor, and no link is
 //! followed. These processes can also lock any file in the volume, so the lock for the copy is outside of it.
 
-use std::ffi::{CStr, CString};
+use std::collections::BTreeMap;
+use std::ffi::{CStr, CString, OsStr};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::XattrFlags;
 use rustix::fs::{
-    AtFlags, CWD, Dir, FileType, FlockOperation, Gid, Mode, OFlags, RenameFlags, Stat, Timespec,
-    Timestamps, Uid, chownat, fchmod, fchown, fgetxattr, flistxattr, flock, fsetxattr, fstat,
-    futimens, mkdirat, mknodat, openat, readlinkat, renameat_with, statat, symlinkat, syncfs,
-    unlinkat,
+    AtFlags, CWD, Dir, FileType, FlockOperation, Gid, Mode, OFlags, RenameFlags, ResolveFlags,
+    Stat, Timespec, Timestamps, Uid, chownat, fchmod, fchown, fgetxattr, flistxattr, flock,
+    fsetxattr, fstat, futimens, linkat, mkdirat, mknodat, openat, readlinkat, renameat_with,
+    statat, symlinkat, syncfs, unlinkat,
 };
 use rustix::io::{Errno, Result};
 use rustix::process::geteuid;
 use swarm_file::DiskReserve;
 
-use super::remove;
+use super::{path_lookup, remove};
 
 /// The staging directory that holds the files until all are copied. If a volume contains this directory, filling
 /// was interrupted.
@@ -161,8 +163,7 @@ fn clear(dir: &OwnedFd) -> io::Result<()> {
 
 /// Whether filling a volume was interrupted. If so, the next start fills the volume again.
 pub fn is_half_filled(volume: &Path) -> bool {
-    use std::os::unix::ffi::OsStrExt as _;
-    let mark = volume.join(std::ffi::OsStr::from_bytes(UNFINISHED.to_bytes()));
+    let mark = volume.join(OsStr::from_bytes(UNFINISHED.to_bytes()));
     statat(CWD, mark, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|about| is_staging(&about))
 }
 
@@ -177,31 +178,62 @@ fn names(dir: &OwnedFd) -> Result<Vec<CString>> {
 struct Level {
     from: OwnedFd,
     to: OwnedFd,
+    /// The path of `to`, relative to the staging directory.
+    path: PathBuf,
     about: Stat,
     /// The entries that are still to be copied.
     names: std::vec::IntoIter<CString>,
 }
 
 impl Level {
-    fn new(from: OwnedFd, to: OwnedFd) -> Result<Self> {
+    fn new(from: OwnedFd, to: OwnedFd, path: PathBuf) -> Result<Self> {
         let (about, names) = (fstat(&from)?, names(&from)?.into_iter());
-        Ok(Self { from, to, about, names })
+        Ok(Self { from, to, path, about, names })
+    }
+}
+
+/// The files with several names that have been copied.
+struct HardLinks<'a> {
+    staging: &'a OwnedFd,
+    /// The directory and the name of each file's copy, by device and inode of the original.
+    copies: BTreeMap<(u64, u64), (PathBuf, CString)>,
+}
+
+impl HardLinks<'_> {
+    /// Creates `name` as a hard link to an earlier copy of the file. Returns `false` if the caller has to copy the
+    /// file: this is its first name, or the volume's file system refuses the link.
+    fn link(&mut self, level: &Level, name: &CStr, about: &Stat) -> bool {
+        if about.st_nlink < 2 {
+            return false;
+        }
+        let file = (about.st_dev, about.st_ino);
+        let how = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+        let is_linked = self.copies.get(&file).is_some_and(|(dir, first)| {
+            path_lookup::open(self.staging, dir, OFlags::PATH | OFlags::DIRECTORY, how)
+                .and_then(|dir| linkat(dir, first.as_c_str(), &level.to, name, AtFlags::empty()))
+                .is_ok()
+        });
+        if !is_linked {
+            self.copies.insert(file, (level.path.clone(), name.to_owned()));
+        }
+        is_linked
     }
 }
 
 /// Copies all entries of a directory. This function avoids recursion, because the stack may be small.
 fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
-    let mut open = vec![Level::new(from.try_clone()?, to.try_clone()?)?];
+    let mut open = vec![Level::new(from.try_clone()?, to.try_clone()?, PathBuf::from("."))?];
+    let mut links = HardLinks { staging: to, copies: BTreeMap::new() };
     while let Some(level) = open.last_mut() {
         if let Some(name) = level.names.next() {
             room.take_file(&level.to)?;
-            if let Some(inner) = copy(level, &name, room)? {
+            if let Some(inner) = copy(level, &name, &mut links, room)? {
                 open.push(inner);
             }
             if open.len() > DEPTH {
                 return Err(Errno::LOOP.into());
             }
-        } else if let Some(Level { from, to, about, names: _ }) = open.pop()
+        } else if let Some(Level { from, to, about, .. }) = open.pop()
             && !open.is_empty()
         {
             copy_attributes(to, from, &about)?;
@@ -211,7 +243,12 @@ fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<
 }
 
 /// Copies an entry. A directory is created empty and returned, so that the caller can copy its entries.
-fn copy(level: &Level, name: &CStr, room: &mut DiskReserve) -> io::Result<Option<Level>> {
+fn copy(
+    level: &Level,
+    name: &CStr,
+    links: &mut HardLinks<'_>,
+    room: &mut DiskReserve,
+) -> io::Result<Option<Level>> {
     let Level { from, to, .. } = level;
     let about = statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
     match FileType::from_raw_mode(about.st_mode) {
@@ -219,8 +256,10 @@ fn copy(level: &Level, name: &CStr, room: &mut DiskReserve) -> io::Result<Option
             mkdirat(to, name, Mode::RWXU)?;
             let from = openat(from, name, DIRECTORY, Mode::empty())?;
             let to = openat(to, name, DIRECTORY, Mode::empty())?;
-            return Ok(Some(Level::new(from, to)?));
+            let path = level.path.join(OsStr::from_bytes(name.to_bytes()));
+            return Ok(Some(Level::new(from, to, path)?));
         }
+        _ if links.link(level, name, &about) => return Ok(None),
         FileType::RegularFile => {
             let read = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let write = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
@@ -285,7 +324,6 @@ fn time(seconds: i64, nanoseconds: impl TryInto<i64>) -> Timespec {
 mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
-    use std::path::PathBuf;
 
     use super::*;
 
@@ -451,5 +489,20 @@ mod tests {
         fill(DiskReserve::beyond(SMALL, u64::MAX)).unwrap_err();
         fill(DiskReserve::beyond(SMALL, 0)).unwrap();
         assert_eq!(left().len(), 2);
+    }
+
+    #[test]
+    fn hard_links_of_the_image_stay_hard_links_in_the_volume() {
+        let home = tempfile::tempdir().unwrap();
+        let image = directory(home.path(), "image", 0o755, &["other"]);
+        let volume = directory(home.path(), "volume", 0o755, &[]);
+        let first = directory(&image, "a", 0o755, &["file"]).join("file");
+        fs::hard_link(&first, directory(&image, "b", 0o755, &[]).join("second")).unwrap();
+        fs::hard_link(&first, image.join("third")).unwrap();
+        start(&image, &volume);
+        let names = ["a/file", "b/second", "third", "other"];
+        let counts = names.map(|name| fs::metadata(volume.join(name)).unwrap().nlink());
+        assert_eq!(counts, [3, 3, 3, 1]);
+        assert_eq!(fs::metadata(first).unwrap().nlink(), 3, "the image is unchanged");
     }
 }
