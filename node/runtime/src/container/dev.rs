@@ -9,6 +9,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use rustix::mount::MountAttrFlags;
+use swarm_model::units::Bytes;
 
 use super::devices::{self, Node};
 use super::mounts::{PLAIN, again, attach, fresh};
@@ -57,7 +58,7 @@ pub(super) fn mount(
             make(&dev, &node).of(part)?;
         }
     }
-    let size = spec.shm_size.map_or(SHARED_MEMORY, |size| size.0).to_string();
+    let size = shared_memory_size(spec.shm_size).to_string();
     let on = path_lookup::own(&dev, "shm").of(Part::Dev)?;
     let shm = match shared_memory {
         Some(shared) => return attach(shared, on).of(Part::Dev),
@@ -66,6 +67,11 @@ pub(super) fn mount(
         None => fresh("tmpfs", &[("mode", "1777"), ("size", &size)], PLAIN),
     };
     attach(shm.of(Part::Dev)?, on).of(Part::Dev)
+}
+
+/// The size of `/dev/shm` in bytes. As in Docker, 0 means the default. The kernel would take it as no limit.
+fn shared_memory_size(asked: Option<Bytes>) -> u64 {
+    asked.filter(|size| size.0 > 0).map_or(SHARED_MEMORY, |size| size.0)
 }
 
 fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {
@@ -124,4 +130,15 @@ fn make(dev: &OwnedFd, node: &Node) -> rustix::io::Result<()> {
 pub(crate) fn terminal_path(terminal: impl AsFd) -> std::io::Result<std::path::PathBuf> {
     use std::os::fd::AsRawFd as _;
     fs::read_link(format!("/proc/self/fd/{}", terminal.as_fd().as_raw_fd()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_memory_of_size_zero_has_the_default_size() {
+        let sizes = [None, Some(Bytes(0)), Some(Bytes(4096))].map(shared_memory_size);
+        assert_eq!(sizes, [SHARED_MEMORY, SHARED_MEMORY, 4096]);
+    }
 }

@@ -54,7 +54,7 @@ pub struct Container {
     pub hosts: Vec<(String, IpAddr)>,
     /// The settings for `/etc/resolv.conf`. If the settings name no server, the host's servers are used.
     pub dns: Dns,
-    /// Size of `/dev/shm`; 64 MiB when `None`.
+    /// Size of `/dev/shm`; 64 MiB when `None` or 0.
     pub shm_size: Option<Bytes>,
     /// The container's network. A task in networks of the cluster has [`Network::None`] here, because its
     /// [`Interface`](crate::Interface) connects it.
