@@ -56,10 +56,12 @@ pub fn check_names(spec: &Container) -> Result<(), String> {
     let sharing = spec.sharing();
     spec.sysctls.keys().try_for_each(|name| {
         limits::check_sysctl(name, spec.network)?;
-        // Every valid parameter that does not start with `net.` belongs to the IPC namespace.
         let is_shared = if name.starts_with("net.") {
             sharing.network.is_some()
+        } else if name == limits::DOMAIN_NAME {
+            sharing.host_uts
         } else {
+            // Every other valid parameter belongs to the IPC namespace.
             sharing.ipc.is_some()
         };
         match is_shared {
@@ -143,6 +145,20 @@ fn device(device: &Device) -> Result<(), String> {
 mod tests {
     use super::check as whole;
     use super::*;
+    use crate::container::spec::{Sharing, StandaloneState};
+
+    #[test]
+    fn the_domain_name_is_not_set_in_the_namespace_of_the_host() {
+        for host_uts in [false, true] {
+            let sharing = Sharing { host_uts, ..Sharing::default() };
+            let spec = Container {
+                sysctls: [(limits::DOMAIN_NAME.to_owned(), "example".to_owned())].into(),
+                kept: Some(StandaloneState { sharing, ..StandaloneState::default() }),
+                ..Container::default()
+            };
+            assert_eq!(check_names(&spec).is_err(), host_uts);
+        }
+    }
 
     #[test]
     fn invalid_settings_of_a_container_are_refused_with_the_reason() {

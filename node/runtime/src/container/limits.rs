@@ -22,6 +22,9 @@ const OF_IPC: [&str; 8] = [
     "kernel.shm_rmid_forced",
 ];
 
+/// The only parameter of a UTS namespace that may be set. The host name has an option of its own.
+pub(super) const DOMAIN_NAME: &str = "kernel.domainname";
+
 /// Docker's parameters for a new network namespace (moby, `daemon/oci_linux.go`): every user may listen on every
 /// port, and may open ping sockets.
 const NETWORK_DEFAULTS: [(&str, &str); 2] =
@@ -55,6 +58,8 @@ pub(super) fn check_sysctl(name: &str, network: Network) -> std::result::Result<
     let why = match network {
         _ if is_odd => "write the name like kernel.shmmax",
         _ if OF_IPC.contains(&name) || name.starts_with("fs.mqueue.") => return Ok(()),
+        _ if name == DOMAIN_NAME => return Ok(()),
+        _ if name == "kernel.hostname" => "set the container's host name instead",
         Network::None if name.starts_with("net.") => return Ok(()),
         Network::Host if name.starts_with("net.") => "it belongs to the host's network",
         Network::Host | Network::None => "it applies to the whole host",
@@ -125,6 +130,8 @@ mod tests {
             }
         };
         check("kernel.shmmax", Network::Host, None);
+        check("kernel.domainname", Network::Host, None);
+        check("kernel.hostname", Network::Host, Some("host name instead"));
         check("fs.mqueue.msg_max", Network::Host, None);
         check("net.core.somaxconn", Network::None, None);
         check("net.core.somaxconn", Network::Host, Some("host's network"));
