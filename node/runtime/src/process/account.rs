@@ -89,6 +89,14 @@ pub(super) fn look_up(
     Ok(Found { account: Account { uid, gid, groups: all }, identity })
 }
 
+/// Completes the `USER[:GROUP]` of a container. As in Docker, an empty user is root, and an empty group is the
+/// user's own group.
+pub(super) fn completed(user: &str) -> String {
+    let (name, group) = user.split_once(':').unwrap_or((user, ""));
+    let name = if name.is_empty() { "0" } else { name };
+    if group.is_empty() { name.to_owned() } else { format!("{name}:{group}") }
+}
+
 /// The name of a user; its number if it has no name.
 pub(super) fn name_of(uid: u32, passwd: &[u8]) -> String {
     let named = users(passwd).find(|entry| entry.uid == uid);
@@ -190,5 +198,11 @@ mod tests {
         check("web", &["-1"], Err("no group -1"));
         check("", &[], Err("no user"));
         assert_eq!((&*name_of(33, PASSWD), &*name_of(7, PASSWD)), ("web", "7"));
+    }
+
+    #[test]
+    fn in_a_container_an_empty_user_is_root_and_an_empty_group_is_the_user_s_own() {
+        let found = ["", ":", ":video", "web:", "web", "web:video"].map(completed);
+        assert_eq!(found, ["0", "0", "0:video", "web", "web", "web:video"]);
     }
 }

@@ -317,7 +317,7 @@ impl Inside {
 /// The message for a group that the image lacks. The group is either the one in `USER:GROUP` or one of the `added`
 /// groups.
 fn missing_group(user: &str, added: &[String]) -> String {
-    let own = user.split_once(':').map(|(_, group)| group);
+    let own = user.split_once(':').map(|(_, group)| group).filter(|group| !group.is_empty());
     let all = own.into_iter().chain(added.iter().map(String::as_str));
     let names: Vec<_> = all.filter(|group| group.parse::<u32>().is_err()).collect();
     match names.as_slice() {

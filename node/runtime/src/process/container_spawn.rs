@@ -402,10 +402,10 @@ fn enter(program: &OwnedFd, first: bool) -> Result<(), Errno> {
 fn whom(user: Option<&str>, groups: &[String]) -> Result<Found, StartError> {
     let read = |path| without_numbers(&container::read(path));
     let (passwd, group) = (read("/etc/passwd"), read("/etc/group"));
-    let user = user.filter(|user| !user.is_empty()).unwrap_or("0");
+    let user = account::completed(user.unwrap_or_default());
     // As in Docker, a uid that the image does not list gets the root group.
     let is_unknown = user.parse().is_ok_and(|uid| account::name_of(uid, &passwd) == user);
-    let user = if is_unknown { format!("{user}:0") } else { user.to_owned() };
+    let user = if is_unknown { format!("{user}:0") } else { user };
     let found = account::look_up(&user, groups, &passwd, &group);
     // Refuse the highest id, because the kernel treats it as "leave the id unchanged".
     let is_id = |id: &u32| *id != u32::MAX;
