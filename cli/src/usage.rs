@@ -71,6 +71,8 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
         &["--endpoint-mode"],
         "leave it out: `swarm service endpoints SERVICE` lists the addresses of the tasks",
     ),
+    ("swarm service update", &["--host-add"], "use --add-host"),
+    ("swarm service update", &["--host-rm"], "use --rm-host"),
     ("swarm service update", &["--rollback"], "`swarm service rollback SERVICE`"),
     (
         "swarm service",
@@ -182,6 +184,8 @@ mod tests {
             ("service create --log-driver syslog nginx", "`swarm service logs`"),
             ("registry login -u me -p secret", "--password-stdin"),
             ("service update --env A=2 web", "use --env-add"),
+            ("service update --host-add db:10.0.0.7 web", "use --add-host"),
+            ("service update --host-rm db web", "use --rm-host"),
             ("service update -p 80 web", "use --publish-add"),
             ("service logs --no-task-ids web", "--raw shows"),
             ("service update --rollback web", "`swarm service rollback SERVICE`"),

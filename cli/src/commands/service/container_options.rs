@@ -1,6 +1,7 @@
 //! The options for containers. Of these, only the network options also apply to host programs.
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use clap::Args;
 use swarm_manifest::{quantity, words};
@@ -207,6 +208,16 @@ fn host(text: &str) -> Result<HostEntry, String> {
     HostEntry::new(name, address).map_err(|_none| form())
 }
 
+/// Whether `text` names this line of `/etc/hosts`, as `NAME` or as `NAME:ADDRESS`.
+fn is_named(entry: &HostEntry, text: &str) -> bool {
+    entry.name == text || host(text).is_ok_and(|named| named == *entry)
+}
+
+/// Whether `mount` is at the path `target`. A trailing slash makes no difference.
+fn has_target(mount: &Mount, target: &str) -> bool {
+    Path::new(&mount.target) == Path::new(target)
+}
+
 /// The settings of the container that the service runs. `option` is the option that needs a container.
 ///
 /// # Errors
@@ -298,7 +309,7 @@ impl ContainerLists {
         ]);
         let spec = container(runtime, option)?;
         let mounts = [self.mounts, self.volumes, self.tmpfs].concat();
-        replace(&mut spec.program.mounts, mounts, |one, other| one.target == other.target);
+        replace(&mut spec.program.mounts, mounts, |one, other| has_target(one, &other.target));
         spec.labels.extend(self.container_labels);
         spec.sysctls.extend(self.sysctls);
         spec.ulimits.extend(self.ulimits);
@@ -341,12 +352,12 @@ impl RemovedFromContainer {
         ]);
         let spec = container(runtime, option)?;
         let mounts = &mut spec.program.mounts;
-        remove("mount", mounts, &self.mount_rm, |mount, target| mount.target == *target);
+        remove("mount", mounts, &self.mount_rm, |mount, target| has_target(mount, target));
         remove_keys("container label", &mut spec.labels, &self.container_label_rm);
         remove_keys("kernel parameter", &mut spec.sysctls, &self.sysctl_rm);
         remove_keys("resource limit", &mut spec.ulimits, &self.ulimit_rm);
         remove("device", &mut spec.devices, &self.device_rm, |device, path| device.path == *path);
-        remove("host", &mut spec.hosts, &self.rm_host, |host, name| host.name == *name);
+        remove("host", &mut spec.hosts, &self.rm_host, |entry, text| is_named(entry, text));
         let mut dns = spec.dns.take().unwrap_or_default();
         remove("name server", &mut dns.servers, &self.dns_rm, IpAddr::eq);
         remove("search domain", &mut dns.search, &self.dns_search_rm, String::eq);
@@ -442,6 +453,18 @@ mod tests {
         assert_eq!((two.program.mounts.len(), warnings.len()), (1, 0));
         assert_ne!(one, two);
         assert_eq!(changed(&two, "--mount-rm /data").0, ContainerSpec::default());
+        assert_eq!(changed(&two, "--mount-rm /data/").0, ContainerSpec::default());
+        assert_eq!(changed(&one, "--tmpfs-add /data/").0.program.mounts.len(), 1);
+    }
+
+    #[test]
+    fn hosts_are_removed_by_name_or_by_name_and_address() {
+        let line = "--add-host db:10.0.0.1 --add-host db:10.0.0.2";
+        let (both, _) = changed(&ContainerSpec::default(), line);
+        for (text, left, warned) in [("db", 0, 0), ("db:10.0.0.1", 1, 0), ("db:10.0.0.3", 2, 1)] {
+            let (spec, warnings) = changed(&both, &format!("--rm-host {text}"));
+            assert_eq!((spec.hosts.len(), warnings.len()), (left, warned), "{text}");
+        }
     }
 
     #[test]
