@@ -157,12 +157,17 @@ fn set_mask(set: &libc::sigset_t) {
     unsafe { libc::sigprocmask(libc::SIG_SETMASK, std::ptr::from_ref(set), null_mut()) };
 }
 
-/// Restores a signal's default action. The kernel refuses this for SIGKILL and SIGSTOP, and the C library refuses
-/// it for its internal signals.
+/// Restores a signal's default action. The kernel refuses this for SIGKILL and SIGSTOP.
+///
+/// This function calls the kernel directly, because the C library refuses to change its internal signals. glibc's
+/// `posix_spawn` leaves those signals ignored, and programs would inherit that.
 #[expect(unsafe_code, reason = "rustix has no signal dispositions")]
 fn set_default(signal: libc::c_int) {
-    // SAFETY: no handler is installed, and this process has one thread.
-    unsafe { libc::signal(signal, libc::SIG_DFL) };
+    // The kernel's `struct sigaction` has at most 32 bytes. All zeros mean `SIG_DFL`, no flags and an empty mask.
+    let action = [0_u64; 4];
+    let (old, mask_size) = (null_mut::<u64>(), size_of::<u64>());
+    // SAFETY: `action` lives through the call. No handler is installed, and this process has one thread.
+    unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, action.as_ptr(), old, mask_size) };
 }
 
 /// Waits up to `most` for one of these blocked signals. A signal that is already pending is returned at once.

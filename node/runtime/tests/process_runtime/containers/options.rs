@@ -72,6 +72,17 @@ async fn users_and_groups_are_those_of_the_image() {
 }
 
 #[tokio::test]
+async fn a_program_starts_without_ignored_signals() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    // A shell would ignore signals of its own.
+    let command = ["grep", "-c", "^SigIgn:.0*$", "/proc/self/status"].map(str::to_owned).to_vec();
+    assert_eq!(bench.script(Launch { command, ..image.shell("") }).await, ["1"]);
+}
+
+#[tokio::test]
 async fn capabilities_are_the_default_ones_with_changes() {
     if !can_run() {
         return;
