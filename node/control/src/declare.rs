@@ -13,7 +13,7 @@ use swarm_model::edit::Edit;
 use swarm_model::id::{IdSource, ObjectId, ServiceId};
 use swarm_model::ingress::{INGRESS, INGRESS_ID};
 use swarm_model::kind::Kind;
-use swarm_model::labels::STACK_LABEL;
+use swarm_model::labels::{KUBE_OBJECT_LABEL, STACK_LABEL};
 use swarm_model::meta::Version;
 use swarm_model::mount::MountSource;
 use swarm_model::name::Name;
@@ -444,13 +444,15 @@ fn keep_set(
 }
 
 /// Preserves the two values that can change outside the declaration: the count of forced updates, and an
-/// autoscaled number of tasks.
+/// autoscaled number of tasks. A Kubernetes workload gets the declared number: its translation already has the
+/// current number, unless the user has set another one.
 fn keep_progress(service: &Service, spec: &mut ServiceSpec) {
     let forced = service.spec.task_template.force_update;
     spec.task_template.force_update = spec.task_template.force_update.max(forced);
     if let (Some(bounds), Some(_), ServiceMode::Replicated { replicas }) =
         (&spec.autoscale, &service.spec.autoscale, service.spec.mode)
         && matches!(spec.mode, ServiceMode::Replicated { .. })
+        && !spec.labels.contains_key(KUBE_OBJECT_LABEL)
     {
         spec.mode = ServiceMode::Replicated { replicas: bounds.nearest(replicas) };
     }

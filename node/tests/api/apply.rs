@@ -65,6 +65,20 @@ async fn changes_by_autoscaling_and_forced_updates_are_no_difference() {
 }
 
 #[tokio::test]
+async fn autoscaled_kubernetes_workload_gets_the_declared_number_of_tasks() {
+    let it = Fixture::new(1);
+    for replicas in [2, 4] {
+        let mut declared = shop(replicas, "YQ==");
+        let service = &mut declared["Services"][0];
+        service["Autoscale"] = json!({"Min": 1, "Max": 9, "CPUPercent": 50});
+        service["Labels"] = json!({"kubernetes.io/object": "Deployment/default/web"});
+        apply(&it, "", &declared).await;
+        let service = it.client.get("/v1/services/web").await.body;
+        assert_eq!(service["Spec"]["Mode"]["Replicated"]["Replicas"], json!(replicas));
+    }
+}
+
+#[tokio::test]
 async fn all_objects_are_changed_or_none() {
     let it = Fixture::new(1);
     let before = it.backend.view();

@@ -6,6 +6,8 @@ use crate::spec_error::SpecError;
 
 /// Docker's label with the name of the stack that an object belongs to.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label that names the Kubernetes object of a service, like `StatefulSet/default/db`.
+pub const KUBE_OBJECT_LABEL: &str = "kubernetes.io/object";
 /// The longest label key or value, in bytes.
 pub const LABEL_MAX: usize = 4096;
 /// Maximum number of labels on one object.

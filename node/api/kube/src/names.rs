@@ -2,10 +2,11 @@
 
 use serde_json::Value as Json;
 use swarm_model::fnv;
+use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::name::{NAME_MAX, Name};
 
 /// The label that names the Kubernetes object that a native object was made from, like `Deployment/default/web`.
-pub const OWNER_LABEL: &str = "kubernetes.io/object";
+pub const OWNER_LABEL: &str = KUBE_OBJECT_LABEL;
 /// Marks a config as a record: the stored copy of an applied Kubernetes object. The label's value is like
 /// `Deployment/web`.
 pub const RECORD_LABEL: &str = "kubernetes.io/record";

@@ -84,8 +84,30 @@ pub(crate) fn autoscale(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mu
         cpu_percent: target(&spec),
         window_ms: window.unwrap_or(DEFAULT_WINDOW_MS),
     };
-    *replicas = autoscale.nearest(*replicas);
+    let (nearest, given) = (autoscale.nearest(*replicas), root.get("spec.replicas"));
+    let is_set = given.node.is_some() && !root.is_recorded();
+    if nearest != *replicas && is_set && world.live(root.key()).is_some() {
+        given.warn(format!(
+            "is outside the autoscaler's limits, {} to {}: the number of pods becomes {nearest}, and stays so \
+             if the autoscaler is deleted",
+            autoscale.min, autoscale.max
+        ));
+    }
+    *replicas = nearest;
     service.autoscale = Some(autoscale);
+}
+
+/// A service with the number of tasks of `current`, as far as the service's autoscaler allows. The service is
+/// unchanged if `current` is `None`.
+pub(crate) fn keep(service: ServiceSpec, current: Option<ServiceMode>) -> ServiceSpec {
+    let mode = match (service.autoscale, current) {
+        (Some(bounds), Some(ServiceMode::Replicated { replicas })) => {
+            ServiceMode::Replicated { replicas: bounds.nearest(replicas) }
+        }
+        (None, Some(mode)) => mode,
+        (Some(_), Some(_)) | (_, None) => service.mode,
+    };
+    ServiceSpec { mode, ..service }
 }
 
 /// Adds the disruption budget of a workload to its service.

@@ -185,6 +185,30 @@ fn autoscaler_and_budget_come_and_go() {
 }
 
 #[test]
+fn an_autoscaled_workload_keeps_its_number_of_pods_unless_the_request_sets_one() {
+    let autoscaler = |max: u32| {
+        format!(
+            "{{apiVersion: autoscaling/v1, kind: HorizontalPodAutoscaler, metadata: {{name: a}}, spec: \
+             {{scaleTargetRef: {{kind: Deployment, name: web}}, minReplicas: 2, maxReplicas: {max}}}}}"
+        )
+    };
+    let pods = |replicas: &str| web("", "").replace("replicas: 2", replicas);
+    let mut state = State::default();
+    apply(&mut state, &web("", ""));
+    state.services[0].mode = ServiceMode::Replicated { replicas: 7 };
+    for (text, replicas, warnings) in [
+        (autoscaler(9), 7, 0),
+        (autoscaler(6), 6, 0),
+        (pods(""), 6, 0),
+        (pods("replicas: 4"), 4, 0),
+        (pods("replicas: 1"), 2, 1),
+    ] {
+        assert_eq!(apply(&mut state, &text).warnings.len(), warnings, "{text}");
+        assert_eq!(state.services[0].mode, ServiceMode::Replicated { replicas }, "{text}");
+    }
+}
+
+#[test]
 fn what_is_in_use_is_not_deleted_and_a_removed_service_does_not_return() {
     let settings = object("ConfigMap", "settings", "data: {A: a}");
     let mut state = State::default();

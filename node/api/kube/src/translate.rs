@@ -91,10 +91,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
             ownership.declare(&root, &native);
             match native {
                 Native::Object(spec) => changes.objects.push(spec),
-                Native::Service(spec) => {
-                    let mode = scale.filter(|_| spec.autoscale.is_none()).unwrap_or(spec.mode);
-                    changes.services.push(ServiceSpec { mode, ..*spec });
-                }
+                Native::Service(spec) => changes.services.push(scaling::keep(*spec, scale)),
             }
         }
     }
