@@ -6,6 +6,7 @@ use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
 
+use crate::claim_template;
 use crate::cursor::Cursor;
 use crate::finding::MISSING;
 use crate::names::RELEASED_LABEL;
@@ -18,6 +19,7 @@ const CLAIM: &str = "PersistentVolumeClaim";
 
 /// The native volume for a claim; empty if the claim is bound to a PersistentVolume.
 pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> {
+    claim_template::check_name(world, root);
     let modes = root.get("spec.accessModes");
     if modes.texts().iter().any(|mode| mode.ends_with("Many")) {
         modes.warn("only pods on one node share the data");

@@ -7,6 +7,7 @@
 mod bare_pod;
 mod check;
 mod claim;
+mod claim_template;
 mod cursor;
 mod data;
 mod dependents;

@@ -9,7 +9,7 @@ use super::draft::Pod;
 use super::env::Env;
 use crate::cursor::Cursor;
 use crate::names::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL, valid_name};
-use crate::{claim, quantity, scaling};
+use crate::{claim, claim_template, quantity, scaling};
 
 /// Joins the parts of a path with single slashes.
 pub(super) fn joined(parts: &[&str]) -> String {
@@ -134,6 +134,9 @@ impl<'a> Pod<'a> {
     }
 
     fn claim(&mut self, name: &Cursor<'a>, how: MountOptions<'a>) -> Option<MountSource> {
+        if claim_template::refuses_mount(self.world, name) {
+            return None;
+        }
         let claim = self.world.find("PersistentVolumeClaim", name, false)?;
         if let Some(bound) = claim::bound(self.world, &claim) {
             self.volume_affinities.push(bound.get("spec.nodeAffinity.required"));

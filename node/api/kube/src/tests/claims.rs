@@ -1,8 +1,9 @@
 //! PersistentVolumeClaims whose volumes were removed, or are being deleted. A *released* volume is one whose claim
-//! was deleted. The cluster removes such a volume when nothing uses it any more.
+//! was deleted. The cluster removes such a volume when nothing uses it any more. Also tests the names of the
+//! claims of StatefulSets.
 
 use super::*;
-use crate::RELEASED_LABEL;
+use crate::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL};
 
 fn claim() -> String {
     object("PersistentVolumeClaim", "files", "spec: {}")
@@ -45,4 +46,51 @@ fn released_volume_returns_to_its_claim_but_never_goes_to_a_new_one() {
     assert!(is_released(&state));
     assert!(apply(&mut state, &claim()).warnings[0].reason.contains("cancelled"));
     assert!(!is_released(&state));
+}
+
+fn stateful_set() -> String {
+    let templates = "volumeClaimTemplates: [{metadata: {name: data}, spec: {}}]";
+    let pods = web("volumeMounts: [{name: data, mountPath: /data}]", "");
+    pods.replace("Deployment", "StatefulSet").replace("replicas: 2", templates)
+}
+
+/// A request as kubectl sends it.
+fn patient(text: &str) -> Request {
+    Request { may_wait: true, ..request(text).expect("is read") }
+}
+
+#[test]
+fn declared_claim_and_stateful_set_never_share_a_name() {
+    let named = |name: &str| object("PersistentVolumeClaim", name, "spec: {}");
+    let (set, taken) = (stateful_set(), named("data-web-3"));
+    for [first, second] in [[&set, &taken], [&taken, &set]] {
+        let mut state = State::default();
+        apply(&mut state, first);
+        let refused = change(&mut state, &patient(second)).expect_err("the name is taken");
+        assert!(refused.contains("StatefulSet/web has a claim of this name"), "{refused}");
+    }
+    let free = ["data-web", "data-web-03", "logs-web-0", "data-web-0, namespace: shop"];
+    apply(&mut State::default(), &(set + &free.map(named).concat()));
+}
+
+#[test]
+fn claim_of_a_stateful_set_is_refused_to_other_pods() {
+    let spec = "spec: {containers: [{name: a, image: a, volumeMounts: [{name: d, mountPath: /d}]}], \
+        volumes: [{name: d, persistentVolumeClaim: {claimName: data-web-0}}]}";
+    let pod = patient(&object("Pod", "backup", spec));
+    let reason = "only the pod of StatefulSet/web can mount the claim data-web-0";
+    let mut state = State::default();
+    change(&mut state, &pod).expect("waits for the claim");
+    let changes = change(&mut state, &patient(&stateful_set())).expect("is accepted");
+    assert!(changes.warnings.iter().any(|it| it.reason.contains(reason)));
+    assert_eq!(state.services.len(), 1, "the pod does not start without its claim");
+    assert!(change(&mut state, &pod).is_err_and(|why| why.contains(reason)));
+
+    // A deleted StatefulSet leaves only its volume.
+    let mut state = State::default();
+    apply(&mut state, &claim());
+    state.objects.retain(|it| it.kind() == Kind::Volume);
+    let labels = [(OWNER_LABEL, "StatefulSet/default/web"), (CLAIM_TEMPLATE_LABEL, "data")];
+    state.objects[0].labels_mut().extend(labels.map(|(key, it)| (key.to_owned(), it.to_owned())));
+    assert!(change(&mut state, &pod).is_err_and(|why| why.contains(reason)));
 }

@@ -1,0 +1,75 @@
+//! The names of the claims that StatefulSets make from their claim templates, like `data-db-0`.
+//!
+//! Such a claim is a directory in the template's volume, and only the StatefulSet's pod can mount it. This module
+//! refuses other uses of the name, which would get different data.
+
+use swarm_model::kind::Kind;
+use swarm_model::name::Name;
+
+use crate::cursor::Cursor;
+use crate::names::{CLAIM_TEMPLATE_LABEL, Key, OWNER_LABEL, RELEASED_LABEL, pod_name};
+use crate::object_index::ObjectIndex;
+
+const SET: &str = "StatefulSet";
+
+/// Refuses a declared claim that has the name of a StatefulSet's claim. The StatefulSet's pod would not get the
+/// declared claim's data.
+pub(crate) fn check_name(world: &ObjectIndex<'_>, claim: &Cursor<'_>) {
+    let key = claim.key();
+    if let Some((set, volume)) = source(world, &key.namespace, &key.name) {
+        claim.get("metadata.name").refuse(format!(
+            "not supported: {set} has a claim of this name in the volume {volume}, and its pods cannot use a \
+             declared claim instead: rename one of the two, and move the data with `kubectl cp`"
+        ));
+    }
+}
+
+/// Reports a `claimName` that names a StatefulSet's claim. Returns whether the workload is refused. A stored
+/// workload only gets a warning, and goes on waiting for a declared claim.
+pub(crate) fn refuses_mount(world: &ObjectIndex<'_>, name: &Cursor<'_>) -> bool {
+    if world.find("PersistentVolumeClaim", name, true).is_some() {
+        return false;
+    }
+    let Some((set, volume)) = source(world, &name.key().namespace, name.str()) else {
+        return false;
+    };
+    let reason = format!(
+        "not supported: only the pod of {set} can mount the claim {}: use `kubectl cp` with that pod, or \
+         `swarm volume export {volume}`",
+        name.str()
+    );
+    if name.is_recorded() {
+        name.warn(reason);
+        return false;
+    }
+    name.refuse(reason);
+    true
+}
+
+/// The title of the StatefulSet and the name of the volume that a claim of this name belongs to. The number of
+/// replicas does not matter, because it can grow. The volume of a deleted StatefulSet still has its claims.
+fn source(world: &ObjectIndex<'_>, namespace: &str, claim: &str) -> Option<(String, Name)> {
+    let (start, number) = claim.rsplit_once('-')?;
+    if !number.parse::<u32>().is_ok_and(|it| it.to_string() == number) {
+        return None;
+    }
+    let found = |set: &str, template: &str| {
+        let pod = pod_name(SET, set).replace("-{{.Task.Index}}", "");
+        let [kind, namespace, name] = [SET, namespace, set].map(str::to_owned);
+        let key = Key { kind, namespace, name };
+        (start == format!("{template}-{pod}")).then(|| (key.title(), key.part(template)))
+    };
+    for set in world.all(&[SET], namespace) {
+        for template in set.get("spec.volumeClaimTemplates").items() {
+            if let Some(source) = found(&set.key().name, template.get("metadata.name").str()) {
+                return Some(source);
+            }
+        }
+    }
+    let prefix = format!("{SET}/{namespace}/");
+    let volumes = world.state.objects.iter().filter(|it| it.kind() == Kind::Volume);
+    volumes.filter(|it| !it.labels().contains_key(RELEASED_LABEL)).find_map(|volume| {
+        let set = volume.labels().get(OWNER_LABEL)?.strip_prefix(prefix.as_str())?;
+        found(set, volume.labels().get(CLAIM_TEMPLATE_LABEL)?.as_str())
+    })
+}
