@@ -39,6 +39,7 @@ mod table;
 mod tests;
 mod translate;
 mod unmanaged;
+mod unmanaged_targets;
 mod workload;
 
 pub use finding::Finding;

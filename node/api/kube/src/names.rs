@@ -21,6 +21,8 @@ pub const CLAIM_TEMPLATE_LABEL: &str = "kubernetes.io/claim-template";
 pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 /// The container label that holds the pod's namespace.
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
+/// The label that kubectl shows on the pods of a service without a manifest. The value is the service's name.
+pub(crate) const SERVICE_LABEL: &str = "swarm.service";
 /// The name prefix of the configs that hold the metadata of individual pods.
 pub(crate) const POD_METADATA_PREFIX: &str = "kube.pods.";
 /// The network of all pods. The network's name is also the DNS domain of the names in that network.

@@ -6,8 +6,10 @@ use swarm_model::share::Share;
 use swarm_model::update::Order;
 
 use crate::cursor::Cursor;
+use crate::names::SERVICE_LABEL;
 use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels};
 use crate::selector::selects;
+use crate::unmanaged_targets;
 
 pub(crate) const AUTOSCALER: &str = "HorizontalPodAutoscaler";
 pub(crate) const BUDGET: &str = "PodDisruptionBudget";
@@ -48,11 +50,27 @@ pub(crate) fn check(world: &ObjectIndex<'_>, root: &Cursor<'_>) {
     } else if spec.get("minAvailable").node.is_some() && spec.get("maxUnavailable").node.is_some() {
         spec.refuse("must have either minAvailable or maxUnavailable");
     }
+    let is_native = check_native(world, &spec, !workloads.is_empty());
     match workloads.len() {
+        0 if is_native => {}
         0 => root.warn("has no effect yet: no workload matches"),
         1 => {}
         _ => root.warn("applies to each selected workload separately"),
     }
+}
+
+/// Reports an autoscaler or a budget that aims at a service without a manifest. Returns whether it does.
+fn check_native(world: &ObjectIndex<'_>, spec: &Cursor<'_>, has_workload: bool) -> bool {
+    if spec.key().kind == BUDGET {
+        let at = spec.get("selector");
+        return unmanaged_targets::check(world, &at, has_workload, "--min-available", |labels| {
+            selects(&at, labels)
+        });
+    }
+    let at = spec.get("scaleTargetRef.name");
+    unmanaged_targets::check(world, &at, has_workload, "--autoscale", |labels| {
+        labels.get(SERVICE_LABEL).is_some_and(|name| name.as_str() == at.str())
+    })
 }
 
 /// The target CPU utilization of an autoscaler, in percent.

@@ -14,8 +14,8 @@ use crate::names::{NAMESPACE_LABEL, NETWORK, hash, port_label};
 use crate::native::{Native, labels};
 use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels, template};
 use crate::pod::{named_port, protocol};
-use crate::pod_metadata;
 use crate::selector::has_all;
+use crate::{pod_metadata, unmanaged_targets};
 
 /// The range from which node ports are allocated.
 const NODE_PORTS: Range<u16> = 30000..32768;
@@ -161,7 +161,11 @@ fn selected<'a>(world: &'a ObjectIndex<'_>, selector: &Cursor<'_>) -> Vec<Cursor
         selector
             .refuse(format!("not supported: the pods of {} have hostNetwork", alone.key().title()));
     }
-    if workloads.is_empty() {
+    let is_native =
+        unmanaged_targets::check(world, selector, !workloads.is_empty(), "--publish-add", |it| {
+            has_all(selector, it)
+        });
+    if workloads.is_empty() && !is_native {
         selector.warn("no pods have these labels yet");
     }
     workloads.iter().map(|it| template(it).get("spec")).collect()

@@ -13,15 +13,12 @@ use swarm_model::update::{Order, UpdatePolicy};
 
 use crate::drift;
 use crate::fingerprint::Settings;
-use crate::names::DEFAULT;
-
-/// The label by which such a workload selects its pods. The value is the name of the service.
-const LABEL: &str = "swarm.service";
+use crate::names::{DEFAULT, SERVICE_LABEL};
 
 /// The workload that describes a service.
 pub fn workload_of(service: &ServiceSpec) -> Json {
     let template = template_of(service, &service.task_template);
-    let selector = json!({"matchLabels": {LABEL: service.name}});
+    let selector = json!({"matchLabels": {SERVICE_LABEL: service.name}});
     let strategy = strategy(&service.update);
     let (kind, mut spec) = match service.mode {
         ServiceMode::Replicated { replicas } => (
@@ -75,7 +72,7 @@ pub fn template_of(service: &ServiceSpec, task: &TaskTemplate) -> Json {
     };
     let first = container(&service.name, &task.runtime.image());
     let mut labels = json!(task.runtime.container().map(|it| &it.labels));
-    labels[LABEL] = service.name.as_str().into();
+    labels[SERVICE_LABEL] = service.name.as_str().into();
     let restart = match task.restart_policy.condition {
         RestartCondition::None => "Never",
         RestartCondition::Any if !service.mode.is_job() => "Always",

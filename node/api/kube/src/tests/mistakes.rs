@@ -98,6 +98,32 @@ fn a_service_that_is_not_from_a_manifest_is_not_taken_over() {
 }
 
 #[test]
+fn objects_that_aim_at_a_service_without_a_manifest_name_the_command_to_use() {
+    let mut own = service(&web("", ""));
+    own.labels.clear();
+    let mut state = State { services: vec![own], ..State::default() };
+    let front = |labels: &str| {
+        object("Service", "a", &format!("spec: {{selector: {{{labels}}}, ports: [{{port: 80}}]}}"))
+    };
+    let autoscaler = "spec: {scaleTargetRef: {kind: Deployment, name: web}, maxReplicas: 2}";
+    let budget = "spec: {minAvailable: 1, selector: {matchLabels: {swarm.service: web}}}";
+    for (text, option) in [
+        (front("swarm.service: web"), "--publish-add"),
+        (
+            object("HorizontalPodAutoscaler", "a", autoscaler).replace("v1", "autoscaling/v1"),
+            "--autoscale",
+        ),
+        (object("PodDisruptionBudget", "a", budget).replace("v1", "policy/v1"), "--min-available"),
+    ] {
+        let refused =
+            change(&mut state, &request(&text).expect("is read")).expect_err("is refused");
+        assert!(refused.contains("native service web") && refused.contains(option), "{refused}");
+    }
+    let warnings = apply(&mut state, &front("app: web")).warnings;
+    assert!(warnings[0].reason.contains("native service web"), "{warnings:?}");
+}
+
+#[test]
 fn huge_input_is_refused() {
     let many: String = (0..10_000).map(|it| object("Namespace", &format!("n{it}"), "")).collect();
     assert!(refusal(&many).starts_with("a.yaml, line 1001: 10000 objects are more than the 500"));
