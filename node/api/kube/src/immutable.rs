@@ -33,6 +33,9 @@ pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
     if kind == "StatefulSet" && claims(old) != claims(new) {
         new.get("spec.volumeClaimTemplates").refuse(REASON);
     }
+    if kind == "Job" && changes_only_completions(old, new) {
+        new.get("spec.completions").refuse(REASON);
+    }
     if kind == "Secret" && secret_type(old) != secret_type(new) {
         new.get("type").refuse(REASON);
     }
@@ -55,6 +58,17 @@ fn value(root: &Cursor<'_>, field: &str) -> String {
         _ => at.str().into(),
     };
     canonical(&json, false)
+}
+
+/// Whether a Job gets another number of completions with the same template. Only a new template starts another
+/// run, and a run keeps the number that it started with.
+fn changes_only_completions(old: &Cursor<'_>, new: &Cursor<'_>) -> bool {
+    let template =
+        |root: &Cursor<'_>| canonical(&record::json(root, "Job")["spec"]["template"], false);
+    let was = old.get("spec.completions").count().or(old.get("spec.parallelism").count());
+    let differs =
+        new.get("spec.completions").count().is_some_and(|it| it != was.unwrap_or(1).max(1));
+    differs && template(old) == template(new)
 }
 
 /// The names of a StatefulSet's claim templates. These names decide which data the StatefulSet's pods get.

@@ -104,7 +104,10 @@ fn job_mode(job: &Cursor<'_>) -> ServiceMode {
     // A parallelism of 0 counts as 1 here. `holds::is_suspended` detects the 0, and the job is then suspended.
     let max_concurrent = job.get("parallelism").count().unwrap_or(1).max(1);
     let completions = job.get("completions").count().unwrap_or(max_concurrent);
-    ServiceMode::ReplicatedJob { completions, max_concurrent }
+    if completions == 0 {
+        job.get("completions").refuse("must be at least 1");
+    }
+    ServiceMode::ReplicatedJob { completions: completions.max(1), max_concurrent }
 }
 
 fn limits(job: &Cursor<'_>, service: &mut ServiceSpec) {

@@ -39,6 +39,7 @@ fn immutable_fields_are_refused_by_name() {
     let job = |selector| batch("Job", "a", &format!("{POD}, {selector}"));
     let mut cases = vec![
         (job(""), job("selector: {matchLabels: {a: b}}"), "spec.selector"),
+        (job(""), job("completions: 4"), "spec.completions"),
         (set("serviceName: a"), set("serviceName: b"), "spec.serviceName"),
         (
             set(""),
@@ -60,6 +61,9 @@ fn immutable_fields_are_refused_by_name() {
         assert!(refusal.contains(&format!(": {field}: field is immutable")), "{new}: {refusal}");
     }
     assert_eq!(refusal(&job(""), &job("selector: {matchLabels: {job-name: a}}")), "");
+    assert_eq!(refusal(&job(""), &job("completions: 1")), "");
+    assert_eq!(refusal(&job(""), &job("completions: 4").replace("image: a", "image: b")), "");
+    assert!(refusal("", &job("completions: 0")).ends_with("spec.completions: must be at least 1"));
     let padded = web("", "").replace("{matchLabels:", "{matchExpressions: [], matchLabels:");
     assert_eq!(refusal(&web("", ""), &padded), "");
 }
