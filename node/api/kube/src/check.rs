@@ -6,6 +6,7 @@ use swarm_model::similar::meant;
 use crate::cursor::Cursor;
 use crate::kinds;
 use crate::names::is_dns;
+use crate::object_index::template;
 use crate::quantity;
 use crate::table::{Effect, Field, TYPES};
 
@@ -29,7 +30,26 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
     }
     crate::dependents::check(root);
     names(root, matches!(kind.effect, Effect::Ignored(_)));
+    label_values(root);
+    label_values(&template(root));
     true
+}
+
+/// Checks the values of the labels of an object or a pod template. No selector could name an invalid value.
+fn label_values(owner: &Cursor<'_>) {
+    let is_plain = |c: char| c.is_ascii_alphanumeric();
+    for (_, label) in owner.get("metadata.labels").fields() {
+        let Some(text) = label.non_empty() else { continue };
+        let is_valid = text.len() <= 63
+            && text.starts_with(is_plain)
+            && text.ends_with(is_plain)
+            && text.chars().all(|c| is_plain(c) || "-_.".contains(c));
+        if !is_valid {
+            label.refuse(
+                "must have at most 63 letters, digits, '-', '_' and '.', and begin and end with a letter or digit",
+            );
+        }
+    }
 }
 
 /// Checks the name and the namespace. `is_free` allows any characters in the name, as needed for the names of

@@ -36,6 +36,11 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
         // The new pod starts first, unless it needs the ports or the volumes of the old pod.
         (_, surge) => (surge, None),
     };
+    let limits = strategy.get("rollingUpdate");
+    let is_zero = |field: &str| matches!(limits.get(field).str(), "0" | "0%");
+    if is_zero("maxSurge") && is_zero("maxUnavailable") {
+        limits.get("maxUnavailable").refuse("must not be 0 if maxSurge is 0");
+    }
     if strategy.get("type").str() == "OnDelete" {
         strategy
             .get("type")

@@ -53,6 +53,14 @@ fn what_would_change_the_meaning_is_refused_by_name() {
             object("Service", "a", "spec: {}").replace("v1", "serving.knative.dev/v1"),
             "custom resources",
         ),
+        (object("ConfigMap", "a, labels: {b: c d}", ""), "metadata.labels.b: must have at most 63"),
+        (
+            web("", "").replace(
+                "replicas: 2",
+                "strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 0%}}",
+            ),
+            "maxUnavailable: must not be 0",
+        ),
         (object("Servce", "a", "spec: {}"), "did you mean Service?"),
         (object("ConfigMap", "A_b", "data: {}"), "metadata.name: must have at most 253 lower-case"),
         ("services: {web: {}}".to_owned(), "it has no apiVersion"),
