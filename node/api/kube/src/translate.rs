@@ -209,6 +209,11 @@ fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool 
 fn new_findings(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
     let (known, mut found): (BTreeSet<_>, BTreeSet<_>) =
         before.into_iter().partition(|it| it.file.is_empty());
-    found.extend(after.into_iter().filter(|it| !known.contains(it)));
+    // Most StatefulSets get this warning. Once is enough: kubectl sends the whole object for each change.
+    let is_repeated = |new: &Finding| {
+        new.path == "spec.podManagementPolicy"
+            && known.iter().any(|it| it.object == new.object && it.reason == new.reason)
+    };
+    found.extend(after.into_iter().filter(|it| !known.contains(it) && !is_repeated(it)));
     found.into_iter().collect()
 }

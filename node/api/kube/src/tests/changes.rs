@@ -183,3 +183,10 @@ fn a_changed_config_map_or_secret_does_not_run_a_job_again() {
         assert_eq!(apply(&mut state, &values("two")).services.len(), changed);
     }
 }
+
+#[test]
+fn a_stateful_set_is_warned_about_its_start_order_only_once() {
+    let (set, mut state) = (web("", "").replace("Deployment", "StatefulSet"), State::default());
+    assert_eq!(apply(&mut state, &set).warnings[0].path, "spec.podManagementPolicy");
+    assert_eq!(apply(&mut state, &with_spec(&set, "replicas: 3")).warnings, []);
+}
