@@ -124,6 +124,9 @@ pub struct Companion {
     pub user: Option<String>,
     /// Working directory.
     pub workdir: Option<String>,
+    /// The targets of the task's unnamed volumes that the companion gets too. Must not include the volumes that an
+    /// image declares: that image could otherwise replace the companion's programs.
+    pub unnamed_volumes: Vec<String>,
     /// The companion's own isolation settings, without layers and mounts. If set, the companion shares no files
     /// with the task's container. Instead, the companion gets only those mounts of the task that have a target
     /// path below [`swarm_model::companion::directory`].

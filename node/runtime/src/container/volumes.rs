@@ -58,11 +58,11 @@ pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
 }
 
 /// The mounts that a hook or sidecar with its own image gets from the task's container `spec`. `dir` is the task's
-/// run directory.
+/// run directory. An unnamed volume is shared only if its target is in `unnamed`.
 ///
 /// Volumes are shared as plain directories, because only the task's own image may fill them. The task's container
 /// is built first, so the directories of its unnamed volumes exist. A tmpfs belongs to one container.
-pub(crate) fn shared_mounts(dir: &Path, spec: &Container) -> Vec<Mount> {
+pub(crate) fn shared_mounts(dir: &Path, spec: &Container, unnamed: &[String]) -> Vec<Mount> {
     let dir = spec.kept.as_ref().map_or(dir, |kept| kept.dir.as_path());
     let plain = |path, subpath, read_only| Source::Bind {
         path,
@@ -76,11 +76,13 @@ pub(crate) fn shared_mounts(dir: &Path, spec: &Container) -> Vec<Mount> {
                 plain(dir.join(path), subpath, read_only)
             }
             Source::Volume { path, subpath, read_only } => plain(path, subpath, read_only),
-            Source::Own {} => plain(own_path(dir, index), None, false),
+            Source::Own {} if unnamed.contains(&mount.target) => {
+                plain(own_path(dir, index), None, false)
+            }
             // Configs and secrets come first in the list of mounts, so each keeps its index when other mounts are
             // left out.
             source @ (Source::Bind { .. } | Source::File { .. }) => source,
-            Source::Tmpfs { .. } => return None,
+            Source::Own {} | Source::Tmpfs { .. } => return None,
         };
         Some(Mount { target: mount.target.clone(), source })
     };
@@ -289,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hook_with_its_own_image_gets_the_unnamed_volumes_of_the_task() {
+    fn a_hook_with_its_own_image_gets_only_the_listed_unnamed_volumes() {
         let mount = |target: &str, source| Mount { target: target.to_owned(), source };
         let bound = |path: &str| Source::Bind {
             path: path.into(),
@@ -303,6 +305,7 @@ mod tests {
             mount("/data", Source::Own {}),
             mount("/keyed", bound("shared-a")),
             mount("/host", bound("/srv")),
+            mount("/bin", Source::Own {}),
         ];
         let spec = Container { mounts, ..Container::default() };
         let expect = [
@@ -310,6 +313,6 @@ mod tests {
             mount("/keyed", bound("/task/shared-a")),
             mount("/host", bound("/srv")),
         ];
-        assert_eq!(shared_mounts(Path::new("/task"), &spec), expect);
+        assert_eq!(shared_mounts(Path::new("/task"), &spec, &["/data".to_owned()]), expect);
     }
 }

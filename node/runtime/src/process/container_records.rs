@@ -122,14 +122,15 @@ fn others(launch: &Launch, spec: &Container, env: &[(String, String)]) -> Result
 /// The container of a hook or sidecar, if the hook or sidecar runs in a separate container.
 fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
     let companion = launch.companions.get(which)?.clone();
-    let Companion { image, layers, root, env, user, workdir, own } = companion;
+    let Companion { image, layers, root, env, user, workdir, unnamed_volumes, own } = companion;
     let own = match which {
         Beside::Sidecar(name) => own.map(|own| (own, companion::directory(name.as_str()))),
         Beside::Pre | Beside::Post => None,
     };
     let env = environment(env, launch, spec);
     let workdir = workdir.as_deref().unwrap_or("/").into();
-    Some(Apart { image, layers, root, env, user, workdir, dir: which.to_string(), own })
+    let dir = which.to_string();
+    Some(Apart { image, layers, root, env, user, workdir, dir, unnamed_volumes, own })
 }
 
 fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::Result<()> {

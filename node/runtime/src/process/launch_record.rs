@@ -312,6 +312,9 @@ pub(super) struct Apart {
     pub(super) workdir: PathBuf,
     /// Its directory, relative to the task's run directory.
     pub(super) dir: String,
+    /// As in [`crate::Companion::unnamed_volumes`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) unnamed_volumes: Vec<String>,
     /// The container's own isolation settings, and a path prefix. The container gets those mounts of the task
     /// whose targets begin with this prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -323,9 +326,11 @@ impl Apart {
     pub(super) fn of(&self, task: &LaunchRecord) -> LaunchRecord {
         let inside = task.inside.clone().map(|inside| {
             let (base, groups, mounts) = match &self.own {
-                None => {
-                    (&inside.spec, Vec::new(), container::shared_mounts(&inside.dir, &inside.spec))
-                }
+                None => (
+                    &inside.spec,
+                    Vec::new(),
+                    container::shared_mounts(&inside.dir, &inside.spec, &self.unnamed_volumes),
+                ),
                 Some((own, start)) => (
                     &**own,
                     inside.groups.clone(),

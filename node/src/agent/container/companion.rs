@@ -5,7 +5,7 @@ use std::any::Any;
 use swarm_model::companion::CompanionSpec;
 use swarm_model::container::ContainerSpec;
 use swarm_model::lifecycle::Sidecar;
-use swarm_runtime::{Beside, Companion, Container, Launch};
+use swarm_runtime::{Beside, Companion, Container, Launch, Source};
 
 use super::Image;
 use super::image_defaults::{command, environment};
@@ -59,10 +59,18 @@ pub(super) fn add_companion(
         env: environment(&config, asked.env.clone()),
         user: given(&config.user),
         workdir: given(&config.working_dir),
+        unnamed_volumes: unnamed_volumes(asked),
         own: None,
     };
     made.companions.insert(which, companion);
     Ok(lease)
+}
+
+/// The targets of the unnamed volumes in `launch`.
+fn unnamed_volumes(launch: &Launch) -> Vec<String> {
+    let mounts = launch.container.iter().flat_map(|container| &container.mounts);
+    let unnamed = mounts.filter(|mount| matches!(mount.source, Source::Own {}));
+    unnamed.map(|mount| mount.target.clone()).collect()
 }
 
 /// Adds a companion to the launch `made`. `spec` describes the companion, and `task` describes the task's main
@@ -102,6 +110,7 @@ pub(super) fn add_own(
         env: environment(&config, spec.env.clone().into_iter().collect()),
         user: spec.user.clone().or_else(|| given(&config.user)),
         workdir: spec.workdir.clone().or_else(|| given(&config.working_dir)),
+        unnamed_volumes: Vec::new(),
         own: Some(Box::new(Container { mounts: Vec::new(), ..own })),
     };
     made.companions.insert(Beside::Sidecar(spec.name.clone()), companion);
@@ -121,14 +130,21 @@ mod tests {
         let name = "proxy".parse().expect("the name is valid");
         let sidecar = Sidecar { image: Some("envoy:1".to_owned()), ..Sidecar::new(name, vec![]) };
         let pre = Hook { image: Some("flyway:9".to_owned()), ..Hook::new(words("migrate up"), 1) };
+        let with_volumes = |targets: &str| {
+            let mount = |target| swarm_runtime::Mount { target, source: Source::Own {} };
+            let mounts = words(targets).into_iter().map(mount).collect();
+            Some(Container { mounts, ..Container::default() })
+        };
         let launch = Launch {
+            container: with_volumes("/data"),
             env: vec![("A".to_owned(), "own".to_owned())],
             pre: Some(pre),
             post: Some(Hook::new(words("true"), 1)),
             sidecars: vec![sidecar],
             ..Launch::new(TaskId::from_raw(1), ["web"])
         };
-        let mut made = launch.clone();
+        // The task's image declares a volume at `/bin`.
+        let mut made = Launch { container: with_volumes("/data /bin"), ..launch.clone() };
         for (which, image) in companions(&launch) {
             let config = ImageConfig {
                 entrypoint: words("start"),
@@ -150,6 +166,7 @@ mod tests {
         assert_eq!((flyway.user.as_deref(), flyway.workdir.as_deref()), (Some("7"), None));
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!(flyway.env, [pair("B", "image"), pair("A", "own")]);
+        assert_eq!(flyway.unnamed_volumes, ["/data"]);
         assert_eq!(flyway.image, Some(Digest::of(b"flyway:9").to_string()));
         assert_eq!(flyway.layers, [std::path::PathBuf::from("flyway:9")]);
     }

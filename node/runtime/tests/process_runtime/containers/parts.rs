@@ -214,7 +214,8 @@ async fn a_hook_with_its_own_image_shares_unnamed_volumes_and_shared_memory_but_
     let memory = Source::Tmpfs { size: None, mode: 0o1777, noexec: false, owner: (0, 0) };
     for (target, expect) in [("/cache", "a b"), ("/dev/shm", "a")] {
         let mounts = vec![mount("/data", Source::Own {}), mount(target, memory.clone())];
-        let companion = Companion { layers: vec![image.layer()], ..Companion::default() };
+        let (layers, unnamed_volumes) = (vec![image.layer()], vec!["/data".to_owned()]);
+        let companion = Companion { layers, unnamed_volumes, ..Companion::default() };
         let launch = Launch {
             pre: Some(Hook::new(words("touch /data/a /dev/shm/b"), 20_000)),
             companions: BTreeMap::from([(Beside::Pre, companion)]),
