@@ -32,6 +32,11 @@ const UNFINISHED: &CStr = c".swarm-unfinished";
 const OWN: &CStr = c"lost+found";
 /// Maximum depth of nested directories; real images are not that deep. Each level uses two descriptors.
 const DEPTH: usize = 400;
+/// Maximum memory in bytes for the paths of files with several names. An image may have millions of such files
+/// with long paths, and the task's memory limit does not always apply to the copy.
+const LINKS_BYTES: usize = 32 << 20;
+/// The approximate memory in bytes for one such file, without its path.
+const LINK_BYTES: usize = 128;
 /// Number of bytes that are copied at a time.
 const PART: u64 = 8 << 20;
 const DIRECTORY: OFlags =
@@ -197,11 +202,13 @@ struct HardLinks<'a> {
     staging: &'a OwnedFd,
     /// The directory and the name of each file's copy, by device and inode of the original.
     copies: BTreeMap<(u64, u64), (PathBuf, CString)>,
+    /// The number of bytes by which `copies` may still grow.
+    bytes_left: usize,
 }
 
 impl HardLinks<'_> {
     /// Creates `name` as a hard link to an earlier copy of the file. Returns `false` if the caller has to copy the
-    /// file: this is its first name, or the volume's file system refuses the link.
+    /// file: no earlier copy is recorded, or the volume's file system refuses the link.
     fn link(&mut self, level: &Level, name: &CStr, about: &Stat) -> bool {
         if about.st_nlink < 2 {
             return false;
@@ -213,7 +220,9 @@ impl HardLinks<'_> {
                 .and_then(|dir| linkat(dir, first.as_c_str(), &level.to, name, AtFlags::empty()))
                 .is_ok()
         });
-        if !is_linked {
+        let bytes = LINK_BYTES + level.path.as_os_str().len() + name.to_bytes().len();
+        if !is_linked && bytes <= self.bytes_left {
+            self.bytes_left -= bytes;
             self.copies.insert(file, (level.path.clone(), name.to_owned()));
         }
         is_linked
@@ -223,7 +232,7 @@ impl HardLinks<'_> {
 /// Copies all entries of a directory. This function avoids recursion, because the stack may be small.
 fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
     let mut open = vec![Level::new(from.try_clone()?, to.try_clone()?, PathBuf::from("."))?];
-    let mut links = HardLinks { staging: to, copies: BTreeMap::new() };
+    let mut links = HardLinks { staging: to, copies: BTreeMap::new(), bytes_left: LINKS_BYTES };
     while let Some(level) = open.last_mut() {
         if let Some(name) = level.names.next() {
             room.take_file(&level.to)?;
@@ -489,6 +498,22 @@ mod tests {
         fill(DiskReserve::beyond(SMALL, u64::MAX)).unwrap_err();
         fill(DiskReserve::beyond(SMALL, 0)).unwrap();
         assert_eq!(left().len(), 2);
+    }
+
+    #[test]
+    fn the_memory_for_hard_links_is_limited() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = directory(home.path(), "dir", 0o755, &["a", "b"]);
+        let open = || OwnedFd::from(File::open(&dir).unwrap());
+        let (staging, level) = (open(), Level::new(open(), open(), PathBuf::from(".")).unwrap());
+        let bytes_left = LINK_BYTES + 2;
+        let mut links = HardLinks { staging: &staging, copies: BTreeMap::new(), bytes_left };
+        for (first, second, is_linked) in [(c"a", c"a2", true), (c"b", c"b2", false)] {
+            let mut about = statat(&staging, first, AtFlags::empty()).unwrap();
+            about.st_nlink = 2;
+            assert!(!links.link(&level, first, &about));
+            assert_eq!(links.link(&level, second, &about), is_linked);
+        }
     }
 
     #[test]
