@@ -242,8 +242,13 @@ pub(crate) fn task_memory(program: &OwnedFd) -> io::Result<Option<OwnedFd>> {
         if list.lines().filter_map(Row::parse).filter(|row| row.is(&spot)).count() != 1 {
             return Ok(None);
         }
-        let Some(found) = home.find(&spot)? else { return Ok(None) };
-        Ok(Some(again(found, "")?))
+        match home.find(&spot) {
+            Ok(Some(found)) => Ok(Some(again(found, "")?)),
+            Ok(None) => Ok(None),
+            // A mount covers `/dev`, and has a link with the name `shm`.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::LOOP) => Ok(None),
+            Err(error) => Err(error),
+        }
     })
 }
 
