@@ -2,9 +2,9 @@
 
 use swarm_model::probe::{Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe};
 use swarm_model::task_template::TaskTemplate;
-use swarm_model::template::literal;
 
 use super::draft::Pod;
+use super::env::probe_command;
 use super::network::named_port;
 use crate::cursor::Cursor;
 
@@ -73,7 +73,7 @@ fn check(container: &Cursor<'_>, probe: &Cursor<'_>) -> Option<Check> {
         return None;
     };
     if *kind == "exec" {
-        return Some(Check::Command(at.get("command").texts().into_iter().map(literal).collect()));
+        return Some(Check::Command(probe_command(container, at)));
     }
     let (host, name) = (at.get("host"), at.get("port").given()?);
     if !matches!(host.str(), "" | "localhost" | "127.0.0.1") {

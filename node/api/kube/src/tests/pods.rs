@@ -70,6 +70,15 @@ fn updates_wait_for_readiness_and_the_startup_probe_gives_time() {
 }
 
 #[test]
+fn an_exec_probe_gets_the_values_of_env() {
+    let fields = "env: [{name: F, value: /up}], \
+                  livenessProbe: {exec: {command: [cat, '$(F)', '$$(F) $(date) $F']}}";
+    let health = service(&web(fields, "")).task_template.health.expect("has a health check");
+    let words = ["cat", "/up", "$(F) $(date) $F"].map(str::to_owned).to_vec();
+    assert_eq!(health.check, Check::Command(words));
+}
+
+#[test]
 fn labels_of_nodes_become_constraints() {
     let selector =
         "nodeSelector: {kubernetes.io/arch: arm64, disk: ssd, node-role.kubernetes.io/master: ''}";
