@@ -11,7 +11,7 @@ use swarm_model::container::ContainerSpec;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::mount::{Mount, MountSource};
-use swarm_model::probe::{Check, Probe};
+use swarm_model::probe::{Check, Probe, START_PERIOD_MIN_LABEL};
 use swarm_model::runtime::SecretReference;
 use swarm_model::standalone::{Input, STDIN_LABEL};
 use swarm_model::task_template::TaskTemplate;
@@ -334,6 +334,12 @@ pub(super) fn secrets(assignment: &Assignment) -> Vec<SecretFile> {
     references.map(file).collect()
 }
 
+/// The minimum start period of the health probe, as set by a label of the task's container.
+fn start_period_min(template: &TaskTemplate) -> Option<Duration> {
+    let millis = template.runtime.container()?.labels.get(START_PERIOD_MIN_LABEL)?;
+    millis.parse().ok().map(Duration::from_millis)
+}
+
 /// The probes of the task.
 ///
 /// # Errors
@@ -354,6 +360,7 @@ pub(super) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes,
     Ok(Probes {
         companions: companions.filter(|it| !it.runs_first).map(|it| it.name.to_string()).collect(),
         health: expand(&template.health)?,
+        start_period_min: start_period_min(template).unwrap_or_default(),
         ready: expand(&template.ready)?,
         only_report: template.standalone().is_some(),
         wait_for_ready: template.wait_for_ready,

@@ -45,6 +45,8 @@ pub(super) struct Health {
     pub(super) message: String,
     /// A failure only counts if its probe begins at least an interval after this time.
     since: Duration,
+    /// A success does not end the start period before this time.
+    start_period_min: Duration,
     /// Number of probes so far.
     asked: u32,
     /// The time at which the last probe began. Before the first probe, the time at which monitoring began.
@@ -62,10 +64,17 @@ impl Health {
             streak: 0,
             message: String::new(),
             since: start_period.max(now),
+            start_period_min: Duration::ZERO,
             asked: 0,
             last: now,
             pace,
         }
+    }
+
+    /// Makes the start period last until `min` even if a probe succeeds earlier. The start period never becomes
+    /// longer than the probe's own.
+    pub(super) fn with_start_period_min(self, min: Duration) -> Self {
+        Self { start_period_min: min.min(self.since), ..self }
     }
 
     /// Whether there has been an answer.
@@ -84,7 +93,7 @@ impl Health {
             Answer::Passed => {
                 self.state = ProbeState::Passing;
                 self.streak = 0;
-                self.since = began;
+                self.since = began.max(self.start_period_min);
                 self.message.clear();
             }
             Answer::Failed(why) => {
@@ -207,6 +216,24 @@ mod tests {
         let seen = run(&probe, late, instantly(vec![failed(); 20]));
         let fails = seen.iter().find(|(_, _, health)| health.state == ProbeState::Failing);
         assert!(fails.is_some_and(|(began, ..)| *began >= late + Duration::from_secs(3)));
+    }
+
+    #[test]
+    fn an_early_success_does_not_end_the_minimum_start_period() {
+        // The second at which a task is unhealthy if only its first probe succeeds.
+        let unhealthy_at = |min: u64| {
+            let probe = probe(2000, 3, 120_000);
+            let mut health = Health::new(&probe, Duration::ZERO, Pace::Fast)
+                .with_start_period_min(Duration::from_secs(min));
+            let mut began = Duration::ZERO;
+            health.step(&probe, began, Answer::Passed);
+            while health.state == ProbeState::Passing {
+                began += health.pause(&probe);
+                health.step(&probe, began, failed());
+            }
+            began.as_secs()
+        };
+        assert_eq!([0, 60, 120, 500].map(unhealthy_at), [6, 66, 126, 126]);
     }
 
     #[test]

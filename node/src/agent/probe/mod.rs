@@ -39,6 +39,8 @@ pub(super) struct Probes {
     pub(super) companions: Vec<String>,
     /// The health probe.
     pub(super) health: Option<Probe>,
+    /// The part of the health probe's start period that a success does not end.
+    pub(super) start_period_min: Duration,
     /// The readiness probe.
     pub(super) ready: Option<Probe>,
     /// Whether health is only reported. If so, the task counts as running at once, and is never stopped for being
@@ -140,7 +142,8 @@ impl Watcher {
             && views.borrow().tasks.get(&task).is_some_and(|it| it.status.is_ready());
         let seen = Seen {
             companions: CompanionHealth::new(&probes.companions, recorded.as_ref()),
-            health: fresh(&probes.health),
+            health: fresh(&probes.health)
+                .map(|it| it.with_start_period_min(probes.start_period_min)),
             ready: fresh(&probes.ready),
             runs_since: (!waits || probes.only_report).then_some(started.at),
             is_ready,

@@ -59,13 +59,14 @@ impl<'a> Pod<'a> {
             stop_grace_ms: spec.get("terminationGracePeriodSeconds").millis().unwrap_or(30_000),
             ..TaskTemplate::default()
         };
-        pod.probes(first, &mut task);
+        let probe_label = pod.probes(first, &mut task);
         // A task counts as running only once its companions run. However, a headless Service must resolve the
         // pod's name while the companions are still starting. With `wait_for_ready`, the name resolves before the
         // task counts as running.
         task.wait_for_ready |= !mode.is_job() && companions.iter().any(|it| !it.runs_first);
         let mut container = pod.first(own);
         container.companions = companions;
+        container.labels.extend(probe_label);
         container.tty = first.get("tty").is_true();
         if first.get("stdin").is_true() {
             let mode = if first.get("stdinOnce").is_true() { "once" } else { "open" };

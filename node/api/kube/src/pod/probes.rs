@@ -1,6 +1,8 @@
 //! The probes and lifecycle hooks of a pod's first container.
 
-use swarm_model::probe::{Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe};
+use swarm_model::probe::{
+    Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe, START_PERIOD_MIN_LABEL,
+};
 use swarm_model::task_template::TaskTemplate;
 
 use super::draft::Pod;
@@ -9,9 +11,16 @@ use super::network::named_port;
 use crate::cursor::Cursor;
 
 impl Pod<'_> {
-    pub(super) fn probes(&self, container: &Cursor<'_>, task: &mut TaskTemplate) {
+    /// Adds the probes and hooks to `task`. Returns the container label that the health check needs, if any.
+    pub(super) fn probes(
+        &self,
+        container: &Cursor<'_>,
+        task: &mut TaskTemplate,
+    ) -> Option<(String, String)> {
         let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
             .map(|it| probe(container, &container.get(it)));
+        // The kubelet does not probe during an initial delay, so an early success must not end that delay.
+        let delay_ms = live.iter().chain(&start).map(|it| it.start_period_ms).max().unwrap_or(0);
         // Without a liveness probe, the startup probe becomes the health check, so that updates wait until the
         // startup probe succeeds.
         let gate = start.as_ref().map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });
@@ -40,6 +49,7 @@ impl Pod<'_> {
                 Err(error) => signal.refuse(format!("{error}")),
             }
         }
+        (delay_ms > 0).then(|| (START_PERIOD_MIN_LABEL.to_owned(), delay_ms.to_string()))
     }
 }
 

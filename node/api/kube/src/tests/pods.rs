@@ -1,7 +1,7 @@
 //! The fields of pods and workloads.
 
 use swarm_model::mount::MountSource;
-use swarm_model::probe::Check;
+use swarm_model::probe::{Check, START_PERIOD_MIN_LABEL};
 use swarm_model::schedule::Overlap;
 use swarm_model::service::ServiceMode;
 use swarm_model::template::{Context, expand, stored};
@@ -76,6 +76,21 @@ fn an_exec_probe_gets_the_values_of_env() {
     let health = service(&web(fields, "")).task_template.health.expect("has a health check");
     let words = ["cat", "/up", "$(F) $(date) $F"].map(str::to_owned).to_vec();
     assert_eq!(health.check, Check::Command(words));
+}
+
+#[test]
+fn only_the_initial_delay_outlasts_a_successful_probe() {
+    let live = "livenessProbe: {tcpSocket: {port: 1}, initialDelaySeconds: 120}";
+    for (fields, label) in [
+        (live.to_owned(), Some("120000")),
+        (format!("{live}, startupProbe: {{tcpSocket: {{port: 1}}}}"), Some("120000")),
+        (live.replace("liveness", "readiness"), None),
+        (live.replace("120", "0"), None),
+    ] {
+        let service = service(&web(&fields, ""));
+        let written = container(&service).labels.get(START_PERIOD_MIN_LABEL);
+        assert_eq!(written.map(String::as_str), label, "{fields}");
+    }
 }
 
 #[test]
