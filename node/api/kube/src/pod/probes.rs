@@ -17,20 +17,7 @@ impl Pod<'_> {
         container: &Cursor<'_>,
         task: &mut TaskTemplate,
     ) -> Option<(String, String)> {
-        let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
-            .map(|it| probe(container, &container.get(it)));
-        // The kubelet does not probe during an initial delay, so an early success must not end that delay.
-        let delay_ms = live.iter().chain(&start).map(|it| it.start_period_ms).max().unwrap_or(0);
-        // Without a liveness probe, the startup probe becomes the health check, so that updates wait until the
-        // startup probe succeeds.
-        let gate = start.as_ref().map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });
-        task.health = live.or(gate.filter(|_| !self.mode.is_job()));
-        if let (Some(health), Some(start)) = (&mut task.health, start) {
-            let time = start.start_period_ms + start.interval_ms * u64::from(start.retries);
-            health.start_period_ms = (health.start_period_ms + time).min(PROBE_TIME_MAX_MS);
-        }
-        task.wait_for_ready = ready.is_some() && !self.mode.is_job();
-        task.ready = ready;
+        let delay_ms = self.checks(container, task);
         let hook = container.get("lifecycle.preStop");
         let command = hook.get("exec.command").texts().join(" ");
         let sleep = command.split_once(" -c ").map_or(&*command, |(_, script)| script);
@@ -50,6 +37,44 @@ impl Pod<'_> {
             }
         }
         (delay_ms > 0).then(|| (START_PERIOD_MIN_LABEL.to_owned(), delay_ms.to_string()))
+    }
+
+    /// Maps the three probes of a container to the two probes of a task. Returns the part of the health check's
+    /// start period that a success does not end, in milliseconds.
+    fn checks(&self, container: &Cursor<'_>, task: &mut TaskTemplate) -> u64 {
+        let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
+            .map(|it| probe(container, &container.get(it)));
+        // The kubelet does not probe during an initial delay, so an early success must not end that delay.
+        let mut delay_ms =
+            live.iter().chain(&start).map(|it| it.start_period_ms).max().unwrap_or(0);
+        (task.health, task.ready) = (live, ready);
+        if let Some(start) = start {
+            let (at, is_job) = (container.get("startupProbe"), self.mode.is_job());
+            let time = start.start_period_ms + start.interval_ms * u64::from(start.retries);
+            // A gate holds the task back until its first success. After that, it practically never fails.
+            let gate = Probe { retries: PROBE_RETRIES_MAX, ..start };
+            if task.health.is_none() {
+                at.warn("never restarts the pod: add a livenessProbe with the same check");
+                task.health = (!is_job).then(|| gate.clone());
+            }
+            if let Some(health) = &mut task.health {
+                health.start_period_ms = (health.start_period_ms + time).min(PROBE_TIME_MAX_MS);
+                if health.check != gate.check {
+                    // A success of another check does not show that the start is over.
+                    delay_ms = health.start_period_ms;
+                    let is_used = task.ready.as_ref().is_none_or(|it| it.check == gate.check);
+                    let effect = if is_used { "only delays readiness" } else { "is not run" };
+                    at.warn(format!(
+                        "{effect}, and liveness failures do not count for the first {} s: use the same \
+                         check as in the livenessProbe",
+                        delay_ms / 1000
+                    ));
+                    task.ready.get_or_insert(gate);
+                }
+            }
+        }
+        task.wait_for_ready = task.ready.is_some() && !self.mode.is_job();
+        delay_ms
     }
 }
 

@@ -94,6 +94,29 @@ fn only_the_initial_delay_outlasts_a_successful_probe() {
 }
 
 #[test]
+fn a_startup_probe_with_its_own_check_delays_readiness_and_gets_a_warning() {
+    let on = |kind: &str, port: u16| format!("{kind}Probe: {{tcpSocket: {{port: {port}}}}}, ");
+    for (others, ready, label, warning) in [
+        (on("liveness", 1), None, None, None),
+        (on("liveness", 2), Some(1), Some("30000"), Some("only delays readiness")),
+        (on("liveness", 2) + &on("readiness", 3), Some(3), Some("30000"), Some("is not run")),
+        (String::new(), None, None, Some("never restarts the pod")),
+    ] {
+        let text = web(&format!("{others}startupProbe: {{tcpSocket: {{port: 1}}}}"), "");
+        let changes = apply(&mut State::default(), &text);
+        let task = &changes.services[0].task_template;
+        let check = task.ready.as_ref().map(|it| it.check.clone());
+        assert_eq!(check, ready.map(|port| Check::Tcp { port }), "{others}");
+        assert_eq!(task.wait_for_ready, ready.is_some(), "{others}");
+        let written = container(&changes.services[0]).labels.get(START_PERIOD_MIN_LABEL);
+        assert_eq!(written.map(String::as_str), label, "{others}");
+        let mut named = changes.warnings.iter().filter(|it| it.path.ends_with("startupProbe"));
+        let reason = named.next().and_then(|it| it.reason.split([',', ':']).next());
+        assert_eq!(reason, warning, "{others}");
+    }
+}
+
+#[test]
 fn labels_of_nodes_become_constraints() {
     let selector =
         "nodeSelector: {kubernetes.io/arch: arm64, disk: ssd, node-role.kubernetes.io/master: ''}";
