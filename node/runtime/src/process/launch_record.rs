@@ -20,7 +20,7 @@ use crate::logs::LogLimits;
 use crate::{Access, Container, Interface, Launch, Mount, Source, container, path_text};
 
 /// Grace period of sidecars after the program has ended.
-pub(super) const SIDECAR_GRACE: Duration = Duration::from_secs(5);
+const SIDECAR_GRACE: Duration = Duration::from_secs(5);
 
 /// Time limit for a start.
 pub(super) const START_DEADLINE: Duration = Duration::from_secs(10);
@@ -161,8 +161,18 @@ impl LaunchRecord {
     /// Additional time that the supervisor may need after the program has ended.
     pub(super) fn cleanup_time(&self) -> Duration {
         let post = self.post.as_ref().map_or(0, |hook| hook.timeout_ms);
-        let sidecars = if self.sidecars.is_empty() { Duration::ZERO } else { SIDECAR_GRACE };
+        let sidecars = self.sidecars.iter().map(|it| self.grace_of(it)).max().unwrap_or_default();
         sidecars + Duration::from_millis(post)
+    }
+
+    /// Time between SIGTERM and SIGKILL for a sidecar. A companion is a workload like the program, so it gets the
+    /// program's grace period if that is longer.
+    pub(super) fn grace_of(&self, sidecar: &SidecarRecord) -> Duration {
+        if sidecar.apart.as_ref().is_some_and(|apart| apart.own.is_some()) {
+            self.stop.unwrap_or_default().grace().max(SIDECAR_GRACE)
+        } else {
+            SIDECAR_GRACE
+        }
     }
 
     /// A copy of this record for another program, with additional `variables`. `apart` is that program's

@@ -84,6 +84,11 @@ impl<'a> Pod<'a> {
             if runs_first && companions.iter().any(|it| !it.runs_first) {
                 init.refuse("not supported: sidecars start after all other init containers");
             }
+            if !runs_first && self.spec.get("containers").items().len() > 1 {
+                init.get("restartPolicy").warn(
+                    "the sidecar only outlives the first container: it is stopped with the others",
+                );
+            }
             companions.push(CompanionSpec { runs_first, ..self.container(&init, false) });
         }
         companions

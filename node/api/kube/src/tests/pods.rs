@@ -117,6 +117,15 @@ fn a_startup_probe_with_its_own_check_delays_readiness_and_gets_a_warning() {
 }
 
 #[test]
+fn a_sidecar_that_cannot_outlive_all_containers_gets_a_warning() {
+    let sidecar = "initContainers: [{name: s, image: a, restartPolicy: Always}]";
+    for (fields, warns) in [("tty: false", false), ("tty: false}, {name: b, image: a", true)] {
+        let warnings = apply(&mut State::default(), &web(fields, sidecar)).warnings;
+        assert_eq!(warnings.iter().any(|it| it.path.ends_with("restartPolicy")), warns, "{fields}");
+    }
+}
+
+#[test]
 fn labels_of_nodes_become_constraints() {
     let selector =
         "nodeSelector: {kubernetes.io/arch: arm64, disk: ssd, node-role.kubernetes.io/master: ''}";

@@ -22,7 +22,7 @@ use self::sidecars::Sidecar;
 use super::children::{Children, Wake};
 use super::fork::{self, SpawnOptions};
 use super::isolate::{self, Init};
-use super::launch_record::{HookRecord, Inside, LaunchRecord, SIDECAR_GRACE, SidecarRecord};
+use super::launch_record::{HookRecord, Inside, LaunchRecord, SidecarRecord};
 use super::processes::{ProcessRef, end_others, now};
 use super::record::{End, RunDir, Stage, StartRecord};
 use super::report::{NotStarted, Report, StartError, Step};
@@ -268,13 +268,13 @@ impl Staged<'_> {
     /// Stops the sidecars: sends them SIGTERM, waits up to their grace period, then kills all remaining processes
     /// of the task.
     fn stop_sidecars(&mut self) {
-        let mut left: Vec<Pid> = self.sidecars.iter().filter_map(Sidecar::pid).collect();
         self.sidecars.iter().for_each(Sidecar::stop);
-        let until = now() + SIDECAR_GRACE;
-        while !left.is_empty()
+        let deadline = |it: &Sidecar| Some((it.pid()?, now() + self.launch.grace_of(&it.record)));
+        let mut left: Vec<(Pid, Instant)> = self.sidecars.iter().filter_map(deadline).collect();
+        while let Some(until) = left.iter().map(|(_pid, until)| *until).max()
             && let Some((ended, _status)) = self.next(Some(until))
         {
-            left.retain(|pid| *pid != ended);
+            left.retain(|(pid, _until)| *pid != ended);
         }
         self.clear();
     }

@@ -1,13 +1,16 @@
 //! Sessions that enter the other containers of a task, or attach to the input of the task's own program.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use conformance::{begin, within};
 use swarm_model::id::TaskId;
 use swarm_model::lifecycle::Sidecar;
 use swarm_model::name::Name;
+use swarm_model::runtime::Signal;
 use swarm_model::standalone::Input;
 use swarm_runtime::chunk::Chunk;
+use swarm_runtime::logs::LogStream;
 use swarm_runtime::{
     Beside, Capabilities, Companion, Container, Entrance, ExecRequest, Launch, Seccomp, TaskRuntime,
 };
@@ -49,6 +52,7 @@ async fn a_program_in_a_companion_has_the_isolation_of_that_companion() {
     let launch = Launch {
         sidecars: vec![Sidecar::new(name.clone(), vec!["sh".into(), "-c".into(), script])],
         companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        stop_grace: Duration::ZERO,
         ..image.with("exec sleep 1000", |it| it.seccomp = Seccomp::Unconfined)
     };
     let task = begin(&*bench.runtime, launch).await.task;
@@ -62,6 +66,36 @@ async fn a_program_in_a_companion_has_the_isolation_of_that_companion() {
     let closed = within(bench.runtime.enter(task, Entrance::Console)).await;
     assert!(closed.is_err_and(|it| it.to_line().contains("open input")));
     ends(&bench, task).await;
+}
+
+#[tokio::test]
+async fn a_companion_has_the_grace_period_of_its_task() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let (name, grace): (Name, _) = ("side".parse().unwrap(), Duration::from_secs(60));
+    // The companion needs more time than a plain sidecar has.
+    let script = "trap 'sleep 6; echo flushed; exit' TERM; : >/dev/shm/up; sleep 1000 & wait";
+    let companion = Companion {
+        layers: vec![image.layer()],
+        own: Some(Box::new(image.spec())),
+        ..Companion::default()
+    };
+    let launch = Launch {
+        sidecars: vec![Sidecar::new(name.clone(), vec!["sh".into(), "-c".into(), script.into()])],
+        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        stop_grace: grace,
+        ..image.shell("exec sleep 1000")
+    };
+    let task = begin(&*bench.runtime, launch).await.task;
+    let up = inside(&bench, task, "side", "while [ ! -e /dev/shm/up ]; do :; done").await;
+    assert_eq!(up, Ok((0, String::new())));
+    within(bench.runtime.stop(task, Signal::KILL, grace)).await.unwrap();
+    within(bench.runtime.wait(task)).await;
+    let said = bench.output(task, LogStream::Stdout).await.concat();
+    assert!(said.contains("flushed"), "{said}");
+    within(bench.runtime.remove(task)).await.unwrap();
 }
 
 #[tokio::test]
