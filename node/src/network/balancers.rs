@@ -8,6 +8,7 @@ use swarm_model::balancer::BalancerSpec;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 use swarm_network::topology::{Endpoint, PublishedPort, Service, Topology};
 
@@ -63,6 +64,16 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
     }
 }
 
+/// Whether a task is far enough in its start to be a member of a balancer. Tasks that are not ready may have to be
+/// listed too: the members of a quorum have to find each other before they can become ready.
+fn is_listed(spec: &BalancerSpec, task: &Task) -> bool {
+    // This state includes init containers, and the wait for the first successful probes.
+    let is_starting = task.status.state == ObservedState::Starting && task.status.exit.is_none();
+    task.status.runs()
+        || spec.include_unready && is_starting
+        || spec.mode == EndpointMode::Dnsrr && task.awaits_readiness()
+}
+
 /// The running tasks that a balancer selects.
 fn members(
     view: &View,
@@ -70,11 +81,8 @@ fn members(
     spec: &BalancerSpec,
     is_ready: &dyn Fn(&Task) -> bool,
 ) -> Vec<(TaskId, Endpoint)> {
-    // Tasks that are not ready may have to be listed too: the members of a quorum have to find each other before
-    // they can become ready.
-    let names_peers = spec.include_unready || spec.mode == EndpointMode::Dnsrr;
-    let runs = |task: &Task| task.status.runs() || names_peers && task.awaits_readiness();
-    let tasks = view.tasks.values().filter(|task| runs(task) && spec.selects(&task.template));
+    let tasks =
+        view.tasks.values().filter(|task| is_listed(spec, task) && spec.selects(&task.template));
     let member = |task: &Task| {
         let endpoint = Endpoint {
             slot: task.slot.to_string(),
@@ -116,4 +124,27 @@ fn names_of(
     let mut names: Vec<Service> = tasks.iter().filter_map(own).collect();
     names.push(entry(host.to_owned(), tasks));
     names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dispatch::assignments::testing;
+
+    #[test]
+    fn a_balancer_that_includes_unready_tasks_lists_them_from_their_start() {
+        let text = r#"{"Name": "z", "Network": "shop", "Selector": {}, "Mode": "dnsrr"}"#;
+        let headless: BalancerSpec = serde_json::from_str(text).expect("a valid balancer");
+        let unready = BalancerSpec { include_unready: true, ..headless.clone() };
+        for (state, expect) in [
+            (ObservedState::Ready, [false, false]),
+            (ObservedState::Starting, [false, true]),
+            (ObservedState::Running, [true, true]),
+            (ObservedState::Failed, [false, false]),
+        ] {
+            let mut task = testing::task(1, "db");
+            task.status.state = state;
+            assert_eq!([&headless, &unready].map(|it| is_listed(it, &task)), expect, "{state:?}");
+        }
+    }
 }
