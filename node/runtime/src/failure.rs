@@ -202,6 +202,13 @@ impl Failure {
         text.starts_with("init container ") || text.starts_with("pre hook ")
     }
 
+    /// The exit code in the error text of a task whose init container or pre hook has failed.
+    pub fn init_exit_code(text: &str) -> Option<i32> {
+        let (start, rest) = text.rsplit_once("\" failed: exit code ")?;
+        let code = rest.split(|it: char| !it.is_ascii_digit()).next()?;
+        code.parse().ok().filter(|_code| Self::is_text_of_init(start))
+    }
+
     /// Whether another attempt on this node is pointless until a user corrects the cause. Such a failure makes the
     /// task Rejected instead of Failed.
     pub fn is_permanent(&self) -> bool {

@@ -166,10 +166,28 @@ fn terminated(status: &TaskStatus) -> Value {
         _ => "Error",
     };
     let code = status.exit.and_then(|it| it.code.or(it.signal.map(|signal| 128 + signal)));
+    let code = code.or_else(|| Failure::init_exit_code(&status.error));
     json!({
         "terminated": {
             "reason": reason, "message": outcome(status), "exitCode": code.unwrap_or(1),
             "finishedAt": status.since.to_string(),
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::units::Timestamp;
+    use swarm_runtime::HookEnd;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_init_container_shows_its_exit_code() {
+        let failure =
+            Failure::InitContainer { command: "setup 3".to_owned(), end: HookEnd::Code(7) };
+        let failed = TaskStatus::new(ObservedState::Failed, Timestamp::default(), "");
+        let status = TaskStatus { error: failure.to_line(), ..failed };
+        assert_eq!(terminated(&status)["terminated"]["exitCode"], 7);
+    }
 }
