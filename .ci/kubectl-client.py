@@ -1,11 +1,24 @@
 """A part of .ci/kubectl-verbs: the Python client. Its models refuse an answer that lacks a required field."""
 
 import signal
+import socket
+import ssl
+from urllib.parse import urlsplit
 
 from kubernetes import client, config, dynamic, watch
 
 signal.alarm(90)
 config.load_kube_config()
+
+# Python 3.13 and later verify certificates strictly by default. This handshake does so in every version.
+settings = client.Configuration.get_default_copy()
+strict = ssl.create_default_context(cafile=settings.ssl_ca_cert)
+strict.verify_flags |= ssl.VERIFY_X509_STRICT
+strict.load_cert_chain(settings.cert_file, settings.key_file)
+server = urlsplit(settings.host)
+with socket.create_connection((server.hostname, server.port)) as connection:
+    strict.wrap_socket(connection, server_hostname=settings.tls_server_name).close()
+
 core, apps, batch = client.CoreV1Api(), client.AppsV1Api(), client.BatchV1Api()
 
 assert client.VersionApi().get_code().major == "1"

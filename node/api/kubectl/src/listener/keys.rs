@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
@@ -60,6 +61,9 @@ pub(super) struct Keys {
 
 impl Keys {
     /// New keys. They are valid until they are removed.
+    ///
+    /// The certificates have the key usages and key identifiers that RFC 5280 requires. OpenSSL checks them with
+    /// `X509_V_FLAG_X509_STRICT`, which is the default in Python 3.13 and later.
     pub(super) fn new(cluster: ClusterId, listen: SocketAddr) -> Result<Self, Error> {
         let named = |name: &str| {
             let mut params = CertificateParams::new([name.to_owned()])?;
@@ -68,9 +72,13 @@ impl Keys {
         };
         let (mut params, key) = named("swarm-kubectl-ca")?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let (authority, issuer) = (params.self_signed(&key)?.pem(), Issuer::new(params, key));
         let issue = |name, purpose| {
             let (mut params, key) = named(name)?;
+            params.is_ca = IsCa::ExplicitNoCa;
+            params.use_authority_key_identifier_extension = true;
+            params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
             params.extended_key_usages = vec![purpose];
             Ok::<_, Error>((params.signed_by(&key, &issuer)?.pem(), key.serialize_pem()))
         };
@@ -136,6 +144,25 @@ mod tests {
         let gate = keys.gate().unwrap();
         let server = async { gate.admit(far).await.is_ok() };
         futures::future::join(Box::pin(server), Box::pin(client)).await
+    }
+
+    #[test]
+    fn certificates_have_the_extensions_that_strict_clients_require() {
+        // The last numbers of the extensions' object identifiers, which begin with 2.5.29.
+        const SUBJECT_KEY: u8 = 14;
+        const KEY_USAGE: u8 = 15;
+        const AUTHORITY_KEY: u8 = 35;
+        let keys = Keys::new(ClusterId::default(), SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let has = |text: &str, extension: u8| {
+            let certificate = CertificateDer::from_pem_slice(text.as_bytes()).unwrap();
+            certificate.windows(5).any(|it| it == [6, 3, 85, 29, extension])
+        };
+        assert!(has(&keys.access.authority, SUBJECT_KEY) && has(&keys.access.authority, KEY_USAGE));
+        for issued in [&keys.server_certificate, &keys.access.certificate] {
+            assert!(
+                has(issued, AUTHORITY_KEY) && has(issued, SUBJECT_KEY) && has(issued, KEY_USAGE)
+            );
+        }
     }
 
     #[tokio::test]
