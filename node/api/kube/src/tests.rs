@@ -14,6 +14,7 @@ mod claims;
 mod history;
 mod mistakes;
 mod pods;
+mod variables;
 
 /// A Deployment with two replicas. `container` and `pod` are additional fields of its container and pod spec.
 fn web(container: &str, pod: &str) -> String {

@@ -82,6 +82,16 @@ impl Env {
     }
 }
 
+/// The keys of a ConfigMap or Secret that can become variables. As in Kubernetes, `binaryData` is only for files.
+fn variables<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
+    let mut all = contents(root);
+    if root.key().kind == "ConfigMap" {
+        let texts = root.get("data").map();
+        all.retain(|key, _| texts.contains_key(*key));
+    }
+    all
+}
+
 impl<'a> Pod<'a> {
     /// The variables of a container. A variable from a Secret is mounted as a file, and `start` is the prefix of
     /// that file's path. The prefix is empty for the pod's first container, and is the companion's directory for
@@ -101,7 +111,7 @@ impl<'a> Pod<'a> {
                     &reference.get("name"),
                     reference.get("optional").is_true(),
                 );
-                for (key, content) in found.iter().flat_map(contents) {
+                for (key, content) in found.iter().flat_map(variables) {
                     env.take(&format!("{}{key}", from.get("prefix").str()), content, &reference);
                 }
             }
@@ -132,9 +142,12 @@ impl<'a> Pod<'a> {
             let Some(found) = self.world.find(kind, &reference.get("name"), is_optional) else {
                 continue;
             };
-            match contents(&found).remove(key.str()) {
+            match variables(&found).remove(key.str()) {
                 Some(content) => env.take(name, content, variable),
                 None if is_optional => {}
+                None if contents(&found).contains_key(key.str()) => {
+                    key.refuse("is a key of binaryData, but variables only come from data");
+                }
                 None => key.refuse(missing_key(&found.key().title(), key.str())),
             }
         }
