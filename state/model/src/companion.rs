@@ -24,7 +24,7 @@ pub const COMPANIONS_MAX: usize = 16;
 pub const COMPANIONS: &str = "/.swarm/containers/";
 /// A config or secret with a target like `/.swarm/env/NAME` also sets the environment variable `NAME`. The
 /// variable's value replaces `$(NAME)` in the command and in the other variables. The node does this substitution
-/// when the container starts, so the value is never written to a disk.
+/// when the container starts, so the value is never written to a disk. `$$(NAME)` becomes a literal `$(NAME)`.
 pub const VARIABLES: &str = "/.swarm/env/";
 
 /// The prefix of the target paths that belong to the companion `name`, without a trailing slash.

@@ -12,7 +12,7 @@ use crate::layout::set;
 use crate::names::DEFAULT;
 use crate::object;
 use crate::object_index::ObjectIndex;
-use crate::pod::Pod;
+use crate::pod::{Pod, starts_with_variable};
 use crate::quantity::thousandths;
 use crate::record;
 use crate::state::State;
@@ -60,7 +60,7 @@ pub(crate) fn write(template: &mut Json, declared: &Settings, live: &Settings) {
         [("command", &declared.command, &live.command), ("args", &declared.args, &live.args)]
     {
         if old != new {
-            set(first, field, new.iter().map(|it| escaped(it)).collect());
+            set(first, field, new.iter().map(|it| escaped(it, live)).collect());
         }
     }
     if live.workdir != declared.workdir {
@@ -79,9 +79,24 @@ pub(crate) fn write(template: &mut Json, declared: &Settings, live: &Settings) {
     live.layout.write(template, &declared.layout);
 }
 
-/// Doubles each `$` if `text` contains `$$`, which Kubernetes would otherwise read as a single `$`.
-fn escaped(text: &str) -> String {
-    if text.contains("$$") { text.replace('$', "$$") } else { text.to_owned() }
+/// Doubles each `$` if `text` contains `$$`, which Kubernetes would otherwise read as a single `$`. The signs
+/// before the `(NAME)` of a variable from a secret stay, because the node reads them as Kubernetes does.
+fn escaped(text: &str, live: &Settings) -> String {
+    if !text.contains("$$") {
+        return text.to_owned();
+    }
+    let mut out = String::new();
+    let mut rest = text;
+    while let Some(start) = rest.find('$') {
+        let behind = rest[start..].trim_start_matches('$');
+        let end = rest.len() - behind.len();
+        out += &rest[..end];
+        if !starts_with_variable(behind, live.secrets.iter()) {
+            out += &rest[start..end];
+        }
+        rest = behind;
+    }
+    out + rest
 }
 
 fn variables(container: &mut Json, declared: &Settings, live: &Settings) {
@@ -89,7 +104,7 @@ fn variables(container: &mut Json, declared: &Settings, live: &Settings) {
     let was_removed = |name: &str| declared.env.contains_key(name) && !live.env.contains_key(name);
     all.retain(|it| !it["name"].as_str().is_some_and(was_removed));
     for (name, value) in live.env.iter().filter(|(name, it)| declared.env.get(*name) != Some(it)) {
-        let variable = json!({"name": name, "value": escaped(value)});
+        let variable = json!({"name": name, "value": escaped(value, live)});
         match all.iter_mut().rfind(|it| it["name"] == *name) {
             Some(old) => *old = variable,
             None => all.push(variable),
@@ -123,5 +138,16 @@ fn resource(first: &mut Json, others: &[Json], name: &str, totals: [u64; 2]) {
         let mut amounts = first["resources"][list].take();
         set(&mut amounts, name, text);
         set(&mut first["resources"], list, amounts);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dollar_signs_before_a_variable_from_a_secret_are_not_doubled() {
+        let live = Settings { secrets: vec!["P".to_owned()], ..Settings::default() };
+        assert_eq!(escaped("$$ $(P) $$(P) $(A) b", &live), "$$$$ $(P) $$(P) $$(A) b");
     }
 }

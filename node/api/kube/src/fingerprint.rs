@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
+use swarm_model::companion::VARIABLES;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::plain;
@@ -25,6 +26,8 @@ pub(crate) struct Settings {
     pub(crate) command: Vec<String>,
     pub(crate) args: Vec<String>,
     pub(crate) env: BTreeMap<String, String>,
+    /// The names of the variables that come from secrets. The digest does not cover them.
+    pub(crate) secrets: Vec<String>,
     pub(crate) workdir: Option<String>,
     /// The CPU limit and request in thousandths of a core; 0 if there is none.
     pub(crate) cpu: [u64; 2],
@@ -46,11 +49,13 @@ impl Settings {
         let image = container.map_or("", |it| &it.image);
         let tagged = image.split_once('@').map(|(name, _digest)| name).filter(|it| has_tag(it));
         let (limits, requests) = (&task.resources.limits, &task.resources.reservations);
+        let secrets = program.secrets.iter().filter_map(|it| it.target.strip_prefix(VARIABLES));
         Self {
             image: tagged.unwrap_or(image).to_owned(),
             command,
             args,
             env: program.env.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
+            secrets: secrets.map(str::to_owned).collect(),
             workdir: program.workdir.clone(),
             cpu: [limits.cpu.map_or(0, |it| it.0), requests.cpu.0],
             memory: [limits.memory.map_or(0, |it| it.0), requests.memory.0],
@@ -66,7 +71,7 @@ impl Settings {
     }
 
     fn digest(&self) -> String {
-        let Self { image: _, command, args, env, workdir, cpu, memory, layout } = self;
+        let Self { image: _, command, args, env, secrets: _, workdir, cpu, memory, layout } = self;
         let env: Vec<_> = env.iter().collect();
         let (image, layout) = (self.short_image(), layout.json());
         short(&json!([image, command, args, env, workdir, cpu, memory, layout]).to_string())

@@ -77,14 +77,23 @@ fn value(path: &str) -> std::io::Result<String> {
 }
 
 /// Replaces each `$(NAME)` in the text with the variable's value. Inserted values are not expanded again.
+///
+/// In the run of dollar signs before the `(NAME)` of a variable, each pair stands for one literal sign. `$$(NAME)`
+/// therefore becomes `$(NAME)`. All other dollar signs stay.
 fn replaced(text: &str, variables: &[(String, String)]) -> String {
     let mut parts = text.split("$(");
-    let mut out = parts.next().unwrap_or_default().to_owned();
+    let mut previous = parts.next().unwrap_or_default();
+    let mut out = previous.to_owned();
     for part in parts {
         let found = variables
             .iter()
             .find_map(|(name, value)| Some([value, part.strip_prefix(name)?.strip_prefix(')')?]));
-        out.extend(found.unwrap_or(["$(", part]));
+        let signs = previous.len() - previous.trim_end_matches('$').len();
+        if found.is_some() {
+            out.truncate(out.len() - signs.div_ceil(2));
+        }
+        out.extend(found.filter(|_| signs.is_multiple_of(2)).unwrap_or(["$(", part]));
+        previous = part;
     }
     out
 }
@@ -98,6 +107,18 @@ mod tests {
         let variables =
             [("A", "$(B)"), ("B", "b")].map(|(name, value)| (name.into(), value.into()));
         assert_eq!(replaced("$(A) $(B)$(AB) $(date) $(", &variables), "$(B) b$(AB) $(date) $(");
+    }
+
+    #[test]
+    fn a_doubled_dollar_sign_escapes_a_known_variable() {
+        let variables = [("A".to_owned(), "a$".to_owned())];
+        for (text, want) in [
+            ("$$(A) $$$(A) $$$$(A)", "$(A) $a$ $$(A)"),
+            ("$(A)$(A)$$(A)", "a$a$$(A)"),
+            ("$$ $$(B)", "$$ $$(B)"),
+        ] {
+            assert_eq!(replaced(text, &variables), want, "{text}");
+        }
     }
 
     #[test]

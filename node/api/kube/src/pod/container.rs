@@ -58,7 +58,7 @@ impl<'a> Pod<'a> {
             capability_drop: capabilities("drop"),
             new_privileges: security.get("allowPrivilegeEscalation").flag().unwrap_or(true),
             seccomp: seccomp(&self.security(at, "seccompProfile").get("type")),
-            env: env.plain,
+            env: env.templates(),
         }
     }
 

@@ -15,19 +15,34 @@ use crate::cursor::Cursor;
 use crate::data::{Content, contents};
 use crate::finding::missing_key;
 
+/// A text in which all variables are expanded, except for those from Secrets.
+#[derive(Default)]
+struct Value {
+    /// The text, as a template.
+    text: String,
+    /// Each `$(NAME)` that stands for the value of a Secret, by its offset in `text`: the variable and its secret.
+    /// Any other `$(NAME)` is literal.
+    references: BTreeMap<usize, (String, Name)>,
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Self {
+        Self { text, references: BTreeMap::new() }
+    }
+}
+
 /// The variables of a container.
 #[derive(Default)]
 pub(super) struct Env {
-    /// The values, as templates.
-    pub(super) plain: BTreeMap<String, String>,
+    plain: BTreeMap<String, Value>,
     /// The variables whose values are in secrets.
-    pub(super) secret: BTreeMap<String, Name>,
+    secret: BTreeMap<String, Name>,
 }
 
 impl Env {
-    fn set(&mut self, name: &str, value: String) {
+    fn set(&mut self, name: &str, value: impl Into<Value>) {
         self.secret.remove(name);
-        self.plain.insert(name.to_owned(), value);
+        self.plain.insert(name.to_owned(), value.into());
     }
 
     fn take(&mut self, name: &str, content: Content, at: &Cursor<'_>) {
@@ -46,40 +61,101 @@ impl Env {
         }
     }
 
-    /// Converts the text at the cursor into a template. Each `$(NAME)` of a known variable is replaced with the
-    /// variable's value, and `$$` is replaced with `$`.
+    /// The variables that are not from Secrets, as templates.
+    pub(super) fn templates(&self) -> BTreeMap<String, String> {
+        self.plain.iter().map(|(name, value)| (name.clone(), self.escaped(value))).collect()
+    }
+
+    /// Converts the word of a command at the cursor into a template.
     pub(super) fn expand(&self, at: &Cursor<'_>) -> String {
-        let (mut out, mut rest) = (String::new(), at.str());
-        let variable = |text: &str| Some(text.strip_prefix('(')?.split_once(')')?.0.to_owned());
+        self.escaped(&self.value(at))
+    }
+
+    /// Converts the path at the cursor into a template. The node does not add values of Secrets to paths.
+    pub(super) fn expand_path(&self, at: &Cursor<'_>) -> String {
+        let value = self.value(at);
+        for (name, _) in value.references.values() {
+            at.warn(format!("$({name}) is not expanded: a path cannot have the value of a Secret"));
+        }
+        value.text
+    }
+
+    /// Expands the text at the cursor. Each `$(NAME)` of a known variable is replaced with the variable's value,
+    /// and `$$` is replaced with `$`.
+    fn value(&self, at: &Cursor<'_>) -> Value {
+        let (mut out, mut rest) = (Value::default(), at.str());
         while let Some((before, after)) = rest.split_once('$') {
-            out += &literal(before);
-            rest = after;
-            match variable(after).and_then(|name| self.plain.get_key_value(&name)) {
-                Some((name, value)) => {
-                    out += value;
-                    rest = &after[name.len() + 2..];
+            out.text += &literal(before);
+            let start = out.text.len();
+            let variable = after.strip_prefix('(').and_then(|it| it.split_once(')'));
+            if let Some((name, behind)) = variable
+                && let Some(value) = self.plain.get(name)
+            {
+                out.text += &value.text;
+                let references = value.references.iter();
+                out.references.extend(references.map(|(offset, it)| (start + offset, it.clone())));
+                rest = behind;
+            } else {
+                if let Some((name, secret)) =
+                    variable.and_then(|it| self.secret.get_key_value(it.0))
+                {
+                    out.references.insert(start, (name.clone(), secret.clone()));
                 }
-                None => {
-                    out.push('$');
-                    if let Some(escaped) = after.strip_prefix('$') {
-                        rest = escaped;
-                        if let Some(name) = variable(rest).filter(|it| self.secret.contains_key(it))
-                        {
-                            at.refuse(format!(
-                                "not supported: $$({name}) would still get the value of the Secret"
-                            ));
-                        }
-                    }
-                }
+                out.text.push('$');
+                rest = after.strip_prefix('$').unwrap_or(after);
             }
             // Variables that refer to each other can grow exponentially.
-            if out.len() > swarm_model::service::SPEC_BYTES_MAX {
+            if out.text.len() > swarm_model::service::SPEC_BYTES_MAX {
                 at.refuse("is too long with the values of its variables");
-                return String::new();
+                return Value::default();
             }
         }
-        out + &literal(rest)
+        out.text += &literal(rest);
+        out
     }
+
+    /// Whether the variable of a reference still has the secret that the reference stands for.
+    fn has(&self, (name, secret): &(String, Name)) -> bool {
+        self.secret.get(name) == Some(secret)
+    }
+
+    /// The template for the node, which replaces each `$(NAME)` of a variable from a Secret. The literal dollar
+    /// signs before such a `(NAME)` are doubled, so that the node only replaces the references.
+    fn escaped(&self, value: &Value) -> String {
+        let (text, mut out, mut copied) = (value.text.as_str(), String::new(), 0);
+        for (at, _) in text.match_indices("$(") {
+            if starts_with_variable(&text[at + 1..], self.secret.keys()) {
+                let signs = at - text[..at].trim_end_matches('$').len();
+                let is_literal = !value.references.get(&at).is_some_and(|it| self.has(it));
+                out += &text[copied..at];
+                out += &"$".repeat(signs + usize::from(is_literal));
+                copied = at;
+            }
+        }
+        out + &text[copied..]
+    }
+
+    /// Warns about references to a Secret whose variable has been set again. The node only has the last value.
+    fn check_references(&self, at: &Cursor<'_>) {
+        for (user, value) in &self.plain {
+            let lost = value.references.values().find(|it| !self.has(it));
+            if let Some((name, _)) = lost {
+                at.warn(format!(
+                    "$({name}) is not expanded in {user}, because {name} comes from a Secret and is set \
+                     again later: use two names"
+                ));
+            }
+        }
+    }
+}
+
+/// Whether `text` begins with `(NAME)` for one of `names`.
+pub(crate) fn starts_with_variable<'n>(
+    text: &str,
+    mut names: impl Iterator<Item = &'n String>,
+) -> bool {
+    let Some(inside) = text.strip_prefix('(') else { return false };
+    names.any(|name| inside.strip_prefix(name.as_str()).is_some_and(|it| it.starts_with(')')))
 }
 
 /// The keys of a ConfigMap or Secret that can become variables. As in Kubernetes, `binaryData` is only for files.
@@ -119,6 +195,7 @@ impl<'a> Pod<'a> {
         for variable in container.get("env").items() {
             self.variable(container, &variable, &mut env);
         }
+        env.check_references(&container.get("env"));
         for (name, secret) in env.secret.clone() {
             self.add_file(format!("{start}{VARIABLES}{name}"), "", Content::Secret(secret), 0o400);
         }
@@ -128,7 +205,7 @@ impl<'a> Pod<'a> {
     fn variable(&self, container: &Cursor<'a>, variable: &Cursor<'a>, env: &mut Env) {
         let (name, from) = (variable.get("name").str(), variable.get("valueFrom"));
         if from.is_empty() {
-            return env.set(name, env.expand(&variable.get("value")));
+            return env.set(name, env.value(&variable.get("value")));
         }
         if variable.get("value").non_empty().is_some() || from.fields().len() > 1 {
             variable.refuse("must have either a value or exactly one source");

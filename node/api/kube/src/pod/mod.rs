@@ -13,6 +13,7 @@ mod tolerations;
 mod volumes;
 
 pub(crate) use draft::Pod;
+pub(crate) use env::starts_with_variable;
 pub(crate) use network::{named_port, protocol};
 
 use swarm_model::companion::CompanionSpec;

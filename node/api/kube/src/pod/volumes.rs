@@ -34,7 +34,7 @@ impl<'a> Pod<'a> {
             let (name, target) =
                 (at.get("name"), format!("{start}/{}", joined(&[at.get("mountPath").str()])));
             let subpath = match at.get("subPathExpr").given() {
-                Some(expression) => env.expand(&expression),
+                Some(expression) => env.expand_path(&expression),
                 None => literal(at.get("subPath").str()),
             };
             let how = MountOptions {
