@@ -20,6 +20,11 @@ use super::{balancers, hostname, ipv6, ports};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
+/// The label of a service that was made from a Kubernetes workload.
+const WORKLOAD_LABEL: &str = "kubernetes.io/object";
+/// The network of all Kubernetes pods.
+const POD_NETWORK: &str = "cluster.local";
+
 /// The networks as node `own` needs them. `heard` is the set of other nodes that gossip can reach. Tasks on
 /// unreachable nodes get no connections, even if there is no leader to declare those nodes down.
 pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
@@ -137,7 +142,12 @@ fn services(
         let mut entries: BTreeMap<ObjectId, topology::Service> = BTreeMap::new();
         for template in templates_in_use(view, service) {
             for joined in &template.runtime.program().networks {
-                let new = || entry(view, joined.network, service, own, heard);
+                let has_pods =
+                    joined.name == POD_NETWORK && service.spec.labels.contains_key(WORKLOAD_LABEL);
+                let new = || {
+                    let native = entry(view, joined.network, service, own, heard);
+                    if has_pods { for_pods(native) } else { native }
+                };
                 let found = entries.entry(joined.network).or_insert_with(new);
                 add_new(&mut found.aliases, joined.aliases.iter().map(ToString::to_string));
                 add_new(&mut found.ports, template.ports.iter().map(|it| (it.protocol, it.target)));
@@ -148,6 +158,16 @@ fn services(
         }
     }
     all
+}
+
+/// Moves the names of a Kubernetes workload below `pod`, where they serve for reverse lookups. Pods of all
+/// namespaces share one network, so the workload's own name or a host name would answer for a missing Service.
+fn for_pods(mut service: topology::Service) -> topology::Service {
+    service.name.push_str(".pod");
+    for task in &mut service.tasks {
+        task.hostname = task.hostname.take().map(|name| name + ".pod");
+    }
+    service
 }
 
 /// Appends the items that `list` does not have yet.
@@ -213,8 +233,17 @@ mod tests {
     /// The services of `SHOP` while `api` is updated to `new`. Its old task has the alias `db` in `SHOP`, and is
     /// in `state`.
     fn in_shop(new: TaskTemplate, state: ObservedState) -> Vec<topology::Service> {
+        labelled_in_shop(BTreeMap::new(), new, state)
+    }
+
+    fn labelled_in_shop(
+        labels: BTreeMap<String, String>,
+        new: TaskTemplate,
+        state: ObservedState,
+    ) -> Vec<topology::Service> {
         let (mut view, mut task) = (View::default(), testing::task(1, "api"));
         let spec = ServiceSpec::new("api".parse().unwrap(), ServiceMode::Global {}, new.clone());
+        let spec = ServiceSpec { labels, ..spec };
         view.put_service(Service {
             id: task.service,
             meta: Meta::default(),
@@ -243,6 +272,19 @@ mod tests {
         assert_eq!(found[0].aliases, ["db"]);
         assert_eq!(found[0].tasks.len(), 1);
         assert!(in_shop(template(OTHER, "store"), ObservedState::Shutdown).is_empty());
+    }
+
+    #[test]
+    fn a_workload_does_not_have_its_own_name_in_the_network_of_pods() {
+        let name = |label: &str, network: &str| {
+            let mut new = template(SHOP, "db");
+            network.clone_into(&mut new.runtime.program_mut().networks[0].name);
+            let labels = BTreeMap::from([(label.to_owned(), String::new())]);
+            labelled_in_shop(labels, new, ObservedState::Running).remove(0).name
+        };
+        assert_eq!(name(WORKLOAD_LABEL, POD_NETWORK), "api.pod");
+        assert_eq!(name(WORKLOAD_LABEL, "shop"), "api");
+        assert_eq!(name("team", POD_NETWORK), "api");
     }
 
     #[test]
