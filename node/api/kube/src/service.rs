@@ -6,11 +6,11 @@ use std::ops::Range;
 use swarm_model::balancer::{BalancerPort, BalancerSpec};
 use swarm_model::endpoint::{Balance, EndpointMode};
 use swarm_model::kind::Declaration as _;
-use swarm_model::port::Protocol;
+use swarm_model::port::{HostPort, Protocol};
 
 use crate::cursor::Cursor;
 use crate::fingerprint::{self, Fingerprint};
-use crate::names::{NAMESPACE_LABEL, NETWORK, hash, port_label};
+use crate::names::{Key, NAMESPACE_LABEL, NETWORK, hash, port_label};
 use crate::native::{Native, labels};
 use crate::object_index::{ObjectIndex, WORKLOADS, pod_labels, template};
 use crate::pod::{named_port, protocol};
@@ -47,7 +47,9 @@ pub(crate) fn balancer(
     let mut ports = Vec::new();
     for port in spec.get("ports").items() {
         let (Some(number), protocol) = (port.get("port").port(), protocol(&port)) else { continue };
-        let Some(target_port) = target(&port.get("targetPort"), number, &pods) else { continue };
+        let target_port = target(&port.get("targetPort"), number, &pods);
+        check_free(world, &spec, &port, target_port.is_none());
+        let Some(target_port) = target_port else { continue };
         let given = port.get("nodePort").given().filter(|it| !it.is_empty());
         if let Some(given) = given.as_ref().filter(|it| it.port().is_none()) {
             given.refuse("must be a port from 1 to 65535");
@@ -85,6 +87,57 @@ pub(crate) fn balancer(
         include_unready: spec.get("publishNotReadyAddresses").is_true(),
     };
     vec![Native::Object(balancer.into())]
+}
+
+/// The fields of one of a Service's ports whose numbers are published on all nodes.
+fn published_fields<'a>(spec: &Cursor<'_>, port: &Cursor<'a>) -> Vec<Cursor<'a>> {
+    match spec.get("type").str() {
+        "LoadBalancer" => vec![port.get("port"), port.get("nodePort")],
+        "NodePort" => vec![port.get("nodePort")],
+        _ => Vec::new(),
+    }
+}
+
+/// Refuses a port of an applied Service if its published number is in use.
+///
+/// The cluster checks the ports of balancers, but a balancer lacks a port while no pod has the name in its
+/// `targetPort`. `is_pending` says that `port` is such a port. Without this check, the workload that brings the
+/// name would be refused instead of the Service.
+fn check_free(world: &ObjectIndex<'_>, spec: &Cursor<'_>, port: &Cursor<'_>, is_pending: bool) {
+    if spec.is_recorded() {
+        return;
+    }
+    for field in published_fields(spec, port) {
+        let Some(number) = field.port() else { continue };
+        let wanted = HostPort { number, protocol: protocol(port) };
+        let native = || native_user(world, spec.key(), wanted).filter(|_| is_pending);
+        if let Some(user) = other_service(world, spec.key(), wanted).or_else(native) {
+            field.refuse(format!("port {wanted} is in use by {user}: choose another one"));
+        }
+    }
+}
+
+/// The title of a Service other than `own` whose manifest publishes `wanted`.
+fn other_service(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option<String> {
+    let publishes = |spec: &Cursor<'_>| {
+        let ports = spec.get("ports").items();
+        let ports = ports.iter().filter(|it| protocol(it) == wanted.protocol);
+        ports.flat_map(|it| published_fields(spec, it)).any(|it| it.port() == Some(wanted.number))
+    };
+    let services = world.everywhere("Service");
+    let found = services.iter().find(|it| it.key() != own && publishes(&it.get("spec")));
+    found.map(|it| it.key().title())
+}
+
+/// The service or balancer of the cluster that publishes `wanted`, apart from the balancer of `own`.
+fn native_user(world: &ObjectIndex<'_>, own: &Key, wanted: HostPort) -> Option<String> {
+    let mut balancers = world.state.objects.iter().filter_map(BalancerSpec::of);
+    let balancer = balancers
+        .find(|it| it.name != own.native() && it.published().any(|it| it.host() == wanted));
+    let mut services = world.state.services.iter();
+    let service = services.find(|it| it.task_template.ports.iter().any(|it| it.host() == wanted));
+    let balancer = balancer.map(|it| format!("balancer {}", it.name));
+    balancer.or_else(|| service.map(|it| format!("service {}", it.name)))
 }
 
 /// The selector of a Service's balancer, and the specs of the pods that the balancer routes to.

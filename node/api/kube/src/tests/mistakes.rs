@@ -146,3 +146,21 @@ fn huge_input_is_refused() {
             .contains("is too long")
     );
 }
+
+#[test]
+fn a_service_is_refused_for_a_taken_port_before_its_pods_exist() {
+    let outside = |name: &str, protocol: &str| {
+        let port = format!("{{port: 80, targetPort: http, protocol: {protocol}}}");
+        let spec = format!("spec: {{type: LoadBalancer, selector: {{app: web}}, ports: [{port}]}}");
+        object("Service", name, &spec)
+    };
+    let mut state = State::default();
+    for (name, protocol) in [("a", "TCP"), ("a", "TCP"), ("b", "UDP")] {
+        apply(&mut state, &outside(name, protocol));
+    }
+    let refused = change(&mut state, &request(&outside("c", "TCP")).expect("is read"));
+    assert_eq!(
+        refused.expect_err("the port is taken"),
+        "a.yaml, line 1: Service/c: spec.ports[0].port: port 80/tcp is in use by Service/a: choose another one"
+    );
+}
