@@ -4,6 +4,10 @@ use swarm_model::similar::meant;
 
 use crate::table::Effect::{self, Differs, Ignored, Refused};
 
+/// The error text for a kustomization.
+pub(crate) const NO_KUSTOMIZE: &str =
+    "kustomize is not built in: use `kubectl kustomize DIR | swarm apply -f -`";
+
 /// A kind of objects.
 #[derive(Debug)]
 pub(crate) struct Kind {
@@ -113,9 +117,7 @@ pub(crate) fn find(name: &str, version: &str) -> Result<&'static Kind, (&'static
     let is_custom = version.contains('.') && right.is_none_or(|it| group(it) != group(version));
     let reason = match (known, right) {
         (Some(kind), _) if kind.versions.split(' ').any(|it| it == version) => return Ok(kind),
-        _ if name == "Kustomization" => {
-            "kustomize is not built in: use `kubectl kustomize DIR | swarm apply -f -`".to_owned()
-        }
+        _ if name == "Kustomization" => NO_KUSTOMIZE.to_owned(),
         _ if is_custom => format!("{version} is not supported: custom resources need an operator"),
         (_, Some(right)) if version.contains("beta") || version.contains("alpha") => {
             return Err((

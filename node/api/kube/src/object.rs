@@ -4,7 +4,7 @@ use swarm_manifest::tree::{Fault, Node, Value};
 use swarm_manifest::{json, yaml};
 
 use crate::finding::Finding;
-use crate::kinds::has_namespace;
+use crate::kinds::{NO_KUSTOMIZE, has_namespace};
 use crate::names::Key;
 
 /// An object of Kubernetes whose fields are not checked yet.
@@ -91,6 +91,9 @@ pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Find
             Some(Value::List(items)) if is_list => trees.extend(items.iter().rev().cloned()),
             None if is_list && field(&tree, "spec").is_none() => {}
             _ => {
+                if is_kustomization(file, &tree) {
+                    return Err(Finding::in_file(file, tree.line, NO_KUSTOMIZE.to_owned()));
+                }
                 let key = key(&tree, namespace).map_err(mistake)?;
                 let bookkeeping = serde_json::Map::new();
                 objects.push(Object { key, file: file.to_owned(), tree, bookkeeping });
@@ -98,6 +101,12 @@ pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Find
         }
     }
     Ok(objects)
+}
+
+/// Whether a document is a kustomization without `apiVersion` or `kind`. kustomize does not require them.
+fn is_kustomization(file: &str, tree: &Node) -> bool {
+    let is_object = text(tree, "apiVersion").is_some() && text(tree, "kind").is_some();
+    !is_object && ["kustomization.yaml", "kustomization.yml"].iter().any(|it| file.ends_with(*it))
 }
 
 fn key(tree: &Node, namespace: &str) -> Result<Key, Fault> {

@@ -164,3 +164,9 @@ fn a_service_is_refused_for_a_taken_port_before_its_pods_exist() {
         "a.yaml, line 1: Service/c: spec.ports[0].port: port 80/tcp is in use by Service/a: choose another one"
     );
 }
+
+#[test]
+fn a_kustomization_without_a_kind_is_recognised_by_its_file() {
+    let found = crate::read("k8s/kustomization.yaml", "resources: [a.yaml]", "default");
+    assert!(found.is_err_and(|it| it.reason.contains("kubectl kustomize DIR")));
+}
