@@ -8,6 +8,9 @@ use swarm_model::units::{Bytes, MilliCpu};
 use crate::cursor::Cursor;
 use crate::quantity::thousandths;
 
+/// The lowest memory limit that a task can have.
+const MEMORY_BYTES_MIN: u64 = 4096;
+
 /// A container's request or limit for the resource `name`, in thousandths of the resource's unit. `list` is either
 /// `requests` or `limits`. The request defaults to the limit.
 pub(super) fn amount(container: &Cursor<'_>, list: &str, name: &str) -> Option<u128> {
@@ -40,7 +43,19 @@ pub(super) fn of_pod(spec: &Cursor<'_>) -> ResourceRequirements {
             limited.get("resources.limits").get(name).warn(reason);
             return None;
         }
-        Some(total("limits", name, unit))
+        let (most, field) =
+            (total("limits", name, unit), limited.get("resources.limits").get(name));
+        if name == "memory" && most < MEMORY_BYTES_MIN {
+            field.refuse(
+                "must be at least 4Ki: the suffix m means thousandths, and Mi means mebibytes",
+            );
+            return None;
+        }
+        if most < total("requests", name, unit) {
+            field.refuse(format!("the pod's limit must not be below its request for {name}"));
+            return None;
+        }
+        Some(most)
     };
     let mut resources = ResourceRequirements::default();
     resources.reservations.cpu = MilliCpu(total("requests", "cpu", 1));

@@ -12,6 +12,14 @@ fn mistakes_have_their_place_and_their_cure() {
     let at = "a.yaml, line 10: Deployment/web: spec.template.spec.containers[0].";
     for (text, want) in [
         (web("comand: [x]", ""), format!("{at}comand: unknown field: did you mean command?")),
+        (
+            web("resources: {limits: {memory: 128m}}", ""),
+            format!("{at}resources.limits.memory: must be at least 4Ki: the suffix m means thousandths, and Mi means mebibytes"),
+        ),
+        (
+            web("resources: {limits: {cpu: 1}, requests: {cpu: 2}}", ""),
+            format!("{at}resources.limits.cpu: the pod's limit must not be below its request for cpu"),
+        ),
         (web("args: x", ""), format!("{at}args: must be a list, not \"x\"")),
         (web("ports: [{name: a}]", ""), format!("{at}ports[0].containerPort: is required")),
         (
