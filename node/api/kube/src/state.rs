@@ -5,6 +5,7 @@ use swarm_model::name::Name;
 use swarm_model::service::ServiceSpec;
 
 use crate::finding::Finding;
+use crate::names::OWNER_LABEL;
 use crate::object::Object;
 
 /// The objects to apply or delete, with the options of the command.
@@ -50,10 +51,15 @@ pub struct Changes {
 
 impl Changes {
     /// Keeps only the changes to two configs: the stored copy of `object` (its record), and the history of its pod
-    /// templates. All other changes are dropped, so that running workloads are not affected.
+    /// templates. Also keeps the volumes of `object`: declaring a volume cancels the deletion of its claim.
+    /// All other changes are dropped, so that running workloads are not affected.
     pub fn keep_record_of(&mut self, object: &Object) {
         let own = [object.key.record(), object.key.history()];
-        self.objects.retain(|it| it.kind() == Kind::Config && own.contains(it.name()));
+        let owner = object.key.owner();
+        self.objects.retain(|it| {
+            let is_record = it.kind() == Kind::Config && own.contains(it.name());
+            is_record || it.kind() == Kind::Volume && it.labels().get(OWNER_LABEL) == Some(&owner)
+        });
         self.services.clear();
         self.removed.clear();
     }

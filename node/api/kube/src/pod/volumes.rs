@@ -144,7 +144,10 @@ impl<'a> Pod<'a> {
                 bound.get("spec.hostPath").given().or_else(|| bound.get("spec.local").given());
             return Some(bind(&path?, &how));
         }
-        claim::check_new_user(self.world, &self.root, name, &claim.key().native());
+        // A claim in the same request cancels its own deletion, or is refused.
+        if claim.is_recorded() {
+            claim::check_new_user(self.world, &self.root, name, &claim.key().native());
+        }
         if self.has_several_pods() && !self.is_on_one_node() {
             let reason =
                 "pods on different nodes would have different data: run one pod, or set nodeName";

@@ -48,6 +48,26 @@ fn released_volume_returns_to_its_claim_but_never_goes_to_a_new_one() {
     assert!(!is_released(&state));
 }
 
+#[test]
+fn unchanged_claim_cancels_its_deletion_alone_or_with_a_new_user() {
+    let mut state = State::default();
+    apply(&mut state, &claim());
+    for volume in state.objects.iter_mut().filter(|it| it.kind() == Kind::Volume) {
+        volume.labels_mut().insert(RELEASED_LABEL.to_owned(), String::new());
+    }
+    let cancels = |changes: &Changes| {
+        let mut volumes = changes.objects.iter().filter(|it| it.kind() == Kind::Volume);
+        volumes.any(|it| !it.labels().contains_key(RELEASED_LABEL))
+    };
+    let again = request(&claim()).expect("is read");
+    let mut changes = translate(&again, &state).expect("is accepted");
+    changes.keep_record_of(&again.objects[0]);
+    assert!(cancels(&changes));
+    let claimed = "volumes: [{name: data, persistentVolumeClaim: {claimName: files}}]";
+    let user = web("volumeMounts: [{name: data, mountPath: /data}]", claimed);
+    assert!(cancels(&apply(&mut state, &(user + &claim()))));
+}
+
 fn stateful_set() -> String {
     let templates = "volumeClaimTemplates: [{metadata: {name: data}, spec: {}}]";
     let pods = web("volumeMounts: [{name: data, mountPath: /data}]", "");
