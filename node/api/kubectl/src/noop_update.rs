@@ -2,7 +2,7 @@
 //! The functions here are pure.
 
 use serde_json::Value;
-use swarm_kube::{LAST_APPLIED, is_equivalent};
+use swarm_kube::{Finding, LAST_APPLIED, is_equivalent};
 
 use crate::edit::Existing;
 use crate::{fields, versions};
@@ -15,6 +15,19 @@ pub(crate) fn is_echo(new: &Value, old: &Existing) -> bool {
         [&old.declared, &old.shown].map(|it| essence(versions::stored(it.clone())));
     let new = fields::without_defaults(&essence(new.clone()), &shown, &declared);
     new == declared
+}
+
+/// Whether `new` is a Pod that runs to completion, and differs from `old` only in metadata that its task does not
+/// need. Like a Job, such a Pod would run again if it were applied with the new values of a ConfigMap or Secret.
+/// `warnings` come from the translation of `new`, which warns if a Service needs a changed label on the task.
+pub(crate) fn keeps_run(new: &Value, old: &Existing, warnings: &[Finding]) -> bool {
+    let ends = matches!(new["spec"]["restartPolicy"].as_str(), Some("Never" | "OnFailure"));
+    if new["kind"] != "Pod" || !ends || warnings.iter().any(|it| it.path == "metadata.labels") {
+        return false;
+    }
+    let mut rest = new.clone();
+    rest["metadata"] = old.declared["metadata"].clone();
+    is_echo(&rest, old)
 }
 
 /// An object without its status, and with only the metadata that users declare.
@@ -73,6 +86,29 @@ mod tests {
         new["metadata"]["annotations"]["note"] = "".into();
         assert!(!is_echo(&new, &existing()));
         assert!(!is_echo(&pod("other", None), &existing()));
+    }
+
+    #[test]
+    fn new_label_does_not_run_a_pod_again_unless_a_service_needs_it() {
+        let check = |policy: &str, image: &str, warnings: &[Finding]| {
+            let (mut old, mut new) = (existing(), pod(image, None));
+            for it in [&mut old.declared, &mut old.shown, &mut new] {
+                it["spec"]["restartPolicy"] = policy.into();
+            }
+            new["metadata"]["labels"] = json!({"a": "b"});
+            keeps_run(&new, &old, warnings)
+        };
+        assert!(check("Never", "app", &[]) && check("OnFailure", "app", &[]));
+        assert!(!check("Always", "app", &[]) && !check("Never", "other", &[]));
+        let selected = Finding {
+            file: String::new(),
+            line: 1,
+            object: "Pod/a".to_owned(),
+            path: "metadata.labels".to_owned(),
+            reason: String::new(),
+            is_refusal: false,
+        };
+        assert!(!check("Never", "app", &[selected]));
     }
 
     #[test]
