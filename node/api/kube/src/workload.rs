@@ -1,6 +1,6 @@
 //! Translates Deployments, StatefulSets, DaemonSets, Pods and jobs into services.
 
-use swarm_model::restart::RestartCondition;
+use swarm_model::restart::{RestartCondition, RestartPolicy};
 use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
 use swarm_model::service::{Priority, ServiceMode, ServiceSpec};
 
@@ -53,6 +53,7 @@ pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native>
         service.job.deadline_ms = deadline.millis();
         if let Some(job) = &job {
             limits(job, &mut service);
+            keep_backoff_limit(world, root, &mut service);
             service.job.suspend = holds::is_suspended(root, job);
         }
     } else {
@@ -120,6 +121,21 @@ fn limits(job: &Cursor<'_>, service: &mut ServiceSpec) {
     }
     let deadlines = [job.get("activeDeadlineSeconds").millis(), service.job.deadline_ms];
     service.job.deadline_ms = deadlines.into_iter().flatten().min();
+}
+
+/// Keeps the restart policy of a Job until its pod template changes. The policy is part of the task template, and
+/// any change of the task template runs the Job again.
+fn keep_backoff_limit(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
+    let Some(live) = world.live(root.key()).filter(|_| root.key().kind == "Job") else { return };
+    let (old, new) = (&live.task_template, &mut service.task_template);
+    let is_same = Fingerprint::of(old).map(|it| it.hash) == Fingerprint::of(new).map(|it| it.hash);
+    let limit = |it: RestartPolicy| (it.condition, it.max_attempts);
+    if is_same && limit(old.restart_policy) != limit(new.restart_policy) {
+        new.restart_policy = old.restart_policy;
+        let at = root.get("spec.backoffLimitPerIndex").given();
+        at.unwrap_or_else(|| root.get("spec.backoffLimit"))
+            .warn("the Job keeps its old limit until its template changes");
+    }
 }
 
 fn schedule(spec: &Cursor<'_>, service: &mut ServiceSpec) {

@@ -9,7 +9,8 @@ use crate::{fields, versions};
 
 /// Whether `new` differs from `old` only in defaults and in the clients' own bookkeeping. `new` is the object to
 /// store. For a Job, all metadata is ignored, because storing a new label would apply the whole Job again. That
-/// would rerun the Job if its ConfigMap has changed meanwhile.
+/// would rerun the Job if its ConfigMap has changed meanwhile. Its backoff limits are ignored too, because they
+/// only take effect with a new template.
 pub(crate) fn is_echo(new: &Value, old: &Existing) -> bool {
     let [declared, shown] =
         [&old.declared, &old.shown].map(|it| essence(versions::stored(it.clone())));
@@ -35,6 +36,9 @@ fn essence(mut object: Value) -> Value {
     let is_job = object["kind"] == "Job";
     let Some(fields) = object.as_object_mut() else { return object };
     fields.remove("status");
+    if is_job && let Some(Value::Object(spec)) = fields.get_mut("spec") {
+        spec.retain(|name, _| !["backoffLimit", "backoffLimitPerIndex"].contains(&name.as_str()));
+    }
     if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {
         if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
             annotations.remove(LAST_APPLIED);

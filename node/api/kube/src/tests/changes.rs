@@ -111,6 +111,20 @@ fn partitions_and_suspensions_reach_the_spec() {
 }
 
 #[test]
+fn a_new_backoff_limit_waits_for_a_new_template() {
+    let job = |limit: u32| batch("Job", "a", &format!("{POD}, backoffLimit: {limit}"));
+    let mut state = State::default();
+    let first = apply(&mut state, &job(6)).services.remove(0).task_template;
+    for limit in [0, 2] {
+        assert_eq!(apply(&mut state, &job(limit)).warnings[0].path, "spec.backoffLimit");
+        assert_eq!(state.services[0].task_template, first, "a new template would start a run");
+    }
+    assert_eq!(apply(&mut state, &object("ConfigMap", "other", "")).warnings, []);
+    assert_eq!(apply(&mut state, &job(2).replace("image: a", "image: b")).warnings, []);
+    assert_eq!(state.services[0].task_template.restart_policy.max_attempts, Some(2));
+}
+
+#[test]
 fn a_job_from_a_cron_job_is_deleted_with_it() {
     let owned = batch("Job", "b, ownerReferences: [{kind: CronJob, name: a, uid: x}]", POD);
     let mut state = State::default();
