@@ -148,8 +148,9 @@ fn roll<'a>(
 }
 
 /// The time until which the update waits for its failed slots to recover; `None` if the update has to pause now.
-/// The update waits only if the old task still runs in every failed slot, because only such slots are retried. The
-/// wait ends one start time-out after the last progress in another slot.
+/// The update waits only if every failed slot tries the new version again. A slot does so if its old task still
+/// runs, or if there is no previous version to fall back to. The wait ends one start time-out after the last
+/// progress in another slot.
 fn retries_until(
     round: &Round<'_, '_>,
     update: &UpdateState,
@@ -157,7 +158,9 @@ fn retries_until(
     count: &Tally,
 ) -> Option<Timestamp> {
     let mut failed = count.failed.iter().filter_map(|at| slots.get(*at));
-    if !holds::waits_for_retries(round.service) || !failed.all(|it| is_served_as_before(it.plan)) {
+    let can_fall_back = round.facts.former.contains_key(&round.service.id);
+    let are_retried = !can_fall_back || failed.all(|it| is_served_as_before(it.plan));
+    if !holds::waits_for_retries(round.service) || !are_retried {
         return None;
     }
     let kept =

@@ -106,6 +106,45 @@ fn an_update_whose_tasks_keep_crashing_pauses_after_its_time_out() {
     assert_eq!(programs(&cluster, web), ["old"; 3]);
 }
 
+/// A workload that has never run, just after its update to `program` has begun.
+fn repaired(cluster: &mut Cluster, program: &str) -> ServiceId {
+    let mut spec = spec("web", Some(3), template("fail"));
+    spec.update.failure_action = Some(FailureAction::Pause);
+    spec.update.wait_for_nodes = true;
+    spec.update.monitor_ms = 1000;
+    let web = cluster.create(spec);
+    cluster.settle_now();
+    cluster.update(web, |spec| spec.task_template = template(program));
+    cluster.settle_now();
+    web
+}
+
+#[test]
+fn the_repair_of_a_crashing_service_continues_after_a_crash() {
+    let mut cluster = Cluster::new(2);
+    let web = repaired(&mut cluster, "new");
+    let new = cluster.running(web).first().expect("a new task runs").id;
+    cluster.report(new, ObservedState::Failed);
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["new"; 3]);
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
+}
+
+#[test]
+fn a_repair_whose_tasks_keep_crashing_pauses_after_its_time_out() {
+    let mut cluster = Cluster::new(2);
+    let web = repaired(&mut cluster, "flaky");
+    let timeout = cluster.view().services[&web].update_policy().start_timeout_ms;
+    let deadline = cluster.now.after(Duration::from_millis(timeout));
+    while phase(&cluster, web) == Some(UpdatePhase::Rolling) {
+        assert!(cluster.now < deadline.after(Duration::from_secs(60)));
+        cluster.now = cluster.wake_at.expect("a restart delay is pending");
+        cluster.settle_now();
+    }
+    assert!(cluster.now >= deadline);
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Paused));
+}
+
 #[test]
 fn a_hold_with_a_number_keeps_only_the_lower_slots() {
     let mut cluster = Cluster::new(2);
