@@ -9,6 +9,21 @@ use crate::cursor::Cursor;
 /// A pod that exits within this time has failed, even without `minReadySeconds`.
 const MONITOR_MIN_MS: u64 = 1000;
 
+/// The default of `progressDeadlineSeconds`.
+const DEADLINE_MS: u64 = 600_000;
+
+/// Warns about the fields that only apply to updates. `root` is a workload that has no service yet.
+pub(crate) fn warn_about_first_rollout(root: &Cursor<'_>) {
+    let (ready, deadline) =
+        (root.get("spec.minReadySeconds"), root.get("spec.progressDeadlineSeconds"));
+    if !ready.is_empty() {
+        ready.warn("only applies to updates: the first pods are available once they are ready");
+    }
+    if deadline.millis().is_some_and(|it| it != DEADLINE_MS) {
+        deadline.warn("only applies to updates: wait for the first rollout with --timeout");
+    }
+}
+
 /// The rules for updates. As in Kubernetes, a failed update pauses and is not rolled back.
 pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     let (spec, kind) = (root.get("spec"), root.key().kind.as_str());
@@ -59,7 +74,7 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
         start_timeout_ms: spec
             .get("progressDeadlineSeconds")
             .millis()
-            .unwrap_or(600_000)
+            .unwrap_or(DEADLINE_MS)
             .min(24 * 3_600_000),
         ..UpdatePolicy::default()
     }

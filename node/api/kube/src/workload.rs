@@ -60,6 +60,9 @@ pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native>
         deadline.given().inspect(|it| it.refuse("not supported: only jobs have a deadline"));
         check_selector(root);
         service.update = strategy::policy(root, mode);
+        if world.live(root.key()).is_none() && !root.is_recorded() {
+            strategy::warn_about_first_rollout(root);
+        }
         holds::of_rollout(root, &mut service.update);
         scaling::autoscale(world, root, &mut service);
         scaling::budget(world, root, &mut service);

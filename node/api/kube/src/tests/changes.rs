@@ -92,6 +92,17 @@ fn a_new_paused_deployment_has_no_service_until_it_is_resumed() {
 }
 
 #[test]
+fn fields_that_only_apply_to_updates_get_a_warning_at_creation() {
+    for field in ["minReadySeconds", "progressDeadlineSeconds"] {
+        let (text, mut state) = (with_spec(&web("", ""), &format!("{field}: 8")), State::default());
+        assert_eq!(apply(&mut state, &text).warnings[0].path, format!("spec.{field}"));
+        assert_eq!(apply(&mut state, &text).warnings, []);
+    }
+    let defaults = with_spec(&web("", ""), "progressDeadlineSeconds: 600");
+    assert_eq!(apply(&mut State::default(), &defaults).warnings, []);
+}
+
+#[test]
 fn partitions_and_suspensions_reach_the_spec() {
     let partition = "updateStrategy: {rollingUpdate: {partition: 2}}";
     let set = with_spec(&web("", ""), partition).replace("Deployment", "StatefulSet");
