@@ -73,7 +73,8 @@ pub(super) fn status(snapshot: &Snapshot, record: &Record, run: &Run) -> Value {
     let tasks = tasks(snapshot, record, run);
     let is_complete = run.phase == RunPhase::Complete;
     let end = run.ended_at.map(|at| {
-        let mut end = condition(if is_complete { "Complete" } else { "Failed" }, true, "", at);
+        let kind = if is_complete { "Complete" } else { "Failed" };
+        let mut end = condition(kind, true, reason_code(run.phase.reason()), at);
         end["message"] = if is_complete { "" } else { failure(run) }.into();
         end
     });
@@ -87,6 +88,13 @@ pub(super) fn status(snapshot: &Snapshot, record: &Record, run: &Run) -> Value {
         "completionTime": run.ended_at.filter(|_| is_complete).map(|at| at.to_string()),
         "conditions": end.into_iter().collect::<Value>(),
     })
+}
+
+/// The reason that Kubernetes gives for a failed Job; empty if it has none for this failure. `text` is the reason
+/// that the leader has stored with the run.
+fn reason_code(text: &str) -> &'static str {
+    let codes = [("task ", "BackoffLimitExceeded"), ("its deadline ", "DeadlineExceeded")];
+    codes.into_iter().find(|(start, _)| text.starts_with(*start)).map_or("", |(_, code)| code)
 }
 
 /// Why a run has ended without success.
@@ -108,4 +116,16 @@ pub(super) fn of_schedule(snapshot: &Snapshot, record: &Record) -> Value {
         "lastScheduleTime": runs.last().map(|it| it.due.unwrap_or(it.started_at).to_string()),
         "lastSuccessfulTime": success.map(|at| at.to_string()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::reason_code;
+
+    #[test]
+    fn failed_job_has_the_reason_of_kubernetes() {
+        assert_eq!(reason_code("task 1.1: exit code 1"), "BackoffLimitExceeded");
+        assert_eq!(reason_code("its deadline has passed"), "DeadlineExceeded");
+        assert_eq!(reason_code(""), "");
+    }
 }
