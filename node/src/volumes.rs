@@ -3,16 +3,14 @@
 //! If the replica does not know a volume, the volume's directory is kept, because the replica may be behind or
 //! restored from a backup.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
-use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
+use swarm_model::id::{NodeId, ObjectId, RequestId};
 use swarm_model::meta::Revision;
 use swarm_model::task::Task;
-use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 
 use crate::core::Core;
@@ -46,46 +44,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
     };
     let forgotten = Box::pin(announce_forgotten(&core));
-    let of_hooks = Box::pin(announce_data_of_hooks(&core));
-    cancel.run_until_cancelled(futures::future::join3(forgotten, of_hooks, work)).await;
-}
-
-/// Tells the cluster about data that a `--pre` hook wrote before the hook failed. This is needed because the state
-/// machine records a task's volumes only if the task's main program has run.
-async fn announce_data_of_hooks(core: &Core) {
-    let (mut views, mut handled) = (core.consensus.views(), BTreeSet::new());
-    while views.changed().await.is_ok() {
-        let unrecorded = unrecorded_after_hooks(&core.consensus.view(), core.id);
-        for &(_task, id) in unrecorded.difference(&handled) {
-            let volumes = core.volumes.clone();
-            let has_files = move || {
-                let entries = volumes.find(id).and_then(|dir| std::fs::read_dir(dir.path).ok());
-                entries.is_some_and(|mut entries| entries.next().is_some())
-            };
-            if core.work.run(has_files).await && announce(core, id).await == Existence::Removed {
-                delete(core, id).await;
-            }
-        }
-        handled = unrecorded;
-    }
-}
-
-/// Finds the failed tasks on `node` that have a `--pre` hook, and returns their volumes as pairs of task and
-/// volume. A volume is skipped if the cluster has already recorded data for it on any node, for example from an
-/// import. The reason is that a second record could make the scheduler choose this node, which has only the hook's
-/// files.
-fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
-    let hooked = view.services.values().filter(|it| it.template.runtime.program().pre.is_some());
-    let tasks = hooked.flat_map(|service| view.tasks_of(service.id));
-    let failed =
-        tasks.filter(|it| it.node == Some(node) && it.status.state == ObservedState::Failed);
-    let volumes = failed.flat_map(|task| {
-        let ids = task.template.runtime.program().volumes().filter_map(|volume| volume.volume);
-        ids.map(|id| (task.id, id))
-    });
-    volumes
-        .filter(|(_, id)| view.objects.contains_key(id) && !view.volume_data.contains_key(id))
-        .collect()
+    cancel.run_until_cancelled(futures::future::join(forgotten, work)).await;
 }
 
 /// The removed volumes that have data on `node`.

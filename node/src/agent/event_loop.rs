@@ -22,12 +22,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::beginning::Beginning;
 use super::devices;
 use super::launch;
 use super::launch::Configs;
 use super::ports;
 use super::record::Record;
-use super::task::Beginning;
 use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, REWRITE};
 use crate::agent::node_settings::Devices;
 

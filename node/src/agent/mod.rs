@@ -2,6 +2,7 @@
 //!
 //! The agent stores its assignments on disk before it acts on them, and makes no decisions about other nodes.
 
+mod beginning;
 pub mod companion_health;
 pub mod container;
 mod devices;
@@ -22,6 +23,7 @@ pub mod status_table;
 mod task;
 #[cfg(test)]
 mod tests;
+mod volume_gate;
 
 pub(crate) use self::record::RECORD;
 
@@ -40,6 +42,7 @@ use swarm_net::task::TaskGroup;
 use swarm_state::store::{AgentTable, AgentWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use self::beginning::Beginning;
 use self::container::{ImageProvider, Order, VolumeDisk};
 use self::host_ports::HostPorts;
 use self::launch::Here;
@@ -47,7 +50,8 @@ use self::record::Record;
 use self::renewal::Renewer;
 use self::secrets::Secrets;
 use self::status_table::StatusTable;
-use self::task::{Beginning, End, TaskActor};
+use self::task::{End, TaskActor};
+use self::volume_gate::VolumeGate;
 use crate::agent::node_settings::Devices;
 use crate::proxy::{self, Proxy};
 use swarm_runtime::blocking::Blocking;
@@ -467,6 +471,7 @@ impl Options {
             secrets: self.secrets.clone(),
             runtime: runtime.clone(),
         };
+        let Assignment { task, slot, template, .. } = assignment;
         Ok(TaskActor {
             launch: Arc::new(launch),
             secrets: launch::secrets(assignment),
@@ -485,6 +490,7 @@ impl Options {
             desired,
             lease: None,
             fresh: None,
+            volume_gate: VolumeGate::new(self.node, *task, *slot, template),
         })
     }
 }

@@ -19,6 +19,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
 use tokio::sync::watch;
 
+use super::beginning::Beginning;
 use super::container::{FreshVolumes, Order, Progress, Ready};
 use super::host_ports::HostPorts;
 use super::launch::SecretFile;
@@ -27,32 +28,12 @@ use super::probe::{Origin, Probes, Watcher};
 use super::renewal::{Newest, Renewer};
 use super::secrets::Secrets;
 use super::status_table::StatusTable;
+use super::volume_gate::{AWAITS_RECORD, VolumeGate};
 use crate::proxy::Proxy;
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
 /// Delay before a failed stop is repeated.
 const STOP_RETRY: Duration = Duration::from_secs(5);
-
-/// The state from which the actor starts.
-#[derive(Debug)]
-pub(super) enum Beginning {
-    /// The task was never started on this node.
-    Fresh,
-    /// An earlier daemon began to start the task, and the result is not known yet.
-    Starting,
-    /// An earlier daemon started the task, and the task is still running.
-    Running(Started),
-    /// An earlier daemon started the task. The program has ended with this result, and the post hook is still
-    /// running.
-    Outlives(Exit),
-    /// An earlier daemon started the task, and the task has ended in the meantime.
-    Ended(Exit),
-    /// The task died when the machine went down. The task is started again under the same id, because there may be
-    /// no leader to replace it.
-    Rebooted,
-    /// Another program took a port of the task, so the task starts again with another port.
-    Moved,
-}
 
 /// The result of an actor.
 #[derive(Debug)]
@@ -100,6 +81,8 @@ pub(super) struct TaskActor {
     pub(super) lease: Option<Box<dyn Any + Send + Sync>>,
     /// The volumes that are filled with files from the image if they are empty when the task starts.
     pub(super) fresh: Option<FreshVolumes>,
+    /// Delays the start until the cluster knows where the task's data are.
+    pub(super) volume_gate: VolumeGate,
 }
 
 impl TaskActor {
@@ -227,6 +210,8 @@ impl TaskActor {
     async fn live(&mut self, beginning: Beginning) -> End {
         // New ports are chosen at most once.
         let may_move = !matches!(beginning, Beginning::Moved);
+        // A restart after a reboot must not need a leader.
+        let is_new = !matches!(beginning, Beginning::Rebooted);
         match beginning {
             Beginning::Fresh => {}
             Beginning::Rebooted | Beginning::Moved => {
@@ -260,6 +245,9 @@ impl TaskActor {
             let end = self.status(ObservedState::Rejected, "did not start");
             return End::Over(TaskStatus { error, ..end });
         }
+        if is_new && !self.await_volume_record().await {
+            return End::Over(self.status(ObservedState::Shutdown, "stopped before it started"));
+        }
         let message = if self.launch.has_pre() { PRE_RUNS } else { "starting" };
         self.post(ObservedState::Starting, message);
         let start = self.clock.now();
@@ -269,6 +257,20 @@ impl TaskActor {
             None => End::Over(end),
             Some(port) if may_move && self.chosen_ports.contains(&port) => End::PortTaken,
             Some(port) => End::Over(port_conflict::rejection(end, port)),
+        }
+    }
+
+    /// Waits until the task may write to its volumes. Returns false if the task is told to stop first.
+    async fn await_volume_record(&mut self) -> bool {
+        let (gate, views) = (self.volume_gate.clone(), self.views.clone());
+        if gate.is_open(&views.borrow()) {
+            return true;
+        }
+        self.post(ObservedState::Starting, AWAITS_RECORD);
+        tokio::select! {
+            biased;
+            () = self.wait_for(DesiredState::Shutdown) => false,
+            () = gate.wait(views) => true,
         }
     }
 

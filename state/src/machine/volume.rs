@@ -1,9 +1,9 @@
 //! Volumes. A service that mounts a volume implicitly declares the volume. The state records which nodes hold the
 //! volume's data.
 //!
-//! A node is recorded as holding data once a task has run with the volume on that node. Assigning the task to the
-//! node is not enough. Nodes delete data only if the state says that a user removed the volume, and never because
-//! a volume is missing from the state.
+//! A node is recorded as holding data once a task is starting with the volume on that node. The agent waits for
+//! this record before it lets the task write. Assigning the task to the node is not enough. Nodes delete data only
+//! if the state says that a user removed the volume, and never because a volume is missing from the state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use swarm_model::object::Object;
 use swarm_model::outcome::{Done, Outcome, TASK};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task::Task;
-use swarm_model::task_state::ObservedState;
+use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::volume::VolumeSpec;
 use swarm_model::volume_data::VolumeData;
 
@@ -58,10 +58,14 @@ impl Change<'_> {
         ObjectId::from_raw(fnv::hash128(bytes.copied()))
     }
 
-    /// If the program of `task` has run, records that the task's volumes have data on the task's node.
+    /// If `task` may write to its volumes or has done so, records that they have data on the task's node.
     pub(super) fn note_data(&mut self, task: &Task) {
         let (Some(node), status) = (task.node, &task.status) else { return };
-        if status.state != ObservedState::Running && status.exit.is_none() {
+        // A late report of a task that is being stopped must not bind the slot: the agent does not start that
+        // task, and its replacement may be on another node.
+        let starts =
+            status.state == ObservedState::Starting && task.desired <= DesiredState::Running;
+        if !starts && status.state != ObservedState::Running && status.exit.is_none() {
             return;
         }
         let is_guest = task.template.standalone().is_some_and(|it| it.local_volumes);
@@ -113,7 +117,7 @@ impl Change<'_> {
     ) -> Outcome {
         let is_user = |task: &Arc<Task>| {
             let mut volumes = task.template.runtime.program().volumes();
-            task.status.state == ObservedState::Running
+            matches!(task.status.state, ObservedState::Starting | ObservedState::Running)
                 && slot.is_none_or(|slot| task.slot.ordinal() == Some(slot))
                 && volumes.any(|it| it.volume == Some(volume))
         };

@@ -1,6 +1,6 @@
 //! If slots of different services share a new volume, places these slots on the same node.
 //!
-//! The state machine records the location of a volume's data only after a program has run. Until then, the data is
+//! The state machine records the location of a volume's data only when a task is starting. Until then, the data is
 //! assumed to be on the node of the first placed task. Without this assumption, services that start together could
 //! be placed on different nodes, and each service would get its own copy of the volume.
 

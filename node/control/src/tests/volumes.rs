@@ -179,6 +179,21 @@ fn task_waits_while_the_node_with_its_data_is_down() {
 }
 
 #[test]
+fn task_that_is_still_starting_keeps_its_slot_on_the_node() {
+    let mut cluster = with_two_managers();
+    let db = cluster.create(db(1));
+    cluster.round();
+    let task = only(cluster.active(db));
+    let (home, task) = (task.node.expect("the task has a node"), task.id);
+    cluster.report(task, ObservedState::Starting);
+    cluster.reach(home, Reachability::Down);
+    cluster.settle();
+    assert_eq!(only(cluster.active(db)).id, task, "no task starts with an empty volume");
+    let kept = cluster.apply(Op::RemoveNode { id: home, force: false });
+    assert!(matches!(kept, Err(Rejection::LosesVolumes { .. })), "{kept:?}");
+}
+
+#[test]
 fn drain_stops_a_task_that_cannot_run_elsewhere_until_the_node_returns() {
     let mut cluster = Cluster::new(2);
     let db = cluster.create(db(1));

@@ -52,14 +52,27 @@ fn snapshot_keeps_the_location_of_data() {
     log.apply(Op::CreateService { id: DB, spec: db("pgdata") }).expect("new");
     let version = log.machine.view().services[&DB].template_version;
     assert_eq!(log.plan(new_task(50, 7, version, Some(1))), APPLIED);
-    log.apply(report(1, 50, ObservedState::Starting)).expect("reported");
+    log.apply(report(1, 50, ObservedState::Ready)).expect("reported");
     assert!(log.machine.view().volume_data.is_empty(), "no program has used the volume yet");
-    log.apply(report(1, 50, ObservedState::Running)).expect("reported");
+    log.apply(report(1, 50, ObservedState::Starting)).expect("reported");
     let data = &log.machine.view().volume_data[&mounted(&log)];
     assert_eq!(data.home(1), Some(NodeId::from_raw(1)));
     let bytes = log.machine.snapshot().expect("small");
     let restored = Machine::restore(&bytes).expect("a valid snapshot");
     assert_eq!(restored.view(), log.machine.view());
+}
+
+#[test]
+fn late_start_of_a_task_that_is_being_stopped_binds_no_slot() {
+    let mut log = Log::with_cluster();
+    log.apply(Op::CreateService { id: DB, spec: db("pgdata") }).expect("new");
+    let version = log.machine.view().services[&DB].template_version;
+    assert_eq!(log.plan(new_task(50, 7, version, Some(1))), APPLIED);
+    let mut task = log.task(50).clone();
+    task.desired = DesiredState::Shutdown;
+    log.machine.view.put_task(task);
+    log.apply(report(1, 50, ObservedState::Starting)).expect("reported");
+    assert!(log.machine.view().volume_data.is_empty());
 }
 
 #[test]
@@ -87,7 +100,7 @@ fn deleted_data_are_forgotten_unless_a_task_runs_with_them() {
     log.apply(Op::CreateService { id: DB, spec: db("pgdata") }).expect("new");
     let version = log.machine.view().services[&DB].template_version;
     assert_eq!(log.plan(new_task(50, 7, version, Some(1))), APPLIED);
-    log.apply(report(1, 50, ObservedState::Running)).expect("reported");
+    log.apply(report(1, 50, ObservedState::Starting)).expect("reported");
     let (node, volume) = (NodeId::from_raw(1), mounted(&log));
     let forget = |log: &mut Log, slot| {
         log.apply(Op::ForgetVolumeData { node, volume, slot }).expect("is never refused");

@@ -1,0 +1,114 @@
+//! Delays the start of a task until the cluster has recorded that the task's volumes have data on this node.
+//!
+//! Without the delay, the node could lose contact after the task has written to a new volume. The leader would
+//! then start the slot on another node, with an empty volume. This module only reads the replica: the state
+//! machine makes the record when the task is reported as starting.
+
+use std::sync::Arc;
+
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::slot::Slot;
+use swarm_model::task_state::{DesiredState, ObservedState};
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
+use tokio::sync::watch;
+
+/// The status message of a task that waits for the record.
+pub(super) const AWAITS_RECORD: &str = "waiting for the cluster to record the node of its volumes";
+
+/// The record that one task needs before it may start.
+#[derive(Debug, Clone)]
+pub(super) struct VolumeGate {
+    task: TaskId,
+    node: NodeId,
+    /// The number of the task's slot; `None` if the task does not bind a slot to the data.
+    number: Option<u32>,
+    volumes: Vec<ObjectId>,
+}
+
+impl VolumeGate {
+    /// The gate for a task on `node`.
+    pub(super) fn new(node: NodeId, task: TaskId, slot: Slot, template: &TaskTemplate) -> Self {
+        let is_guest = template.standalone().is_some_and(|it| it.local_volumes);
+        let volumes = template.runtime.program().volumes().filter_map(|it| it.volume).collect();
+        Self { task, node, number: slot.ordinal().filter(|_| !is_guest), volumes }
+    }
+
+    /// Whether the task may start. The answer needs no leader if the task has no volumes, or if an earlier task
+    /// has caused the record.
+    pub(super) fn is_open(&self, view: &View) -> bool {
+        let is_recorded = |id: &ObjectId| {
+            let slots = view.volume_data.get(id).and_then(|data| data.nodes.get(&self.node));
+            slots.is_some_and(|slots| self.number.is_none_or(|number| slots.contains(&number)))
+        };
+        // The report of a task that the leader has already given up causes no record.
+        let is_reported = view.tasks.get(&self.task).is_some_and(|task| {
+            task.desired <= DesiredState::Running
+                && matches!(task.status.state, ObservedState::Starting | ObservedState::Running)
+        });
+        is_reported || self.volumes.iter().all(is_recorded)
+    }
+
+    /// Waits until the task may start.
+    ///
+    /// # Cancel safety
+    /// Safe.
+    pub(super) async fn wait(&self, mut views: watch::Receiver<Arc<View>>) {
+        let is_closed = views.wait_for(|view| self.is_open(view)).await.is_err();
+        if is_closed {
+            // The daemon is shutting down.
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use swarm_model::volume_data::VolumeData;
+
+    use super::*;
+    use crate::dispatch::assignments::testing::{NODE, task};
+
+    const VOLUME: ObjectId = ObjectId::from_raw(3);
+
+    fn gate() -> VolumeGate {
+        VolumeGate { task: TaskId::from_raw(1), node: NODE, number: Some(1), volumes: vec![VOLUME] }
+    }
+
+    #[test]
+    fn task_without_volumes_does_not_wait() {
+        let task = task(1, "true");
+        let gate = VolumeGate::new(NODE, task.id, task.slot, &task.template);
+        assert!(gate.is_open(&View::default()));
+    }
+
+    #[test]
+    fn first_task_waits_until_the_cluster_knows_of_its_start() {
+        assert!(!gate().is_open(&View::default()));
+        for (state, desired, is_open) in [
+            (ObservedState::Ready, DesiredState::Running, false),
+            (ObservedState::Starting, DesiredState::Running, true),
+            (ObservedState::Starting, DesiredState::Shutdown, false),
+            (ObservedState::Orphaned, DesiredState::Running, false),
+        ] {
+            let (mut view, mut task) = (View::default(), task(1, "true"));
+            task.status.state = state;
+            task.desired = desired;
+            view.put_task(task);
+            assert_eq!(gate().is_open(&view), is_open, "{state} {desired}");
+        }
+    }
+
+    #[test]
+    fn later_task_does_not_wait_if_its_slot_has_data_on_the_node() {
+        let other = NodeId::from_raw(2);
+        for (node, number, is_open) in [(NODE, 1, true), (NODE, 2, false), (other, 1, false)] {
+            let nodes = [(node, BTreeSet::from([number]))].into();
+            let mut view = View::default();
+            view.volume_data.insert(VOLUME, Arc::new(VolumeData { nodes, removed: None }));
+            assert_eq!(gate().is_open(&view), is_open, "{node} {number}");
+        }
+    }
+}
