@@ -55,7 +55,7 @@ pub(super) async fn remove(
         line(&reference)?;
         if let Some(volume) = volume.filter(|it| !it.status.nodes.is_empty()) {
             note(&format!(
-                "The data of {} are deleted on {}.",
+                "The data of {} are being deleted on {}.",
                 volume.spec.name,
                 volume.nodes().join(", ")
             ));
