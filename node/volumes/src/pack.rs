@@ -269,6 +269,10 @@ impl<W: Write> Packer<W> {
                 records.push((key.as_bytes().to_vec(), text.to_vec()));
             }
         }
+        // The header has no room for a time before 1970.
+        if entry.about.st_mtime < 0 {
+            records.push((b"mtime".to_vec(), entry.about.st_mtime.to_string().into_bytes()));
+        }
         header.set_cksum();
         if !records.is_empty() {
             let text: Vec<u8> =

@@ -5,6 +5,7 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _, PermissionsExt as _};
 use std::os::unix::fs::{chown, symlink};
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
 use rustix::process::geteuid;
@@ -106,7 +107,9 @@ fn an_imported_copy_equals_the_exported_volume() {
     sparse.write_all_at(b"one", 1 << 20).unwrap();
     sparse.write_all_at(b"two", 9 << 20).unwrap();
     sparse.set_len(64 << 20).unwrap();
-    File::create(from.join("hole")).unwrap().set_len(1 << 20).unwrap();
+    let hole = File::create(from.join("hole")).unwrap();
+    hole.set_len(1 << 20).unwrap();
+    hole.set_modified(UNIX_EPOCH - Duration::from_secs(1000)).unwrap();
     chown(from.join("base"), Some(70), Some(70)).unwrap();
     fs::set_permissions(from.join("base"), Permissions::from_mode(0o700)).unwrap();
     fs::set_permissions(&from, Permissions::from_mode(0o1777)).unwrap();
