@@ -115,6 +115,14 @@ impl Images {
         Ok(lacking)
     }
 
+    /// The layers of an image that are not stored as blobs, even if they are unpacked here.
+    pub(crate) fn absent_blobs(&self, image: Digest) -> Result<Vec<Descriptor>, Error> {
+        let (_digest, Manifest { mut layers, .. }) = self.own_manifest(image)?;
+        let mut seen = BTreeSet::new();
+        layers.retain(|blob| self.blobs().size(blob.digest).is_none() && seen.insert(blob.digest));
+        Ok(layers)
+    }
+
     /// The manifests of an image that are stored here, one per platform.
     pub(crate) fn manifests(&self, image: Digest) -> Vec<(Digest, Manifest)> {
         let read = |digest| match self.document(digest) {

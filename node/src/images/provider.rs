@@ -38,6 +38,7 @@ impl ImageProvider for NodeImages {
             }
             progress(format!("{PULLS}{}", short(&name)));
             let mut how = images.pull(&name).await;
+            how.is_for_task = true;
             let said = Downloads::new(&name, progress);
             how.progress = Some(Arc::new(move |it| said.note(it)));
             let mut pulled = images.here().pull(&name, &how).await;

@@ -45,6 +45,9 @@ pub struct Pull {
     pub own_name: String,
     /// Called with the progress of each blob. It must not block.
     pub progress: Option<Arc<dyn Fn(Progress) + Send + Sync>>,
+    /// Whether the image is pulled to start a task. Such a pull succeeds without the blobs of layers that are
+    /// already unpacked. Any other pull stores all blobs, so that the image can be saved and served.
+    pub is_for_task: bool,
 }
 
 impl fmt::Debug for Pull {
@@ -172,7 +175,7 @@ impl Images {
         // If a download failed, dropping `arrivals` also stops the unpacking.
         drop(arrivals);
         let unpacked = joined(unpacking).await;
-        let (images, name) = (self.clone(), name.clone());
+        let images = self.clone();
         blocking(move || {
             fetched.map_err(|error| images.measured(digest, error))?;
             // All downloads succeeded, so a failed unpacking gets a second try. The first try may have failed only
@@ -181,6 +184,12 @@ impl Images {
             if unpacked.is_err() {
                 images.image(digest)?;
             }
+            Ok(())
+        })
+        .await?;
+        job.complete(digest).await?;
+        let (images, name) = (self.clone(), name.clone());
+        blocking(move || {
             images.blobs().sync()?;
             let way = if name.digest().is_some() { Way::Copied } else { Way::Pulled };
             images.names().add(&[(Some(name), digest)], way)
@@ -221,6 +230,37 @@ impl Job<'_> {
     fn wanted(&self) -> String {
         let tag = || self.name.tag().unwrap_or_default().to_owned();
         self.name.digest().map_or_else(tag, |digest| digest.to_string())
+    }
+
+    /// Downloads the blobs of layers that were unpacked before this pull. Another image may have brought such a
+    /// layer with another compression, or the blob was removed to free space.
+    async fn complete(&mut self, image: Digest) -> Result<(), Error> {
+        // A task needs none of these blobs. It only fetches them as a copy of an image that may be in no registry.
+        if self.how.is_for_task && self.images.confirmed().has(image) {
+            return Ok(());
+        }
+        match self.fetch_absent(image).await {
+            Err(error) if self.how.is_for_task => {
+                tracing::warn!(%image, %error, "the image can run, but other nodes cannot copy it");
+                Ok(())
+            }
+            fetched => fetched,
+        }
+    }
+
+    async fn fetch_absent(&mut self, image: Digest) -> Result<(), Error> {
+        let images = self.images.clone();
+        let absent = blocking(move || {
+            let absent = images.absent_blobs(image)?;
+            images.room_for(&absent).map(|()| absent)
+        })
+        .await?;
+        for layer in &absent {
+            self.lease.add(layer.digest);
+            let _unfinished = Unfinished(self.images.arrivals().of(layer.digest));
+            self.blob("layer", layer).boxed().await?;
+        }
+        Ok(())
     }
 
     /// Other nodes from which a blob can be read.

@@ -397,6 +397,37 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pull_stores_the_blobs_of_layers_that_are_already_unpacked() {
+    if !is_root() {
+        return;
+    }
+    let (layout, digest, blob) = layout();
+    let is_gone = Arc::new(AtomicBool::new(false));
+    let registry = Registry::new(&layout, {
+        let is_gone = is_gone.clone();
+        move |_request| is_gone.load(Ordering::Relaxed).then(|| Reply::new(404, ""))
+    });
+    let name = registry.name("v0").pinned(digest);
+    let (by_user, for_task) = (Pull::default(), Pull { is_for_task: true, ..Pull::default() });
+    let (dir, images) = node();
+    let has_all_after = async |images: &Images, how: &Pull| {
+        drop(fs::remove_file(images.blobs().path(blob)));
+        let pulled = Box::pin(images.pull(&name, how)).await;
+        pulled.ok().map(|_pulled| images.missing(digest).is_none())
+    };
+    assert_eq!(has_all_after(&images, &for_task).await, Some(true));
+    assert_eq!(has_all_after(&images, &for_task).await, Some(false), "the registry has the blob");
+    assert_eq!(has_all_after(&images, &by_user).await, Some(true));
+    // After a restart, the node does not know whether a registry has the image.
+    drop(images);
+    let images = open(dir.path(), 60_000);
+    assert_eq!(has_all_after(&images, &for_task).await, Some(true));
+    is_gone.store(true, Ordering::Relaxed);
+    assert_eq!(has_all_after(&images, &for_task).await, Some(false), "a task needs no blob");
+    assert_eq!(has_all_after(&images, &by_user).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_image_that_is_larger_than_the_disk_is_not_begun() {
     let (mut layout, digest, blob) = layout();
     let manifest = String::from_utf8(layout.blobs[&digest].clone()).unwrap();
