@@ -13,7 +13,7 @@ use crate::last_needed::LastNeeded;
 use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
 use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
-use crate::store::{Blobs, ByUser, Layer, Layers, Lease, Leases, Names};
+use crate::store::{Blobs, ByUser, Layer, Layers, Lease, Leases, Names, Way};
 use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
 
 /// Settings of a node's images.
@@ -259,6 +259,24 @@ impl Images {
     pub fn image(&self, digest: Digest) -> Result<Unpacked, Error> {
         let unpacked = self.unpacked(digest, |blob| self.blobs().reader("layer", blob.digest));
         unpacked.map_err(|error| self.measured(digest, error))
+    }
+
+    /// Like [`Images::image`], but also lists the image under `name` if it is not listed yet. A pull that is
+    /// interrupted during unpacking leaves such an image.
+    ///
+    /// # Errors
+    /// The same as for [`Images::image`]. A failure to list the image is only logged, because containers must
+    /// start on a full disk.
+    pub fn image_as(&self, name: &Reference, digest: Digest) -> Result<Unpacked, Error> {
+        let unpacked = self.image(digest)?;
+        if !self.is_read_only() && !self.names().images().contains_key(&digest) {
+            let entry = [(Some(name.pinned(digest)), digest)];
+            let listed = self.blobs().sync().and_then(|()| self.names().add(&entry, Way::Copied));
+            if let Err(error) = listed {
+                tracing::warn!(image = %name, %error, "cannot add an image to the list");
+            }
+        }
+        Ok(unpacked)
     }
 
     /// Returns the error to report when the layer `blob` could not be unpacked. If the blob is damaged on the

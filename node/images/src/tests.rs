@@ -93,6 +93,25 @@ fn a_disk_that_is_full_while_unpacking_is_reported_with_the_space_that_is_needed
 }
 
 #[test]
+fn an_image_of_an_interrupted_pull_is_listed_when_a_task_uses_it() {
+    if !is_root() {
+        return;
+    }
+    let (_dir, images) = images();
+    let mut layout = Layout::default();
+    let digest = layout.image("app", &[Tar::new().file("a", "a").bytes()], json!({}));
+    for bytes in layout.blobs.values() {
+        images.blobs().put(bytes).unwrap();
+    }
+    let pinned = name("app:1").pinned(digest);
+    for used in [&pinned, &name("other:1").pinned(digest)] {
+        images.image_as(used, digest).unwrap();
+        let listed: Vec<_> = images.list().into_iter().map(|it| (it.source, it.tags)).collect();
+        assert_eq!(listed, [(Some(pinned.clone()), Vec::new())]);
+    }
+}
+
+#[test]
 fn an_archive_of_an_older_docker_version_is_loaded() {
     if !is_root() {
         return;

@@ -31,7 +31,7 @@ impl ImageProvider for NodeImages {
             swarm_runtime::check_user()?;
             let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
             if let Ok(digest) = images.here().find(&name)
-                && let Ok(image) = unpacked(images.here(), digest).await
+                && let Ok(image) = unpacked(images.here(), &name, digest).await
             {
                 images.suspects().start(&image.layers);
                 return Ok(image);
@@ -50,7 +50,7 @@ impl ImageProvider for NodeImages {
                 }
             }
             let pulled = pulled.map_err(|error| not_provided(&name, &error))?;
-            unpacked(images.here(), pulled.digest).await
+            unpacked(images.here(), &name, pulled.digest).await
         }
         .boxed()
     }
@@ -60,7 +60,7 @@ impl ImageProvider for NodeImages {
         async move {
             let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
             let digest = images.find(&name).map_err(|error| error.to_string())?;
-            unpacked(&images, digest).await
+            unpacked(&images, &name, digest).await
         }
         .boxed()
     }
@@ -80,9 +80,9 @@ async fn is_offered(sources: &[Arc<dyn Source>], name: &Reference) -> bool {
     join_all(asked).await.contains(&Some(Held::Whole))
 }
 
-async fn unpacked(images: &Images, digest: Digest) -> Result<Image, String> {
-    let images = images.clone();
-    let unpack = move || images.image(digest).map_err(|error| error.to_string());
+async fn unpacked(images: &Images, name: &Reference, digest: Digest) -> Result<Image, String> {
+    let (images, name) = (images.clone(), name.clone());
+    let unpack = move || images.image_as(&name, digest).map_err(|error| error.to_string());
     let image = tokio::task::spawn_blocking(unpack).await.map_err(|error| error.to_string())??;
     let Root { mode, uid, gid } = image.root;
     Ok(Image {
