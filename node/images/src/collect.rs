@@ -105,13 +105,15 @@ impl Images {
         self.layers().settle()
     }
 
-    /// Removes all unneeded data if fewer than `wanted` bytes are free. If that is not enough, also removes the
-    /// blobs that can be downloaded again.
+    /// Removes all unneeded data if fewer than `wanted` bytes are free, or if inodes are running out. If bytes are
+    /// still lacking, also removes the blobs that can be downloaded again.
     ///
     /// # Errors
     /// The same as for [`Images::collect`].
     pub fn make_room(&self, wanted: u64) -> Result<Freed, Error> {
-        if self.free()? >= wanted {
+        let disk = self.disk()?;
+        // As for bytes, less than twice the reserve counts as low.
+        if free(&disk) >= wanted && disk.f_favail >= disk.f_files / FILES_SHARE * 2 {
             return Ok(Freed::default());
         }
         let mut freed = self.sweep(Reach::All)?;

@@ -14,7 +14,7 @@ use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
 use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
 use crate::store::{Blobs, ByUser, Layer, Layers, Lease, Leases, Names, Way};
-use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
+use crate::{Digest, Error, ImageConfig, Lack, Platform, Reference, Tasks};
 
 /// Settings of a node's images.
 #[derive(Debug, Clone)]
@@ -253,12 +253,24 @@ impl Images {
     }
 
     /// Unpacks the image `digest`; layers that are already unpacked are reused. May be called concurrently.
+    /// If the disk runs out of inodes, removes all unneeded data and tries again.
     ///
     /// # Errors
     /// The reason why no container can start from the image. Completed parts are kept for the next attempt.
     pub fn image(&self, digest: Digest) -> Result<Unpacked, Error> {
-        let unpacked = self.unpacked(digest, |blob| self.blobs().reader("layer", blob.digest));
-        unpacked.map_err(|error| self.measured(digest, error))
+        let mut lease = self.lease();
+        lease.add(digest);
+        let attempt = || {
+            let unpacked = self.unpacked(digest, |blob| self.blobs().reader("layer", blob.digest));
+            unpacked.map_err(|error| self.measured(digest, error))
+        };
+        let first = attempt();
+        // A manifest does not say how many files a layer has, so inodes cannot be freed in advance.
+        let lacks_files = matches!(first, Err(Error::DiskFull { lacks: Lack::Files, .. }));
+        if lacks_files && self.free_all().is_ok_and(|freed| freed.count > 0) {
+            return attempt();
+        }
+        first
     }
 
     /// Like [`Images::image`], but also lists the image under `name` if it is not listed yet. A pull that is

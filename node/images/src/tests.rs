@@ -92,6 +92,45 @@ fn a_disk_that_is_full_while_unpacking_is_reported_with_the_space_that_is_needed
     Images::open(dir.path(), settings()).unwrap().image(digest).expect("the disk has space again");
 }
 
+/// A file system in memory with 1000 inodes.
+struct SmallDisk(tempfile::TempDir);
+
+impl SmallDisk {
+    fn mount() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let words = ["-t", "tmpfs", "-o", "nr_inodes=1000", "tmpfs"];
+        assert!(Command::new("mount").args(words).arg(dir.path()).status().unwrap().success());
+        Self(dir)
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        drop(Command::new("umount").arg("-l").arg(self.0.path()).status());
+    }
+}
+
+#[test]
+fn unneeded_images_are_removed_when_inodes_run_out() {
+    if !is_root() {
+        return;
+    }
+    let disk = SmallDisk::mount();
+    let images = Images::open(disk.0.path(), settings()).unwrap();
+    let mut layout = Layout::default();
+    let [one, two] = ["one:1", "two:1"].map(|tag| {
+        let files = (0..600).fold(Tar::new(), |tar, at| tar.file(&format!("{tag}-{at}"), ""));
+        layout.image(tag, &[files.bytes()], json!({}))
+    });
+    images.load(layout.tar().as_slice()).unwrap();
+    images.image(one).unwrap();
+    let full = images.image(two).unwrap_err();
+    assert!(matches!(full, Error::DiskFull { lacks: Lack::Files, .. }), "{full}");
+    images.names().remove(&[name("one:1")], &[]).unwrap();
+    images.image(two).unwrap();
+    assert_eq!(images.list().len(), 1);
+}
+
 #[test]
 fn an_image_of_an_interrupted_pull_is_listed_when_a_task_uses_it() {
     if !is_root() {

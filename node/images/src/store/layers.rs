@@ -10,12 +10,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use rustix::fs::{Mode, OFlags, syncfs};
+use rustix::fs::{Mode, OFlags, statvfs, syncfs};
 use serde::{Deserialize, Serialize};
+use swarm_file::FILES_SHARE;
 
 use super::blobs::{make_folder, names_in};
 use super::index::{Index, Unreadable};
 use super::locks::Locks;
+use crate::error::Lack;
 use crate::layer::{self, Contents, LowerLayers};
 use crate::{Digest, Error};
 
@@ -258,10 +260,22 @@ impl Layers {
         let written =
             blob().and_then(|blob| layer::unpack(blob, diff_id, &path, below, self.reserve));
         let kept = written.and_then(|contents| self.keep(number, &made, diff_id, on, contents));
+        // The cause must be determined first, because the removal frees the inodes again.
+        let kept = kept.map_err(|error| self.with_cause(error));
         if kept.is_err() {
             remove_tree(&made);
         }
         kept
+    }
+
+    /// Adds the cause to a disk-full error if the file system has too many files.
+    fn with_cause(&self, error: Error) -> Error {
+        let Error::DiskFull { path, lacks: Lack::Unknown } = error else { return error };
+        let lacks = match statvfs(&self.dir) {
+            Ok(disk) if disk.f_favail < disk.f_files / FILES_SHARE => Lack::Files,
+            Ok(_) | Err(_) => Lack::Unknown,
+        };
+        Error::DiskFull { path, lacks }
     }
 
     fn keep(
