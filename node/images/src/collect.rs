@@ -157,16 +157,36 @@ impl Images {
         if free < least { full(free) } else { Ok(()) }
     }
 
+    /// Stores a manifest or a configuration of a pull. Frees space if the disk is too full even for that.
+    ///
+    /// # Errors
+    /// [`Error::DiskFull`] names only the reserve, because the size of the image is not known yet.
+    pub(crate) fn keep_document(&self, bytes: &[u8]) -> Result<(), Error> {
+        let first = self.blobs().put(bytes);
+        if !matches!(first, Err(Error::DiskFull { .. })) {
+            return first.map(drop);
+        }
+        let needs = self.settings().reserve_bytes.saturating_add(bytes.len() as u64);
+        self.make_room(needs)?;
+        let second = self.blobs().put(bytes);
+        let Err(Error::DiskFull { path, .. }) = second else { return second.map(drop) };
+        Err(Error::DiskFull { path, lacks: self.lack(Some(needs)) })
+    }
+
     /// Adds the cause to a disk-full error: either the file system has too many files, or the image `digest` needs
     /// more bytes than are free. Other errors are returned unchanged.
     pub(crate) fn measured(&self, digest: Digest, error: Error) -> Error {
         let Error::DiskFull { path, lacks: Lack::Unknown } = error else { return error };
-        let lacks = match (self.disk(), self.still_needs(digest)) {
+        Error::DiskFull { path, lacks: self.lack(self.still_needs(digest).ok()) }
+    }
+
+    /// The resource that the disk lacks for an operation that `needs` this many free bytes.
+    fn lack(&self, needs: Option<u64>) -> Lack {
+        match (self.disk(), needs) {
             (Ok(disk), _) if disk.f_favail < disk.f_files / FILES_SHARE => Lack::Files,
-            (Ok(disk), Ok(needs)) => Lack::Bytes { needs, free: free(&disk) },
+            (Ok(disk), Some(needs)) => Lack::Bytes { needs, free: free(&disk) },
             _unknown => Lack::Unknown,
-        };
-        Error::DiskFull { path, lacks }
+        }
     }
 
     /// Approximate number of bytes that must be free for the parts of an image that are not unpacked yet.

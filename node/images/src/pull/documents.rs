@@ -79,7 +79,7 @@ impl Job<'_> {
 
     async fn keep(&self, bytes: Vec<u8>) -> Result<(), Error> {
         let images = self.images.clone();
-        blocking(move || images.blobs().put(&bytes).map(drop)).await
+        blocking(move || images.keep_document(&bytes)).await
     }
 
     /// Downloads a document, or waits for another pull that is downloading it.

@@ -444,6 +444,21 @@ async fn an_image_that_is_larger_than_the_disk_is_not_begun() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pull_frees_space_even_if_the_manifest_does_not_fit() {
+    let (layout, _digest, _blob) = layout();
+    let registry = Registry::new(&layout, honest);
+    let (dir, images) = node();
+    let unneeded = images.blobs().put(b"unneeded").unwrap();
+    drop(images);
+    let mut settings = settings();
+    settings.reserve_bytes = 1 << 50;
+    let images = Images::open(dir.path(), settings).unwrap();
+    let error = images.pull(&registry.name("v0"), &Pull::default()).await.unwrap_err();
+    assert!(error.to_string().contains(" MiB must be free, and "), "{error}");
+    assert_eq!(images.blobs().size(unneeded), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pull_uses_the_proxy_with_its_login() {
     let (layout, digest, _blob) = layout();
     // For plain HTTP, clients send the whole URL to the proxy. This server is both the proxy and the registry
