@@ -151,6 +151,15 @@ fn an_image_of_an_interrupted_pull_is_listed_when_a_task_uses_it() {
 }
 
 #[test]
+fn an_archive_that_ends_between_two_files_is_not_imported() {
+    let (_dir, images) = images();
+    let archive = Tar::new().file("a", "a").file("b", "b").bytes();
+    let error = images.import(&archive[..1024], &name("app:1"), Default::default()).unwrap_err();
+    assert!(error.to_string().contains("it is truncated"), "{error}");
+    assert!(images.list().is_empty());
+}
+
+#[test]
 fn an_archive_of_an_older_docker_version_is_loaded() {
     if !is_root() {
         return;

@@ -107,8 +107,8 @@ impl Images {
     }
 }
 
-/// The digest of the archive in `input` after decompression; an error if `input` is not an archive or has no
-/// files.
+/// The digest of the archive in `input` after decompression; an error if `input` is not a complete archive, or
+/// has no files.
 fn digest_of(input: impl Read + Send) -> io::Result<Digest> {
     let mut members = Members::new(Hashed { input: inflate(input)?, hasher: Hasher::new() });
     let mut count = 0;
@@ -119,6 +119,9 @@ fn digest_of(input: impl Read + Send) -> io::Result<Digest> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it has no files"));
     }
     let mut rest = members.into_inner();
-    io::copy(&mut rest, &mut io::sink())?;
+    // A complete tar archive has at least one closing block left at this point.
+    if io::copy(&mut rest, &mut io::sink())? == 0 {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "it is truncated"));
+    }
     Ok(rest.hasher.finish())
 }
