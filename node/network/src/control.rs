@@ -135,7 +135,7 @@ pub struct PeerStatus {
     pub is_silent: bool,
     /// Whether frames to the node go through the mesh, because the direct path does not answer.
     pub is_relayed: bool,
-    /// The round trip in microseconds; `None` before the first answer.
+    /// The round trip in microseconds; `None` before the first answer, and if a measurement got no answer.
     pub round_trip_us: Option<u64>,
     /// The share of frames to the node that are lost, in thousandths.
     pub lost_permille: Option<u64>,

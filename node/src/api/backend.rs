@@ -119,7 +119,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
     }
 
     /// The network paths that container traffic takes to the other nodes, or the reason why the paths are unknown.
-    /// Measuring the paths takes at most half a second.
+    /// Measuring the paths takes at most two seconds.
     fn paths(&self) -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>> {
         async { Ok(BTreeMap::new()) }.boxed()
     }

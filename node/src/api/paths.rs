@@ -58,7 +58,7 @@ pub struct PathEntry {
     /// How packets travel to the other node.
     #[serde(default)]
     pub via: PathVia,
-    /// Round-trip time, in microseconds; `None` before the first answer.
+    /// Round-trip time, in microseconds; `None` if the node has not answered.
     pub round_trip_us: Option<u64>,
     /// Packet loss on the path, in thousandths; `None` until it has been measured.
     pub lost_permille: Option<u64>,
@@ -73,7 +73,7 @@ pub struct PathEntry {
     pub refused_packets: u64,
 }
 
-/// Measures the paths to all other nodes. This takes at most half a second.
+/// Measures the paths to all other nodes. This takes at most two seconds.
 #[utoipa::path(get, path = "/v1/paths", tag = "networks",
     responses((status = 200, description = "the paths, sorted by host name; empty if the cluster has no networks",
             body = [PathEntry]),

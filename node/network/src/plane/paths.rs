@@ -8,14 +8,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use swarm_model::id::NodeId;
+
 use super::path::CHECK_INTERVAL;
 use super::peer::Peer;
 use super::peers::Peers;
 use super::signal::Signal;
 use crate::time::now;
 
-/// Time limit for measuring the paths to all nodes.
-const MEASURED_WITHIN: Duration = Duration::from_millis(500);
+/// Time limit for measuring the paths to all nodes. It exceeds the time after which a node that does not answer
+/// is silent, or is reached through the mesh.
+const MEASURED_WITHIN: Duration = Duration::from_secs(2);
+/// The pause between the probes of one measurement. A probe or its answer may be lost.
+const PROBE_AGAIN: Duration = Duration::from_millis(250);
 
 /// The signals between this thread and the other threads.
 #[derive(Debug, Default)]
@@ -93,15 +98,23 @@ impl Paths {
         [next, again, peers.retire(now())].into_iter().flatten().min()
     }
 
-    /// Measures the round trip to all nodes that answer.
-    pub(super) fn measure(&self, peers: &Peers) {
+    /// Probes all nodes, and waits until each node has answered or is silent. Returns the nodes that have not
+    /// answered.
+    pub(super) fn measure(&self, peers: &Peers) -> BTreeSet<NodeId> {
         let (start, mut known) = (now(), self.answers.count());
         let routes = peers.routes();
-        routes.all().for_each(|peer| peer.request_probe());
-        self.check();
-        let is_open = |peer: &Arc<Peer>| peer.may_answer() && !peer.has_answered_since(start);
-        while routes.all().any(is_open) && start.elapsed() < MEASURED_WITHIN {
-            known = self.answers.wait(known, Some(start + MEASURED_WITHIN));
+        let unanswered = || routes.all().filter(move |peer| !peer.has_answered_since(start));
+        let mut next = start;
+        loop {
+            if now() >= next {
+                unanswered().for_each(|peer| peer.request_probe());
+                self.check();
+                next = now() + PROBE_AGAIN;
+            }
+            if !unanswered().any(|peer| peer.may_answer()) || start.elapsed() >= MEASURED_WITHIN {
+                return unanswered().map(|peer| peer.node).collect();
+            }
+            known = self.answers.wait(known, Some(next.min(start + MEASURED_WITHIN)));
         }
     }
 }

@@ -93,8 +93,12 @@ impl Plane {
         match request {
             Request::Status => self.status().map(Response::Status).map_err(why),
             Request::Measure => {
-                self.paths.measure(&self.peers);
-                self.status().map(Response::Status).map_err(why)
+                let unanswered = self.paths.measure(&self.peers);
+                let mut status = self.status().map_err(why)?;
+                for node in &unanswered {
+                    status.peers.entry(*node).and_modify(|peer| peer.round_trip_us = None);
+                }
+                Ok(Response::Status(status))
             }
             Request::Set(mut topology) => {
                 // The actual port differs from the configured port if the configured port was in use.

@@ -102,6 +102,20 @@ fn a_host_that_does_not_answer_gets_no_new_connections() {
 }
 
 #[test]
+fn a_measurement_without_an_answer_has_no_round_trip() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [a, b] = two_hosts(home.path());
+    Plan::new().set([&a, &b], &[]);
+    exchange_keys([&a, &b]);
+    eventually("an answer", || path(&a, &b).round_trip_us.ok_or_else(String::new));
+    run("ip", &["-n", &b.name, "link", "set", "wire", "down"]);
+    assert_eq!(path(&a, &b).round_trip_us, None);
+}
+
+#[test]
 fn connection_attempts_to_a_dead_host_move_to_another_task() {
     if !is_able() {
         return;
