@@ -12,9 +12,9 @@ use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, bind, recv,
 
 use super::watch::Watch;
 
-/// `RTNLGRP_LINK`, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF` as a bit mask. These netlink groups report
-/// changes of interfaces and of their settings.
-const GROUPS: u32 = 1 | 1 << 23 | 1 << 24;
+/// `RTNLGRP_LINK`, `RTNLGRP_IPV4_IFADDR`, `RTNLGRP_IPV4_ROUTE`, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF`
+/// as a bit mask. These netlink groups report changes of interfaces, and of their addresses, routes and settings.
+const GROUPS: u32 = 1 | 1 << 4 | 1 << 6 | 1 << 23 | 1 << 24;
 /// Changes within this time are reported together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// Maximum number of events that are reported together.

@@ -119,6 +119,11 @@ impl Links {
         self.change_address(NEW_ADDRESS, CREATE | REPLACE, name, address)
     }
 
+    /// Like [`Self::add_address`], but causes no event if the address exists. Returns whether it was missing.
+    pub(crate) fn restore_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<bool> {
+        was_missing(self.change_address(NEW_ADDRESS, CREATE | EXCLUSIVE, name, address))
+    }
+
     /// Removes an address from an interface, if the interface has it.
     pub(crate) fn remove_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<()> {
         match self.change_address(DELETE_ADDRESS, 0, name, address) {
@@ -163,6 +168,14 @@ pub(super) fn unless_missing(done: io::Result<()>) -> io::Result<()> {
         Some(code) if MISSING.contains(&code) => Ok(()),
         _ => Err(error),
     })
+}
+
+/// Whether an exclusive creation has created its object. An object that exists already is no error.
+pub(super) fn was_missing(created: io::Result<()>) -> io::Result<bool> {
+    match created {
+        Err(error) if error.raw_os_error() == Some(libc::EEXIST) => Ok(false),
+        done => done.map(|()| true),
+    }
 }
 
 /// Encodes a `struct ifinfomsg`. The bits in `flags` are set, and all other flags stay unchanged.

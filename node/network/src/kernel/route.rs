@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use swarm_model::subnet::Subnet;
 
 use super::family::Family;
-use super::link::{Ethernet, Links, unless_missing};
+use super::link::{Ethernet, Links, unless_missing, was_missing};
 use super::netlink::{Attributes, Request, attribute, number};
 
 /// Kinds of messages and their flags, from `include/uapi/linux/rtnetlink.h`.
@@ -92,10 +92,22 @@ pub(crate) struct PolicyRoute<'a> {
     pub(crate) ethernet: Ethernet,
 }
 
+impl<'a> PolicyRoute<'a> {
+    /// The only route in the routing table of this policy route.
+    pub(crate) fn route(&self) -> Route<'a> {
+        Route { table: self.mark, ..Route::new(Subnet::ALL, self.interface).via(self.hop) }
+    }
+}
+
 impl Links {
     /// Adds a route, or replaces the existing route to the same subnet.
     pub(crate) fn add_route(&mut self, route: &Route<'_>) -> io::Result<()> {
         self.change_route(NEW_ROUTE, CREATE | REPLACE, route)
+    }
+
+    /// Adds a route unless there is one to the same subnet. Returns whether the route was missing.
+    pub(crate) fn restore_route(&mut self, route: &Route<'_>) -> io::Result<bool> {
+        was_missing(self.change_route(NEW_ROUTE, CREATE | EXCLUSIVE, route))
     }
 
     /// Removes a route, if there is one.
@@ -160,16 +172,15 @@ impl Links {
     pub(crate) fn add_policy_route(&mut self, policy_route: &PolicyRoute<'_>) -> io::Result<()> {
         let PolicyRoute { mark, interface, hop, ethernet } = *policy_route;
         self.change_neighbour(NEW_NEIGHBOUR, interface, hop, &ethernet)?;
-        let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
-        self.add_route(&route)?;
+        self.add_route(&policy_route.route())?;
         self.add_rule(Family::Ipv4, mark)
     }
 
     /// Adds the rule of a policy route, and the rule for unmarked packets if that is missing. Callers add the rule
     /// after the other parts of the policy route, so its presence shows that the policy route is complete.
     pub(super) fn add_rule(&mut self, family: Family, mark: u32) -> io::Result<()> {
-        unless_existing(self.change_rule(NEW_RULE, (family, FIRST), 0, MAIN))?;
-        unless_existing(self.change_rule(NEW_RULE, (family, OTHERS), mark, mark))
+        was_missing(self.change_rule(NEW_RULE, (family, FIRST), 0, MAIN))?;
+        was_missing(self.change_rule(NEW_RULE, (family, OTHERS), mark, mark)).map(drop)
     }
 
     /// Removes the rule of a policy route, if the rule exists.
@@ -180,8 +191,7 @@ impl Links {
     /// Removes a policy route. Parts that are already missing are ignored.
     pub(crate) fn remove_policy_route(&mut self, policy_route: &PolicyRoute<'_>) -> io::Result<()> {
         let PolicyRoute { mark, interface, hop, ethernet } = *policy_route;
-        let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
-        self.remove_route(&route)?;
+        self.remove_route(&policy_route.route())?;
         unless_missing(self.change_neighbour(DELETE_NEIGHBOUR, interface, hop, &ethernet))?;
         self.remove_rule(Family::Ipv4, mark)
     }
@@ -229,11 +239,4 @@ fn request(
     attributes: &Attributes,
 ) -> Request {
     Request::new(kind, flags, &[&header[..], &number.to_ne_bytes()].concat(), attributes)
-}
-
-fn unless_existing(done: io::Result<()>) -> io::Result<()> {
-    done.or_else(|error| match error.raw_os_error() {
-        Some(libc::EEXIST) => Ok(()),
-        _ => Err(error),
-    })
 }

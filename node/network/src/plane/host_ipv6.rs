@@ -222,6 +222,11 @@ impl HostIpv6 {
         self.table.forget();
     }
 
+    /// Records that the link may have lost its route and its neighbour entries.
+    pub(super) fn forget_route(&mut self) {
+        self.prefix = None;
+    }
+
     /// Whether the host is set up to publish ports over IPv6.
     pub(super) fn is_publishing(&self) -> bool {
         self.prefix.is_some()

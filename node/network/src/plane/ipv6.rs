@@ -136,6 +136,12 @@ impl Ipv6Network {
         Ok(())
     }
 
+    /// Records that addresses or routes may be missing. Call [`Self::set`] afterwards, which adds them again.
+    pub(super) fn forget_routes(&mut self) {
+        self.prefix = None;
+        self.policy_routes.clear();
+    }
+
     /// Turns IPv6 off on all interfaces, which also removes their addresses and routes.
     fn turn_off(&mut self, namespace: &Namespace) -> io::Result<()> {
         if self.is_on {

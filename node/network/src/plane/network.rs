@@ -70,6 +70,8 @@ pub(super) struct ContainerNetwork {
     ipv6: Ipv6Network,
     /// The nodes for which this process has added policy routes, by their numbers from [`entry::numbers`].
     policy_routes: BTreeSet<u32>,
+    /// One of the subnets that this process has routed to the overlay device.
+    routed: Option<Subnet>,
     host_links: Links,
     host_table: Table,
     host_ports: HostPorts,
@@ -148,6 +150,7 @@ impl ContainerNetwork {
             table,
             ipv6,
             policy_routes: BTreeSet::new(),
+            routed: None,
             host_links,
             host_table,
             host_ports: HostPorts::here()?,
@@ -187,6 +190,44 @@ impl ContainerNetwork {
         let (overlay, ingress) = (index(OVERLAY)?, index(entry::INTERFACE)?);
         self.interfaces = Interfaces { overlay, ingress, host: index(HOST)? };
         Ok(())
+    }
+
+    /// Undoes the changes of other programs to the state, addresses and routes of the interfaces. Returns whether
+    /// anything was missing. In that case, and after an error, the topology has to be applied again.
+    pub(super) fn restore(&mut self) -> io::Result<bool> {
+        let was_damaged = self.restore_interfaces();
+        if !matches!(was_damaged, Ok(false)) {
+            // An interface that goes down also loses its neighbour entries and its IPv6 addresses.
+            self.policy_routes.clear();
+            self.ipv6.forget_routes();
+            self.host_ipv6.forget_route();
+        }
+        was_damaged
+    }
+
+    /// An interface that goes down loses all its routes, so one route of each interface reveals the damage. If
+    /// nothing is missing, these requests cause no events, which would wake the reconciler again.
+    fn restore_interfaces(&mut self) -> io::Result<bool> {
+        let Self { links, host_links, device, .. } = self;
+        let (here, behind) = (Ipv4Addr::from(u32::from(self.behind) - 1), self.behind);
+        host_links.set_up(device)?;
+        for name in [HOST, OVERLAY, entry::INTERFACE] {
+            links.set_up(name)?;
+        }
+        let mut was_damaged = host_links.restore_address(device, here)?;
+        was_damaged |= host_links.restore_address(device, swarm_model::container::NODE_ADDRESS)?;
+        was_damaged |= host_links.restore_route(&Route::new(Subnet::one(behind), device))?;
+        was_damaged |= links.restore_address(HOST, behind)?;
+        let inside = [
+            Some(Route::new(Subnet::one(here), HOST).from(behind)),
+            Some(Route::new(Subnet::ALL, HOST).via(here).from(behind)),
+            self.routed.map(|subnet| Route::new(subnet, OVERLAY)),
+            self.policy_routes.first().map(|number| entry::policy_route(*number).route()),
+        ];
+        for route in inside.iter().flatten() {
+            was_damaged |= links.restore_route(route)?;
+        }
+        Ok(was_damaged)
     }
 
     /// Updates the routes and rules in the containers' network for a topology. The topology may be the same as in
@@ -282,6 +323,7 @@ impl ContainerNetwork {
         let there = there.into_iter().filter(|route| route.interface == self.interfaces.overlay);
         let there: BTreeSet<Subnet> = there.map(|route| route.to).collect();
         let wanted: BTreeSet<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
+        self.routed = wanted.first().copied();
         for old in there.difference(&wanted) {
             self.links.remove_route(&Route::new(*old, OVERLAY))?;
         }

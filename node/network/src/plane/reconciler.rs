@@ -1,6 +1,6 @@
 //! Reconciles the kernel's state with the newest topology, which is the daemon's description of the networks,
-//! tasks and ports. The reconciler retries failed steps, restores rules and settings that other programs remove,
-//! and steers traffic away from silent nodes (nodes that do not answer).
+//! tasks and ports. The reconciler retries failed steps, restores rules, routes and settings that other programs
+//! remove, and steers traffic away from silent nodes (nodes that do not answer).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -135,8 +135,10 @@ impl Reconciler {
             }
             // Ignore a failure: the update is retried on the next event or topology.
             state.forwarding.update().ok();
-            let has_failed = state.wanted.is_some() && state.network.update_host_ipv6().is_err();
-            if is_changed || has_failed || state.has_problems() {
+            let is_damaged = state.network.restore().unwrap_or(true);
+            let has_failed =
+                !is_damaged && state.wanted.is_some() && state.network.update_host_ipv6().is_err();
+            if is_changed || is_damaged || has_failed || state.has_problems() {
                 self.apply(&mut state);
             }
             let check = state.network.host_ipv6().is_publishing().then_some(IPV6_CHECK);
@@ -160,6 +162,7 @@ impl Reconciler {
         let note = &mut |what: &str, done: io::Result<()>| {
             problems.extend(done.err().map(|error| format!("{what}: {error}")));
         };
+        note("restore the interfaces of the containers' network", network.restore().map(drop));
         let count = topology.remote.len();
         let is_large = std::mem::replace(size, count).abs_diff(count) >= MANY;
         if is_large {

@@ -10,7 +10,7 @@ use crate::hosts::{
     BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, program, run, two_hosts,
 };
 use crate::outsider::Outsider;
-use crate::sockets::Place;
+use crate::sockets::{Place, ip};
 
 /// Measures the path from one host to the other.
 fn path(from: &Host, to: &Host) -> PeerStatus {
@@ -197,4 +197,28 @@ fn a_data_plane_ends_when_its_interface_is_removed() {
     std::fs::remove_file(a.dir.join(swarm_network::FAILURE)).unwrap();
     a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
     a.wait_for_plane();
+}
+
+#[test]
+fn interfaces_get_their_state_addresses_and_routes_back() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [a, mut b] = two_hosts(home.path());
+    let (outsider, plan, inside) = (Outsider::new(&a), Plan::new(), a.inside());
+    plan.set([&a, &b], &[2]);
+    exchange_keys([&a, &b]);
+    b.serves(plan.tasks[2], "two");
+    for (network, damage) in [
+        (&a.name, format!("link set {inside} down")),
+        (&a.name, format!("route flush dev {inside}")),
+        (&a.name, format!("address flush dev {inside}")),
+        (&inside, "link set host down".to_owned()),
+        (&inside, "link set overlay down".to_owned()),
+        (&b.inside(), "link set ingress down".to_owned()),
+    ] {
+        ip(network, &damage);
+        outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("two"));
+    }
 }
