@@ -60,6 +60,12 @@ impl Links {
 
     /// Creates a pair of interfaces. Both are down.
     pub(crate) fn add_pair(&mut self, pair: &VethPair<'_>) -> io::Result<()> {
+        self.add_pair_at(pair, 0)
+    }
+
+    /// Like [`Self::add_pair`], with a chosen index for the end in this namespace. With 0, the kernel chooses the
+    /// index. Fails if the index is in use.
+    pub(crate) fn add_pair_at(&mut self, pair: &VethPair<'_>, index: u32) -> io::Result<()> {
         const NAME: u16 = 3;
         const MTU: u16 = 4;
         const INFO: u16 = 18;
@@ -78,7 +84,7 @@ impl Links {
             });
         });
         let flags = CREATE | EXCLUSIVE;
-        self.netlink.one(Request::new(NEW_LINK, flags, &interface(0, 0), &attributes))
+        self.netlink.one(Request::new(NEW_LINK, flags, &interface(index, 0), &attributes))
     }
 
     /// Removes an interface. Removing one end of a pair removes the other one, too.

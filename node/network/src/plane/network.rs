@@ -6,7 +6,7 @@
 //! A *topology* is the desired state of this node's networks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd as _;
@@ -23,8 +23,8 @@ use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
 use crate::device::{PREFIX, task_device};
 use crate::kernel::{
-    Family, Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting, set,
-    within,
+    Family, Links, Namespace, Route, SETTINGS, Table, Tap, Tun, VethPair, disable_ipv6,
+    ipv6_setting, set, within,
 };
 use crate::topology::Topology;
 
@@ -32,6 +32,9 @@ use crate::topology::Topology;
 /// index selects two addresses from this range.
 const LINKS: u32 = u32::from_be_bytes([169, 254, 64, 0]);
 const LINKS_MAX: u32 = 8192;
+/// The setting of the containers' network that records the interface index of the host's end of the link. The
+/// kernel does not use this setting.
+const LINK_INDEX: &str = "conf/lo/tag";
 /// The MTU of containers. With the overhead of a frame, a packet fits into an MTU of 1500.
 pub(super) const MTU: u32 = 1420;
 /// The MTU of the link between the host and the containers' network.
@@ -167,11 +170,17 @@ impl ContainerNetwork {
         if self.host_links.index(&self.device).is_none() {
             let peer_in = self.namespace.as_fd();
             let pair = VethPair { name: &self.device, peer: HOST, peer_in, mtu: LINK_MTU };
-            self.host_links.add_pair(&pair)?;
+            // A link that replaces a removed one gets the same index, and thus the same addresses. The conntrack
+            // entries of open connections lead to these addresses.
+            let before = self.within(|| fs::read_to_string(format!("{SETTINGS}/{LINK_INDEX}")))?;
+            if self.host_links.add_pair_at(&pair, before.trim().parse().unwrap_or(0)).is_err() {
+                self.host_links.add_pair(&pair)?;
+            }
             disable_ipv6(&self.device)?;
         }
         let missing = || io::Error::from(io::ErrorKind::NotFound);
         let index = self.host_links.index(&self.device).ok_or_else(missing)?;
+        self.within(|| set(LINK_INDEX, &index.to_string()))?;
         let first = LINKS + index % LINKS_MAX * 2;
         let (here, behind) = (Ipv4Addr::from(first), Ipv4Addr::from(first + 1));
         let to = |address| Subnet::one(address);

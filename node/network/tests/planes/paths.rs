@@ -10,7 +10,7 @@ use crate::hosts::{
     BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, program, run, two_hosts,
 };
 use crate::outsider::Outsider;
-use crate::sockets::{Place, ip};
+use crate::sockets::{Place, ip, receives};
 
 /// Measures the path from one host to the other.
 fn path(from: &Host, to: &Host) -> PeerStatus {
@@ -221,4 +221,30 @@ fn interfaces_get_their_state_addresses_and_routes_back() {
         ip(network, &damage);
         outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("two"));
     }
+}
+
+#[test]
+fn a_flow_to_a_published_port_continues_after_the_link_to_the_host_is_removed() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let (outsider, plan) = (Outsider::new(&a), Plan::new());
+    plan.set([&a, &b], &[1]);
+    let server = Place::container(&mut a, plan.tasks[1]).socket("0.0.0.0:80");
+    let client = outsider.socket(5000);
+    let exchange = || {
+        client.send_to(b"question", "10.98.0.1:81").unwrap();
+        server.send_to(b"answer", receives(&server, "question")).unwrap();
+        receives(&client, "answer");
+    };
+    exchange();
+    ip(&a.name, &format!("link del {}", a.inside()));
+    a.plane.wait().unwrap();
+    std::fs::remove_file(a.dir.join(swarm_network::FAILURE)).unwrap();
+    a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
+    a.wait_for_plane();
+    plan.set([&a, &b], &[1]);
+    exchange();
 }
