@@ -28,6 +28,8 @@ pub(crate) enum Field {
     SourcePrefix,
     /// The first twelve bytes of the IPv6 destination address.
     DestinationPrefix,
+    /// The first four bytes of the IPv6 source address.
+    SourceStart,
     /// The index of the input interface if the route back to the source uses that interface; otherwise 0.
     ReversePath,
     /// The destination port of TCP and UDP.
@@ -38,6 +40,10 @@ pub(crate) enum Field {
     InputInterface,
     /// The index of the output interface.
     OutputInterface,
+    /// The name of the input interface, in four registers.
+    InputName,
+    /// The name of the output interface, in four registers.
+    OutputName,
     /// The conntrack state.
     State,
     /// The type of the packet's destination address: 2 is an address of this host.
@@ -72,6 +78,8 @@ pub(crate) enum Expression {
     Load { value: [u8; 4], at: u32 },
     /// Loads the first twelve bytes of an IPv6 address into three registers.
     LoadPrefix { value: [u8; 12], at: u32 },
+    /// Loads an IPv6 address into four registers.
+    LoadIpv6 { value: [u8; 16], at: u32 },
     /// Sets the packet's mark, which selects a different routing table.
     Mark { at: u32 },
     /// Sets the mark of the packet's connection.
@@ -141,6 +149,7 @@ impl Expression {
             Self::Read { what, at } => return read(*what, family, register(at)),
             Self::Load { value, at } => return load(value, register(at)),
             Self::LoadPrefix { value, at } => return load(value, register(at)),
+            Self::LoadIpv6 { value, at } => return load(value, register(at)),
             Self::Mark { at } => {
                 data.word(2, MARK).word(3, register(at));
                 "meta"
@@ -264,6 +273,7 @@ fn read(what: Field, family: Family, to: u32) -> (&'static str, Attributes) {
     let (name, rest) = match what {
         Field::SourcePrefix => payload(NETWORK, 8, 12),
         Field::DestinationPrefix => payload(NETWORK, 24, 12),
+        Field::SourceStart => payload(NETWORK, 8, 4),
         Field::Source if family == Family::Ipv6 => payload(NETWORK, 20, 4),
         Field::Destination if family == Family::Ipv6 => payload(NETWORK, 36, 4),
         Field::Source => payload(NETWORK, 12, 4),
@@ -273,6 +283,8 @@ fn read(what: Field, family: Family, to: u32) -> (&'static str, Attributes) {
         Field::Protocol => ("meta", vec![16]),
         Field::InputInterface => ("meta", vec![4]),
         Field::OutputInterface => ("meta", vec![5]),
+        Field::InputName => ("meta", vec![6]),
+        Field::OutputName => ("meta", vec![7]),
         Field::State => ("ct", vec![0]),
         Field::Direction => ("ct", vec![1]),
         Field::Status => ("ct", vec![2]),

@@ -8,6 +8,7 @@ use std::io;
 
 use super::expression::Expression;
 use super::family::Family;
+use super::key::{KeyField, key_length};
 use super::netlink::Netlink;
 use super::transaction::{DELETE_ELEMENT, NEW_ELEMENT, Transaction};
 
@@ -61,12 +62,24 @@ pub(crate) enum Value {
 pub(crate) struct Map {
     /// Length of its keys in bytes.
     pub(crate) key: u32,
+    /// The fields of its keys. Empty if the keys have no type: `nft` then cannot load what it prints.
+    pub(crate) fields: &'static [KeyField],
     /// Length of its values: `None` for a set, `Some(0)` if the values are chains.
     pub(crate) value: Option<u32>,
     pub(crate) elements: BTreeMap<Vec<u8>, Value>,
 }
 
 impl Map {
+    /// A set whose keys have a type. All sets of the host need one, because administrators save and load the
+    /// host's rules with `nft`.
+    pub(crate) fn set(
+        fields: &'static [KeyField],
+        keys: impl IntoIterator<Item = Vec<u8>>,
+    ) -> Self {
+        let elements = keys.into_iter().map(|key| (key, Value::None)).collect();
+        Self { key: key_length(fields), fields, value: None, elements }
+    }
+
     /// The size with which the map is created. A map without a declared size has to grow, and takes much longer to
     /// fill.
     pub(super) fn capacity(&self) -> usize {

@@ -4,6 +4,7 @@ use std::io;
 
 use super::family::Family;
 use super::firewall::{Chain, Hook, Map, Value};
+use super::key::{KeyField, key_type};
 use super::netlink::{Attributes, Netlink, Request};
 
 /// Kinds of messages of nftables.
@@ -75,7 +76,12 @@ impl<'a> Transaction<'a> {
         const CHAINS: u32 = 0xffff_ff00;
         self.add(NEW_SET, |it| {
             it.text(2, name).word(3, if map.value.is_some() { MAP } else { 0 });
-            it.word(4, 0).word(5, map.key);
+            it.word(4, key_type(map.fields)).word(5, map.key);
+            if map.fields == [KeyField::Name] {
+                // The user data tells `nft` that the keys are in the host's byte order. Without it, `nft` prints
+                // empty names. The bytes are the kind of the entry, its length and its value.
+                it.bytes(13, &[[0_u8, 4].as_slice(), &1_u32.to_ne_bytes()].concat());
+            }
             match map.value {
                 None => {}
                 Some(0) => {

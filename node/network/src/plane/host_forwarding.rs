@@ -10,7 +10,8 @@ use std::{fs, io};
 
 use crate::device::PREFIX;
 use crate::kernel::{
-    Chain, Expression, Field, Firewall, Hook, Links, Map, SETTINGS, Table, Value, set,
+    Chain, Expression, Field, Firewall, Hook, KeyField, Links, Map, SETTINGS, Table,
+    interface_name, set,
 };
 
 /// The value of the `forwarding` setting that marks an interface as forwarding only for containers.
@@ -65,20 +66,22 @@ impl HostForwarding {
             let Ok(name) = entry?.file_name().into_string() else { continue };
             // Skip `lo`, and names without an interface: `all`, `default`, and interfaces that have just
             // disappeared.
-            let Some(index) = self.links.index(&name).filter(|_| name != "lo") else { continue };
+            if name == "lo" || self.links.index(&name).is_none() {
+                continue;
+            }
             let setting = format!("conf/{name}/forwarding");
             let value = fs::read_to_string(format!("{SETTINGS}/{setting}")).unwrap_or_default();
             match value.trim() {
                 // A link to a containers' network. The network may belong to another node on this machine.
                 _ if name.starts_with(PREFIX) => {
-                    links.insert(index);
+                    links.insert(name);
                     changes.push((setting, "1"));
                 }
                 OFF if is_needed => {
-                    own.insert(index);
+                    own.insert(name);
                     changes.push((setting, OWN));
                 }
-                OWN if is_needed => drop(own.insert(index)),
+                OWN if is_needed => drop(own.insert(name)),
                 OWN => changes.push((setting, OFF)),
                 _ => {}
             }
@@ -102,27 +105,24 @@ impl HostForwarding {
 }
 
 /// Drops packets that come from the interfaces `own` and do not leave through one of `links`.
-pub(super) fn guard(own: &BTreeSet<u32>, links: &BTreeSet<u32>) -> Firewall {
-    let set = |key, elements: Vec<Vec<u8>>| {
-        let elements = elements.into_iter().map(|element| (element, Value::None)).collect();
-        Map { key, value: None, elements }
+pub(super) fn guard(own: &BTreeSet<String>, links: &BTreeSet<String>) -> Firewall {
+    let all = |of: &BTreeSet<String>| {
+        Map::set(&[KeyField::Name], of.iter().map(|name| interface_name(name)))
     };
-    let bytes = |index: &u32| index.to_ne_bytes().to_vec();
-    let all = |of: &BTreeSet<u32>| of.iter().map(bytes).collect();
     // A bridge also passes the packets between its own ports through the firewall. Such packets are bridged rather
     // than routed, so they must not be dropped.
-    let bridged = own.iter().map(|index| [bytes(index), bytes(index)].concat()).collect();
+    let bridged = own.iter().map(|name| interface_name(name).repeat(2));
     let maps = BTreeMap::from([
-        ("own".to_owned(), set(4, all(own))),
-        ("links".to_owned(), set(4, all(links))),
-        ("bridged".to_owned(), set(8, bridged)),
+        ("own".to_owned(), all(own)),
+        ("links".to_owned(), all(links)),
+        ("bridged".to_owned(), Map::set(&[KeyField::Name, KeyField::Name], bridged)),
     ]);
     let not_in = |set: &str, at| Expression::NotIn { set: set.to_owned(), at };
     let rule = vec![
-        Expression::Read { what: Field::InputInterface, at: 0 },
-        Expression::Read { what: Field::OutputInterface, at: 1 },
+        Expression::Read { what: Field::InputName, at: 0 },
+        Expression::Read { what: Field::OutputName, at: 4 },
         Expression::In { set: "own".to_owned(), at: 0 },
-        not_in("links", 1),
+        not_in("links", 4),
         not_in("bridged", 0),
         Expression::Drop,
     ];

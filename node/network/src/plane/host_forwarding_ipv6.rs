@@ -31,8 +31,8 @@ pub(super) fn is_possible() -> bool {
 /// to cover.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
-    own: BTreeSet<u32>,
-    links: BTreeSet<u32>,
+    own: BTreeSet<String>,
+    links: BTreeSet<String>,
     to_force: Vec<String>,
     to_release: Vec<String>,
 }
@@ -43,16 +43,18 @@ impl Settings {
         let is_needed = is_needed && !is_on("all", "forwarding");
         let mut settings = Self::default();
         for name in ipv6_interfaces()? {
-            let Some(index) = links.index(&name) else { continue };
+            if links.index(&name).is_none() {
+                continue;
+            }
             let tag = fs::read_to_string(format!("{SETTINGS}/conf/{name}/tag")).unwrap_or_default();
             let is_own = tag.trim() == OWN;
             if is_needed && (is_own || tag.trim() == FREE && !is_on(&name, FORCE)) {
-                settings.own.extend((!name.starts_with(PREFIX)).then_some(index));
+                settings.own.extend((!name.starts_with(PREFIX)).then(|| name.clone()));
                 settings.to_force.push(name.clone());
             } else if is_own {
                 settings.to_release.push(name.clone());
             }
-            settings.links.extend(name.starts_with(PREFIX).then_some(index));
+            settings.links.extend(name.starts_with(PREFIX).then_some(name));
         }
         Ok(settings)
     }

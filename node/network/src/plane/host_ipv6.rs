@@ -54,6 +54,8 @@ pub(super) struct HostIpv6 {
     datagrams: BTreeSet<u16>,
     /// Whether this process or an earlier one may have changed the host.
     is_on: bool,
+    /// Whether the table may exist although this process has not written it. `nft` may have loaded a saved copy.
+    may_have_copy: bool,
     /// The IPv6 prefix of the containers' network; `Some` only while the link has its route.
     prefix: Option<Prefix>,
     cannot_forward: bool,
@@ -68,6 +70,7 @@ impl HostIpv6 {
             table: Table::of(Family::Ipv6, format!("{device}-ipv6"))?,
             connections: Connections::of(Family::Ipv6)?,
             is_on: is_enabled(&device),
+            may_have_copy: true,
             device,
             wanted,
             reserved,
@@ -117,8 +120,7 @@ impl HostIpv6 {
         self.reserve();
         let ports = self.wanted.keys().filter(|port| !self.taken.contains_key(port)).copied();
         let ports: Vec<Port> = ports.collect();
-        let device = self.links.index(&self.device).ok_or(io::ErrorKind::NotFound)?;
-        let mut table = rules::outside_ipv6(ports.iter().copied(), device, (prefix, behind));
+        let mut table = rules::outside_ipv6(ports.iter().copied(), &self.device, (prefix, behind));
         let settings = Settings::read(&self.links, true)?;
         let guard = settings.guard();
         table.maps.extend(guard.maps);
@@ -209,6 +211,10 @@ impl HostIpv6 {
             disable_ipv6(&self.device)?;
             self.is_on = false;
         }
+        if std::mem::take(&mut self.may_have_copy) {
+            // Ignore a failure: a kernel without nftables for IPv6 refuses the request, and has no such table.
+            self.table.remove().ok();
+        }
         Ok(())
     }
 
@@ -220,6 +226,7 @@ impl HostIpv6 {
     /// Records that another program has changed the rules.
     pub(super) fn forget_rules(&mut self) {
         self.table.forget();
+        self.may_have_copy = true;
     }
 
     /// Records that the link may have lost its route and its neighbour entries.

@@ -256,7 +256,7 @@ impl ContainerNetwork {
 
     /// Changes the rules and the reserved ports of the host for a topology.
     pub(super) fn set_host(&mut self, topology: &Topology, note: Note<'_>) {
-        let device = self.host_links.index(&self.device).unwrap_or_default();
+        let device = self.device.as_str();
         self.host_ports.set(&topology.ports, &topology.closed.own);
         let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         self.host_ipv6.choose(topology, ports.clone());

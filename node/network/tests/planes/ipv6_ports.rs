@@ -257,3 +257,25 @@ fn ipv6_forwarding_returns_after_a_reload_of_the_sysctls() {
     assert_eq!(prints(&Place::named(&a.name), reload), "");
     reaches(client, &server);
 }
+
+#[test]
+fn nft_loads_the_saved_rules_of_a_host_and_the_copy_does_not_remain() {
+    if !is_able() || !Path::new("/usr/sbin/nft").exists() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let Site { hosts: [a, b], client, .. } = &mut site(home.path());
+    set([a, b], &[1]);
+    let (host, file) = (Place::named(&a.name), home.path().join("saved.nft"));
+    let file = file.display();
+    assert_eq!(prints(&host, &format!("nft list ruleset >{file}")), "");
+    let load = format!("nft -f {file} 2>&1 && echo loaded");
+    // Like a host at boot, the client's machine does not have the interface of the data plane.
+    assert_eq!(prints(client, &load).trim(), "loaded");
+    Plan::new().set([a, b], &[1]);
+    assert_eq!(prints(&host, &load).trim(), "loaded");
+    eventually("the copy is removed", || match prints(&host, "nft list tables ip6") {
+        tables if tables.is_empty() => Ok(()),
+        tables => Err(tables),
+    });
+}

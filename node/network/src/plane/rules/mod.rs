@@ -17,7 +17,7 @@ use std::net::Ipv4Addr;
 use swarm_model::port::Protocol;
 
 use crate::ipv6::Prefix;
-use crate::kernel::{Chain, Expression, Field, Hook, Map, Value};
+use crate::kernel::{Chain, Expression, Field, Hook, KeyField, Map, Value, interface_name};
 
 pub(super) use blocked_ports::close;
 pub(super) use inside::inside;
@@ -54,7 +54,12 @@ struct Maps(BTreeMap<String, Map>);
 impl Maps {
     /// Adds an empty map. `key` and `value` are the lengths of its keys and values in bytes: see [`Map`].
     fn add(&mut self, name: &str, key: u32, value: Option<u32>) {
-        self.0.insert(name.to_owned(), Map { key, value, elements: BTreeMap::new() });
+        self.0.insert(name.to_owned(), Map { key, fields: &[], value, elements: BTreeMap::new() });
+    }
+
+    /// Adds an empty set for a table of the host: see [`Map::set`].
+    fn add_set(&mut self, name: &str, fields: &'static [KeyField]) {
+        self.0.insert(name.to_owned(), Map::set(fields, Vec::new()));
     }
 
     fn put(&mut self, name: &str, key: Vec<u8>, value: Value) {
@@ -86,6 +91,12 @@ fn read(what: Field, at: u32) -> Expression {
 /// The beginning of a rule that matches a packet if the given field equals `value`.
 fn only(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::Is { at: 0, value: value.to_ne_bytes().to_vec() }]
+}
+
+/// The beginning of a rule that matches a packet if the interface in the given field has this name. The host's
+/// rules use names, because `nft` cannot load a rule with the index of an interface that does not exist yet.
+fn named(what: Field, name: &str) -> [Expression; 2] {
+    [read(what, 0), Expression::Is { at: 0, value: interface_name(name) }]
 }
 
 /// The beginning of a rule that matches a packet if the given field differs from `value`.

@@ -2,7 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-use super::{LOCAL, Maps, NEW, REDIRECTED, any, bytes, chain, only, port, read, rule};
+use super::{LOCAL, Maps, NEW, REDIRECTED, any, bytes, chain, named, only, port, read, rule};
+use crate::kernel::KeyField::{Address, Port, Protocol};
 use crate::kernel::{Expression, Field, Firewall, Hook, Value};
 use crate::topology::PublishedPort;
 
@@ -11,16 +12,16 @@ use crate::topology::PublishedPort;
 /// of that link.
 pub(in crate::plane) fn outside<'a>(
     ports: impl Iterator<Item = &'a PublishedPort>,
-    device: u32,
+    device: &str,
     behind: Ipv4Addr,
 ) -> Firewall {
     let mut maps = Maps::default();
-    maps.add("published", 8, None);
+    maps.add_set("published", &[Protocol, Port]);
     // The next two sets hold the ports that are bound to an address. A port bound to a loopback address applies
     // only to the host's own packets. Without this restriction, neighbours of the host could reach the port,
     // because NAT happens before the kernel drops incoming packets for loopback addresses.
-    maps.add("bound", 12, None);
-    maps.add("bound-loopback", 12, None);
+    maps.add_set("bound", &[Protocol, Port, Address]);
+    maps.add_set("bound-loopback", &[Protocol, Port, Address]);
     for it in ports {
         let key = port(it.protocol, it.published);
         for address in &it.addresses {
@@ -33,13 +34,13 @@ pub(in crate::plane) fn outside<'a>(
     }
     let inward = |set| inward(set, behind);
     let from_loopback = [
-        &only(Field::OutputInterface, device)[..],
+        &named(Field::OutputName, device)[..],
         &loopback(Field::Source),
         &[Expression::Masquerade],
     ]
     .concat();
     let from_containers = rule(
-        only(Field::InputInterface, device),
+        named(Field::InputName, device),
         [
             read(Field::Source, 0),
             Expression::Is { at: 0, value: bytes(behind) },
@@ -51,14 +52,14 @@ pub(in crate::plane) fn outside<'a>(
     // dropped, because NAT restores their loopback address only after this rule has run. A packet that already has
     // a loopback address here is therefore forged.
     let local = [Field::Source, Field::Destination].map(|address| {
-        [&only(Field::InputInterface, device)[..], &loopback(address), &[Expression::Drop]].concat()
+        [&named(Field::InputName, device)[..], &loopback(address), &[Expression::Drop]].concat()
     });
     // Drop new connections to the containers' network unless NAT has redirected them. Otherwise neighbours of the
     // host could send packets directly to `behind`, and so bypass the host's rules for published ports.
     let [status, is_redirected, _] = any(Field::Status, REDIRECTED);
     let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
     let direct = [
-        &only(Field::OutputInterface, device)[..],
+        &named(Field::OutputName, device)[..],
         &any(Field::State, NEW),
         &unchanged,
         &[Expression::Drop],

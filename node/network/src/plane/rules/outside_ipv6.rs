@@ -5,20 +5,20 @@ use std::net::Ipv4Addr;
 use swarm_model::port::Protocol;
 
 use super::ipv6::refuse;
-use super::{INVALID, LOCAL, Maps, NEW, REDIRECTED, any, chain, only, port, read, rule};
+use super::{INVALID, LOCAL, Maps, NEW, REDIRECTED, any, chain, named, only, port, read, rule};
 use crate::ipv6::Prefix;
-use crate::kernel::{Expression, Field, Firewall, Hook, Reply, Value};
+use crate::kernel::{Expression, Field, Firewall, Hook, KeyField, Reply, Value};
 
 /// The rules of the host. A link connects the host to the containers' network: `device` is the host's end, and
 /// `behind` is the IPv4 address of the other end. Published ports are forwarded to the IPv6 address that consists
 /// of `prefix` followed by `behind`.
 pub(in crate::plane) fn outside_ipv6(
     ports: impl Iterator<Item = (Protocol, u16)>,
-    device: u32,
+    device: &str,
     (prefix, behind): (Prefix, Ipv4Addr),
 ) -> Firewall {
     let mut maps = Maps::default();
-    maps.add("published", 8, None);
+    maps.add_set("published", &[KeyField::Protocol, KeyField::Port]);
     ports.for_each(|(protocol, number)| maps.put("published", port(protocol, number), Value::None));
     let in_set = Expression::In { set: "published".to_owned(), at: 0 };
     let is_published = [
@@ -27,8 +27,7 @@ pub(in crate::plane) fn outside_ipv6(
     ]
     .concat();
     let redirect = [
-        Expression::LoadPrefix { value: prefix.octets(), at: 0 },
-        Expression::Load { value: behind.octets(), at: 3 },
+        Expression::LoadIpv6 { value: prefix.address(behind).octets(), at: 0 },
         Expression::Dnat { at: 0, has_port: false },
     ];
     let inward = [&is_published[..], &is_routable(), &redirect].concat();
@@ -37,16 +36,15 @@ pub(in crate::plane) fn outside_ipv6(
     // ignore "address unreachable".
     let others = refuse(&[&any(Field::State, NEW)[..], &is_published].concat(), Reply::Prohibited);
     let drop = |interface, condition: &[Expression]| {
-        [&only(interface, device)[..], condition, &[Expression::Drop]].concat()
+        [&named(interface, device)[..], condition, &[Expression::Drop]].concat()
     };
     // Drop packets for the link that were not redirected. Otherwise neighbours of the host could send packets
     // directly to `behind`, and so bypass the host's rules for published ports.
     let [status, is_redirected, _] = any(Field::Status, REDIRECTED);
     let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
-    let direct =
-        [&unchanged, &any(Field::State, INVALID)].map(|it| drop(Field::OutputInterface, it));
+    let direct = [&unchanged, &any(Field::State, INVALID)].map(|it| drop(Field::OutputName, it));
     // Containers may send only replies over the link. A rule in the containers' network enforces this, too.
-    let unasked = drop(Field::InputInterface, &any(Field::State, NEW | INVALID));
+    let unasked = drop(Field::InputName, &any(Field::State, NEW | INVALID));
     let chains = vec![
         chain("replies", Hook::PreroutingFilter, vec![unasked]),
         chain("direct", Hook::Forward, direct.into()),
@@ -69,6 +67,7 @@ fn is_routable() -> Vec<Expression> {
             is_not_zero(),
         ],
         [
+            read(Field::SourceStart, 0),
             Expression::Mask { at: 0, mask: swarm_model::subnet::mask(10) },
             Expression::IsNot { at: 0, value: vec![0xfe, 0x80, 0, 0] },
         ],
