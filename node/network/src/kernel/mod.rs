@@ -20,6 +20,7 @@ mod settings;
 mod signals;
 mod transaction;
 mod tun;
+mod verdict;
 mod watch;
 
 pub(crate) use conntrack::{Connections, Flows};

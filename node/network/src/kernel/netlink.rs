@@ -247,6 +247,16 @@ pub(super) fn attribute(mut all: &[u8], wanted: u16) -> Option<&[u8]> {
     None
 }
 
+/// The values of all attributes in the attribute list `all`.
+pub(super) fn values(mut all: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let length = usize::from(u16::from_ne_bytes(*all.first_chunk::<2>()?));
+        let value = all.get(4..length)?;
+        all = all.get(length.next_multiple_of(4)..).unwrap_or_default();
+        Some(value)
+    })
+}
+
 /// Like [`attribute`], for a number in the machine's byte order.
 pub(super) fn number(all: &[u8], wanted: u16) -> Option<u32> {
     attribute(all, wanted)?.try_into().ok().map(u32::from_ne_bytes)

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::netlink::{Attributes, Netlink, Request, attribute};
+use super::verdict::{Verdicts, drops, unconditional};
 
 /// Kinds of requests, the number of the forward hook, and the verdict `drop`. From
 /// `include/uapi/linux/netfilter/nf_tables.h` and `netfilter.h`.
@@ -20,9 +21,9 @@ const TABLE: u16 = 1;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) chains: BTreeSet<String>,
-    /// The forward chain whose policy is `drop`.
+    /// The forward chain that drops the packets that no condition matches, by its policy or by a rule.
     pub(crate) dropping: Option<String>,
-    /// Whether a rule mentions the interface that the caller of [`tables`] looks for.
+    /// Whether a reachable rule mentions the interface that the caller of [`tables`] looks for.
     pub(crate) names_interface: bool,
 }
 
@@ -34,23 +35,32 @@ pub(crate) fn tables(
     let mut tables: BTreeMap<_, Contents> = BTreeMap::new();
     let mut netlink = Netlink::firewall()?;
     let mut list = |kind| netlink.list(Request::new(kind, 0, &ALL, &Attributes::default()));
+    let (mut forward, mut verdicts) = (Vec::new(), BTreeMap::<_, Verdicts>::new());
     for message in list(GET_CHAINS)? {
         const NAME: u16 = 3;
         const HOOK: u16 = 4;
         const POLICY: u16 = 5;
         let Some((key, chain)) = split(&message) else { continue };
-        let contents = tables.entry(key).or_default();
-        let hook = attribute(chain, HOOK).and_then(|hook| word(hook, 1));
-        if hook == Some(FORWARD) && word(chain, POLICY) == Some(DROP) {
-            contents.dropping = Some(text(chain, NAME));
+        if attribute(chain, HOOK).and_then(|hook| word(hook, 1)) == Some(FORWARD) {
+            forward.push((key.clone(), text(chain, NAME), word(chain, POLICY) == Some(DROP)));
         }
-        contents.chains.insert(text(chain, NAME));
+        tables.entry(key).or_default().chains.insert(text(chain, NAME));
     }
     for message in list(GET_RULES)? {
+        const CHAIN: u16 = 2;
         const EXPRESSIONS: u16 = 4;
         let Some((key, rule)) = split(&message) else { continue };
-        if attribute(rule, EXPRESSIONS).is_some_and(&names) {
+        let (chain, expressions) = (text(rule, CHAIN), attribute(rule, EXPRESSIONS));
+        let of_table = verdicts.entry(key.clone()).or_default();
+        // The kernel lists the rules of a chain in order. No packet gets past a rule that drops all packets.
+        if expressions.is_some_and(&names) && drops(of_table, &chain) != Some(true) {
             tables.entry(key).or_default().names_interface = true;
+        }
+        of_table.entry(chain).or_default().extend(expressions.and_then(unconditional));
+    }
+    for (key, chain, by_policy) in forward {
+        if verdicts.get(&key).and_then(|it| drops(it, &chain)).unwrap_or(by_policy) {
+            tables.entry(key).or_default().dropping = Some(chain);
         }
     }
     Ok(tables)

@@ -69,4 +69,12 @@ fn the_command_for_a_closed_firewall_lets_containers_connect() {
 
     run(&host, &firewalls[0].remedy(&interface), "");
     assert!(closed().is_empty() && connects(PATIENCE));
+
+    // A rule can close a chain, too. No packet reaches the rule that follows it.
+    let rules = "add rule ip careless forward counter reject\n\
+                 add rule ip careless forward iifname \"swarm-*\" accept\n";
+    run(&host, "nft -f -", rules);
+    assert!(!connects(DROPPED_AFTER));
+    run(&host, &closed()[0].remedy(&interface), "");
+    assert!(closed().is_empty() && connects(PATIENCE));
 }
