@@ -19,6 +19,7 @@ use super::{codes, epochs, limits};
 use crate::address_book::NodeAddresses;
 use crate::ca::server_name;
 use crate::frame;
+use crate::rpc::Lane;
 use crate::transport::{CallError, Membership};
 
 impl Link {
@@ -60,6 +61,10 @@ impl Link {
             queue.push_back(payload);
             return Ok(());
         };
+        // The overlay lane has too many datagrams for this check, and its idle timeout is short.
+        if self.lane == Lane::Gossip {
+            self.sending(&connection);
+        }
         let size = payload.len();
         match connection.send_datagram(payload) {
             Ok(()) => Ok(()),
@@ -117,7 +122,7 @@ impl Link {
                 }
             }
         };
-        let connection = match dialed {
+        let mut connection = match dialed {
             Ok(Ok(connection)) if self.removed(&shared) => {
                 connection.close(codes::REMOVED, &epochs::removal(&shared));
                 return self.down(CallError::PeerRemoved { node: self.node });
@@ -136,15 +141,47 @@ impl Link {
                 tracing::debug!(peer = %self.node, %error, "waiting datagram dropped");
             }
         }
+        while let Some(successor) = self.monitor(&shared, &connection).await {
+            connection = successor;
+        }
+    }
+
+    /// Waits until the link no longer holds `connection`. Returns the successor if this task has dialed one.
+    async fn monitor(&self, shared: &Shared, connection: &Connection) -> Option<Connection> {
         let mut changes = self.state.subscribe();
-        let replaced = changes.wait_for(|state| !state.holds(&connection));
+        let replaced = changes.wait_for(|state| !state.holds(connection));
         tokio::select! {
             error = connection.closed() => {
                 tracing::debug!(peer = %self.node, lane = ?self.lane, %error, "connection lost");
                 shared.note_close(self.node, &error);
-                self.lost(&connection);
+                self.lost(connection);
+                None
             }
-            _ = replaced => {}
+            _ = replaced => None,
+            successor = self.successor(shared, connection) => {
+                self.replace(connection, &successor).then_some(successor)
+            }
+        }
+    }
+
+    /// Dials again when the peer stops answering on `connection` while its own connections come from another
+    /// address. This happens if a router changes its address translation (NAT): the peer announces nothing, and
+    /// QUIC only follows the address of the dialing side.
+    ///
+    /// Without another address, a dial would take the same path as `connection`, so none is made. `connection`
+    /// stays in use during the dial, because it may still deliver datagrams on a lossy or one-way link.
+    async fn successor(&self, shared: &Shared, connection: &Connection) -> Connection {
+        loop {
+            self.overdue.notified().await;
+            let addr = connection.remote_address();
+            if shared.inbound.sources(self.node).iter().all(|source| *source == addr) {
+                continue;
+            }
+            tracing::debug!(peer = %self.node, %addr, "connection silent: dialing again");
+            if let Ok(Ok(successor)) = timeout(limits::DIAL_DEADLINE, self.dial(shared)).await {
+                return successor;
+            }
+            sleep(limits::BACK_OFF.1).await;
         }
     }
 

@@ -121,6 +121,12 @@ const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
     }
 }
 
+/// The time after which the acknowledgement of a datagram is overdue. It is shorter than gossip's suspicion, so
+/// that a peer at a new address can still refute the suspicion.
+pub(crate) fn acknowledgement_deadline(round_trip: Duration) -> Duration {
+    Duration::from_millis(500) + round_trip * 3
+}
+
 /// Time limit for a message of `length` bytes, from its first byte.
 pub(crate) fn message_deadline(length: usize) -> Duration {
     let length = u32::try_from(length).unwrap_or(u32::MAX);

@@ -12,6 +12,7 @@ use swarm_model::id::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::unanswered::Unanswered;
 use super::{codes, limits};
 use crate::rpc::Lane;
 use crate::transport::CallError;
@@ -22,6 +23,9 @@ pub(crate) struct Link {
     pub(super) state: watch::Sender<State>,
     /// Makes a running dial start over.
     pub(super) again: Notify,
+    /// Notified when a datagram is sent while the acknowledgement of an earlier datagram is overdue.
+    pub(super) overdue: Notify,
+    unanswered: Mutex<Unanswered>,
     /// Datagrams for the connection that is being dialed.
     waiting: Mutex<VecDeque<Bytes>>,
 }
@@ -58,7 +62,15 @@ impl Link {
     pub(crate) fn new(node: NodeId, lane: Lane) -> Self {
         let phase = Phase::Down { retry_at: Instant::now(), fault: None };
         let (state, _) = watch::channel(State { phase, attempt: 0, failures: 0 });
-        Self { node, lane, state, again: Notify::new(), waiting: Mutex::default() }
+        Self {
+            node,
+            lane,
+            state,
+            again: Notify::new(),
+            overdue: Notify::new(),
+            unanswered: Mutex::default(),
+            waiting: Mutex::default(),
+        }
     }
 
     /// The connection, if there is one now.
@@ -105,6 +117,31 @@ impl Link {
             state.failures = state.failures.saturating_add(1);
             state.phase = Phase::Down { retry_at: Instant::now() + wait, fault: Some(fault) };
         });
+    }
+
+    /// Records that a datagram is sent on `connection`.
+    pub(super) fn sending(&self, connection: &Connection) {
+        let stats = connection.stats();
+        let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        if unanswered.sent(Instant::now(), stats.udp_rx.bytes, stats.path.rtt) {
+            self.overdue.notify_waiters();
+        }
+    }
+
+    /// Replaces the connection `old` with `new`, and closes `old`. Returns false and changes nothing if the link
+    /// no longer holds `old`.
+    pub(super) fn replace(&self, old: &Connection, new: &Connection) -> bool {
+        let replaced = self.state.send_if_modified(|state| {
+            let held = state.holds(old);
+            if held {
+                state.phase = Phase::Live(new.clone());
+            }
+            held
+        });
+        if replaced {
+            old.close(codes::DONE, b"moved");
+        }
+        replaced
     }
 
     /// Drops a broken connection; the next call dials.

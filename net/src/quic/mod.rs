@@ -28,6 +28,7 @@ mod shared;
 mod tests;
 mod tls;
 mod trust;
+mod unanswered;
 mod window;
 
 use std::fmt;

@@ -6,6 +6,7 @@ mod authorities;
 mod epochs;
 mod hostile;
 mod join;
+mod nat;
 mod reconnect;
 mod trickle;
 
