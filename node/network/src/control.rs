@@ -193,6 +193,21 @@ impl Client {
         &self.socket
     }
 
+    /// Whether a data plane listens on the socket. Waits up to three seconds for a data plane that is starting.
+    pub fn is_up(&self) -> bool {
+        self.comes_up(pause_before_connect)
+    }
+
+    fn comes_up(&self, mut pause: impl FnMut()) -> bool {
+        for _try in 0..PAUSES_MAX {
+            if UnixStream::connect(&self.socket).is_ok() {
+                return true;
+            }
+            pause();
+        }
+        false
+    }
+
     /// Performs a request.
     ///
     /// # Errors
@@ -303,6 +318,16 @@ mod tests {
     use std::thread;
 
     use super::*;
+
+    #[test]
+    fn a_data_plane_is_up_once_it_listens() {
+        let dir = tempfile::tempdir().unwrap();
+        let client = Client::new(dir.path());
+        assert!(!client.comes_up(|| {}));
+        let mut listeners = Vec::new();
+        assert!(client.comes_up(|| listeners.push(UnixListener::bind(client.socket()).unwrap())));
+        assert_eq!(listeners.len(), 1);
+    }
 
     #[test]
     fn a_request_waits_for_the_socket_but_not_forever() {

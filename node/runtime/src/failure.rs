@@ -81,6 +81,12 @@ pub enum Failure {
         /// The reason.
         why: String,
     },
+    /// This node's kernel lacks a feature that the networks of the cluster need.
+    #[error("cannot connect the task to its networks: {why}")]
+    NetworksUnsupported {
+        /// The missing features, and what still works.
+        why: String,
+    },
     /// The target of a config or secret is outside its directory.
     #[error("target {path} of a config or secret leads out of its directory")]
     BadConfigPath {
@@ -223,6 +229,7 @@ impl Failure {
             | Self::PermissionDenied { .. }
             | Self::LimitUnsupported { .. }
             | Self::NotIsolated { .. }
+            | Self::NetworksUnsupported { .. }
             | Self::BadConfigPath { .. }
             | Self::AlreadyStarted { .. } => true,
             Self::PreHook { .. }
@@ -251,6 +258,7 @@ impl Failure {
             | Self::PermissionDenied { .. } => 126,
             Self::LimitUnsupported { .. }
             | Self::NotIsolated { .. }
+            | Self::NetworksUnsupported { .. }
             | Self::BadConfigPath { .. }
             | Self::PreHook { .. }
             | Self::InitContainer { .. }

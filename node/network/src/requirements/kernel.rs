@@ -53,18 +53,26 @@ pub fn missing() -> io::Result<Vec<Missing>> {
     })
 }
 
+/// A message that names the features that the kernel lacks, and says what still works. `None` if no feature is
+/// missing, or if this process cannot test the features.
+pub fn missing_features() -> Option<String> {
+    describe(&missing().ok()?)
+}
+
+fn describe(missing: &[Missing]) -> Option<String> {
+    let name = |it: &Missing| format!("{} (CONFIG_{})", it.feature, it.option);
+    let names = missing.iter().map(name).collect::<Vec<_>>().join(", ");
+    (!missing.is_empty()).then(|| {
+        format!("the kernel lacks {names}, so this node only runs tasks without a network")
+    })
+}
+
 /// Adds the features that the kernel lacks to `error`, because the kernel's error codes do not name them.
 pub(crate) fn with_missing_features(error: io::Error) -> io::Error {
-    let name = |it: &Missing| format!("{} (CONFIG_{})", it.feature, it.option);
-    let names: Vec<String> = missing().unwrap_or_default().iter().map(name).collect();
-    if names.is_empty() {
-        return error;
+    match missing_features() {
+        Some(features) => io::Error::new(error.kind(), format!("{error}; {features}")),
+        None => error,
     }
-    let names = names.join(", ");
-    let message = format!(
-        "{error}; the kernel lacks {names}, so this node only runs tasks without a network"
-    );
-    io::Error::new(error.kind(), message)
 }
 
 /// Creates a pair of interfaces in the namespace of the calling thread.
@@ -111,6 +119,15 @@ fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 8] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_message_names_the_feature_and_what_still_works() {
+        assert_eq!(describe(&[]), None);
+        let why = io::ErrorKind::NotFound.into();
+        let message = describe(&[Missing { feature: "TUN devices", option: "TUN", why }]).unwrap();
+        assert!(message.starts_with("the kernel lacks TUN devices (CONFIG_TUN)"), "{message}");
+        assert!(message.ends_with("only runs tasks without a network"), "{message}");
+    }
 
     #[test]
     fn the_kernel_that_runs_networks_lacks_nothing() {

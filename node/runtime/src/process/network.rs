@@ -15,10 +15,11 @@ use rustix::mount::{
 use rustix::thread::{ThreadNameSpaceType, UnshareFlags, move_into_thread_name_spaces};
 use swarm_file::system_text;
 use swarm_network::control::Client;
+use swarm_network::requirements::missing_features;
 
 use super::isolate::{set_loopback_up, unshare};
 use super::launch_record::LaunchRecord;
-use crate::{Interface, MAC_VARIABLE, container};
+use crate::{Failure, Interface, MAC_VARIABLE, container};
 
 /// The host's files that programs use to look up names.
 const FILES: [&str; 4] =
@@ -29,6 +30,24 @@ const NEEDED: usize = 2;
 
 /// The temporary mount point of the file system that holds the replacement files.
 const STAGE: &str = "/proc";
+
+/// Checks that the data plane in `data_plane` runs, or could run on this kernel. Blocking.
+///
+/// # Errors
+/// When no data plane runs and the kernel lacks a feature. A data plane that is down for another reason may be
+/// back before the task starts, so that case is not an error.
+pub(super) fn check(data_plane: &Path) -> Result<(), Failure> {
+    verdict(Client::new(data_plane).is_up(), missing_features)
+}
+
+/// Calls `missing` only if the data plane is down. The test is slow, and a running data plane may not need the
+/// missing feature.
+fn verdict(is_up: bool, missing: impl FnOnce() -> Option<String>) -> Result<(), Failure> {
+    if is_up {
+        return Ok(());
+    }
+    missing().map_or(Ok(()), |why| Err(Failure::NetworksUnsupported { why }))
+}
 
 /// Asks the data plane to add the task's interface to the network namespace of this process. Does nothing if the
 /// task is in no cluster network.
@@ -100,4 +119,19 @@ fn replace(files: &[(&'static str, String)]) -> io::Result<()> {
     }
     // The replacement files stay mounted after the temporary mount point is detached.
     Ok(unmount(STAGE, UnmountFlags::DETACH)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_is_rejected_if_the_kernel_cannot_run_a_data_plane() {
+        let no_tun = || Some("the kernel lacks TUN devices".to_owned());
+        let failure = verdict(false, no_tun).unwrap_err();
+        assert!(failure.is_permanent());
+        assert!(failure.to_line().ends_with("networks: the kernel lacks TUN devices"), "{failure}");
+        verdict(true, no_tun).unwrap();
+        verdict(false, || None).unwrap();
+    }
 }

@@ -13,7 +13,7 @@ use swarm_model::runtime::Namespace;
 use super::account::{self, Identity};
 use super::launch_record::{Account, HookRecord, LaunchRecord, Secrets, SidecarRecord, StopRecord};
 use super::record::RunDir;
-use super::{Inner, container_records, files, resolve, search_permission};
+use super::{Inner, container_records, files, network, resolve, search_permission};
 use crate::{Failure, Launch, container, ports};
 
 /// Creates the task's run directory. Blocking. On failure nothing is left.
@@ -21,6 +21,9 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
     if dir.was_started() {
         return Err(Failure::AlreadyStarted { task: launch.task });
+    }
+    if launch.interface.is_some() && geteuid().is_root() {
+        network::check(&inner.config.data_plane)?;
     }
     if let Some(container) = &launch.container {
         return container_records::prepare(inner, launch, container);
