@@ -57,6 +57,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 const GATHER: Duration = Duration::from_millis(20);
 /// Pause after a failure. It is also the minimum time between the start of a data plane and its restart.
 const RETRY: Duration = Duration::from_secs(5);
+/// The logged reason for an exit without a failure file. The data plane writes that file after every error.
+const NO_REASON: &str = "no error was recorded, so it was probably killed";
 
 /// A client for the data plane of the node in `data_dir`.
 pub(crate) fn client(data_dir: &Path) -> Client {
@@ -160,7 +162,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                     },
                     Err(_closed) => {
                         let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
-                        let why = why.unwrap_or_default();
+                        let why = why.unwrap_or_else(|_none| NO_REASON.to_owned());
                         tracing::error!(why, "the data plane exited: restarting it");
                         earliest_end.as_mut().await;
                         break
