@@ -226,6 +226,10 @@ async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
         why.unwrap_or_else(|_none| "the data plane did not start in time".to_owned())
     };
     tokio::time::timeout(STARTS_WITHIN, answers).await.map_err(late)?;
+    let wanted = for_frames(listen).port();
+    if let Some(port) = status(core).await.map(|it| it.port).filter(|port| *port != wanted) {
+        tracing::warn!(wanted, port, "the UDP port for networks is in use: using another port");
+    }
     connect(core).await
 }
 
