@@ -14,7 +14,7 @@ use swarm_model::update::Order;
 
 use super::overlap::{Overlap, overlap};
 use super::placement_request::{Old, Seed, Trial};
-use super::update_monitor::{End, failed_under, given_up_under, unproven_until};
+use super::update_monitor::{End, failed_under, given_up_under, is_unhealthy, unproven_until};
 use crate::enforcer::{Stance, stance};
 use crate::restart::{self, Verdict};
 use crate::round_context::{Host, RoundContext, ended_by_itself, is_current, recency};
@@ -192,7 +192,7 @@ impl<'a> SlotPlan<'a> {
             Stance::Good | Stance::Lost | Stance::Held => true,
         };
         let taken_over = self.keep.is_some_and(|keep| {
-            let unproven = unproven_until(facts, service, keep).is_some();
+            let unproven = unproven_until(facts, service, keep).is_some() || is_unhealthy(keep);
             runs(keep) && !(unproven && old.stance == Stance::Outdated)
         });
         let served = self.held || self.old.is_some() || taken_over;

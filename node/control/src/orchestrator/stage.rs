@@ -16,6 +16,7 @@ use swarm_model::update::{UpdateKind, UpdateState};
 use super::clock::{ahead, heard_at, over_at};
 use super::overlap::{Overlap, time_alone};
 use super::slot::{self, Next, SlotPlan};
+use super::update_monitor::is_unhealthy;
 use crate::enforcer::{Stance, meets_constraints};
 use crate::holds;
 use crate::round_context::{Gate, RoundContext, is_current};
@@ -124,8 +125,8 @@ pub(super) fn stage(
     if keep.restart.failed_update == Some(update.id) && !may_recover {
         return Stage::Failed;
     }
-    if keep.status.outlives_program() {
-        // The program has exited, but the result is not decided until the whole task has ended.
+    if keep.status.outlives_program() || slot::runs(keep) && is_unhealthy(keep) {
+        // The program has exited or is about to be stopped. The result is decided when the whole task has ended.
         return moving;
     }
     match moves.or_else(|| Some(keep).filter(|keep| slot::runs(keep))) {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use swarm_model::meta::Revision;
+use swarm_model::probe::HealthState;
 use swarm_model::restart::RestartCondition;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -50,7 +51,8 @@ pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<R
     let monitor = Duration::from_millis(service.update_policy().monitor_ms);
     // Use the earlier time, because a leader may have recorded the end late, and a node's clock may be wrong.
     let ended_at = task.meta.updated_at.min(task.status.since);
-    let early = task.ran_at.is_none_or(|ran_at| ended_at.since(ran_at) < monitor)
+    let window = monitor.saturating_add(drain_time(task));
+    let early = task.ran_at.is_none_or(|ran_at| ended_at.since(ran_at) < window)
         || ended_once_alone(task, ended_at, end.overlap);
     let again = end.again && update.kind == UpdateKind::Update;
     let counts = if update.is_open() { early || again } else { early && end.outdated };
@@ -62,7 +64,17 @@ pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<R
 fn ended_once_alone(task: &Task, ended_at: Timestamp, overlap: Overlap) -> bool {
     let (Overlap::Ended { at }, Some(alone)) = (overlap, time_alone(task)) else { return false };
     let stop = Duration::from_millis(task.template.stop_grace_ms).saturating_add(END_NOTED_WITHIN);
-    ended_at.since(at) < alone.saturating_add(stop)
+    ended_at.since(at) < alone.saturating_add(drain_time(task)).saturating_add(stop)
+}
+
+/// Whether the health probe of `task` has failed too often. The agent drains such a task, and then stops it.
+pub(super) fn is_unhealthy(task: &Task) -> bool {
+    task.status.health.as_ref().is_some_and(|health| health.status == HealthState::Unhealthy)
+}
+
+/// The longest time that `task` was drained between its failure and its stop signal.
+fn drain_time(task: &Task) -> Duration {
+    Duration::from_millis(if is_unhealthy(task) { task.template.drain_delay_ms } else { 0 })
 }
 
 /// The end of the monitor time for a running task that the service's update created; `None` if that time has

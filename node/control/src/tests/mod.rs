@@ -38,6 +38,7 @@ mod scheduled_property;
 mod second_rounds;
 mod short_lived_versions;
 mod tainting;
+mod unhealthy_versions;
 mod unplaceable_updates;
 mod update_policies;
 mod updating;
