@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_model::command::{Op, StatusReport};
+use swarm_model::epoch::Epoch;
 use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::node::{Node, Reachability};
 use swarm_model::task::TaskStatus;
 use swarm_net::frame;
 use swarm_net::gossip::{Liveness, MemberInfo, MemberView, StatusKey};
+use swarm_net::transport::Members as _;
 use tokio::time::Instant;
 
 use super::Leadership;
@@ -19,8 +21,8 @@ const FIRST_WORD: Duration = Duration::from_secs(3);
 /// A leader may declare another node down only if a majority has responded to the leader within this time. The
 /// time spans several heartbeats.
 const MAJORITY_PROVED: Duration = Duration::from_secs(2);
-/// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade does not
-/// cause the tasks to be replaced.
+/// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade or a recovery
+/// does not cause the tasks to be replaced.
 const RESTART: Duration = Duration::from_secs(10);
 /// Interval between checks while gossip reports nothing new.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -35,6 +37,9 @@ async fn nodes(core: &Core) {
     let mut recorded: BTreeMap<NodeId, (Incarnation, Reachability, Instant)> = BTreeMap::new();
     let mut members = core.gossip.members();
     let mut views = core.consensus.views();
+    let epoch = core.members.epoch().unwrap_or_default();
+    let patient_until =
+        Instant::now() + time_to_follow(epoch, core.consensus.status_now().voters.len());
     loop {
         let heard = members.borrow_and_update().clone();
         let view = views.borrow_and_update().clone();
@@ -56,7 +61,9 @@ async fn nodes(core: &Core) {
                 Verdict::Same => {}
                 Verdict::Wait => waiting = true,
                 Verdict::Set(Reachability::Down, _)
-                    if !may_condemn(core, &heard) || core.members.has_stopped(node.id, RESTART) =>
+                    if !may_condemn(core, &heard)
+                        || core.members.has_stopped(node.id, RESTART)
+                        || Instant::now() < patient_until =>
                 {
                     waiting = true;
                 }
@@ -78,6 +85,12 @@ async fn nodes(core: &Core) {
             () = quiet => {}
         }
     }
+}
+
+/// How long a new leader declares no node down. A recovery leaves a single voter, and the other nodes cannot answer
+/// it until they have restarted in the new epoch. Pure.
+fn time_to_follow(epoch: Epoch, voters: usize) -> Duration {
+    if voters == 1 && epoch != Epoch::FIRST { RESTART } else { Duration::ZERO }
 }
 
 /// Waits for a view whose nodes differ from those of `old`. Returns `false` if consensus has stopped.
@@ -228,6 +241,14 @@ mod tests {
             .into_iter()
             .collect::<BTreeMap<_, _>>()
             .into()
+    }
+
+    #[test]
+    fn only_the_single_voter_of_a_recovered_cluster_waits_for_restarts() {
+        let recovered = Epoch::FIRST.next(7);
+        assert_eq!(time_to_follow(recovered, 1), RESTART);
+        assert_eq!(time_to_follow(recovered, 3), Duration::ZERO);
+        assert_eq!(time_to_follow(Epoch::FIRST, 1), Duration::ZERO);
     }
 
     #[test]
