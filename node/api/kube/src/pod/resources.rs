@@ -52,7 +52,15 @@ pub(super) fn of_pod(spec: &Cursor<'_>) -> ResourceRequirements {
             return None;
         }
         if most < total("requests", name, unit) {
-            field.refuse(format!("the pod's limit must not be below its request for {name}"));
+            // Kubernetes lets an init container without a limit use what it requests, and more.
+            let is_valid = |it: &Cursor<'_>| {
+                !has_limit(&it) || amount(it, "requests", name) <= amount(it, "limits", name)
+            };
+            if together.iter().chain(&inits).all(is_valid) {
+                field.warn("has no effect: an init container without a limit requests more");
+            } else {
+                field.refuse(format!("the pod's limit must not be below its request for {name}"));
+            }
             return None;
         }
         Some(most)

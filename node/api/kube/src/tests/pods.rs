@@ -53,6 +53,18 @@ fn resources_are_those_of_the_whole_pod() {
 }
 
 #[test]
+fn larger_request_of_an_init_container_without_a_limit_lifts_the_limit() {
+    let init = "initContainers: [{name: i, image: a, resources: {requests: {memory: 256Mi}}}]";
+    let changes = apply(&mut State::default(), &web("resources: {limits: {memory: 128Mi}}", init));
+    let resources = &changes.services[0].task_template.resources;
+    assert_eq!((resources.reservations.memory.0, resources.limits.memory), (256 << 20, None));
+    assert!(changes.warnings.iter().any(|it| it.path.ends_with("limits.memory")));
+    let invalid = web("resources: {limits: {memory: 128Mi}, requests: {memory: 129Mi}}", init);
+    let refused = change(&mut State::default(), &request(&invalid).expect("is read"));
+    assert!(refused.is_err_and(|why| why.contains("must not be below its request")));
+}
+
+#[test]
 fn updates_wait_for_readiness_and_the_startup_probe_gives_time() {
     let ready =
         "ports: [{name: p, containerPort: 81}], readinessProbe: {httpGet: {port: p, path: ok}}";
