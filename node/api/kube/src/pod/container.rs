@@ -6,6 +6,7 @@ use swarm_model::companion::{self, CompanionSpec};
 use swarm_model::container::Seccomp;
 
 use super::draft::Pod;
+use super::env::Env;
 use crate::cursor::Cursor;
 use crate::names::{is_dns, valid_name};
 
@@ -14,8 +15,8 @@ const FIRST_CONTAINER_ONLY: [&str; 6] =
     ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "tty", "stdin"];
 
 impl<'a> Pod<'a> {
-    /// Translates a container. Its mounts and files are added to the pod.
-    pub(super) fn container(&mut self, at: &Cursor<'a>, is_first: bool) -> CompanionSpec {
+    /// Translates a container, and also returns its variables. Its mounts and files are added to the pod.
+    pub(super) fn container(&mut self, at: &Cursor<'a>, is_first: bool) -> (CompanionSpec, Env) {
         let name = at.get("name");
         if name.non_empty().is_some_and(|it| !is_dns(it, 63) || it.contains('.')) {
             name.refuse("must have at most 63 lower-case letters, digits and '-'");
@@ -44,7 +45,7 @@ impl<'a> Pod<'a> {
             let names = security.get("capabilities").get(field).texts().into_iter();
             names.map(|it| it.to_ascii_uppercase().trim_start_matches("CAP_").to_owned()).collect()
         };
-        CompanionSpec {
+        let spec = CompanionSpec {
             name: valid_name(name.str()),
             runs_first: false,
             image: image.str().to_owned(),
@@ -59,7 +60,8 @@ impl<'a> Pod<'a> {
             new_privileges: security.get("allowPrivilegeEscalation").flag().unwrap_or(true),
             seccomp: seccomp(&self.security(at, "seccompProfile").get("type")),
             env: env.templates(),
-        }
+        };
+        (spec, env)
     }
 
     /// A field of a container's security context, or else the same field of the pod's security context.

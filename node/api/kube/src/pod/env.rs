@@ -232,11 +232,12 @@ impl<'a> Pod<'a> {
 }
 
 /// The command of an `exec` probe. As in the kubelet, `$(NAME)` stands for the unexpanded `value` of an entry in
-/// `env`, which is empty if the entry has `valueFrom`.
-pub(super) fn probe_command(container: &Cursor<'_>, exec: &Cursor<'_>) -> Vec<String> {
-    let mut env = Env::default();
+/// the container's `env` field, which is empty if the entry has `valueFrom`. The command never gets the value of a
+/// Secret, so it is escaped against `env`, the variables that the node knows.
+pub(super) fn probe_command(container: &Cursor<'_>, env: &Env, exec: &Cursor<'_>) -> Vec<String> {
+    let mut declared = Env::default();
     for variable in container.get("env").items() {
-        env.set(variable.get("name").str(), literal(variable.get("value").str()));
+        declared.set(variable.get("name").str(), literal(variable.get("value").str()));
     }
-    exec.get("command").items().iter().map(|it| env.expand(it)).collect()
+    exec.get("command").items().iter().map(|it| env.escaped(&declared.value(it))).collect()
 }

@@ -51,16 +51,16 @@ impl<'a> Pod<'a> {
                 "not supported: a job has one container; the others can be init containers",
             );
         }
-        let own = pod.container(first, true);
+        let (own, env) = pod.container(first, true);
         let mut companions = pod.init_containers();
-        companions.extend(others.iter().map(|it| pod.container(it, false)));
+        companions.extend(others.iter().map(|it| pod.container(it, false).0));
         let mut task = TaskTemplate {
             resources: resources::of_pod(&spec),
             placement: pod.placement(),
             stop_grace_ms: spec.get("terminationGracePeriodSeconds").millis().unwrap_or(30_000),
             ..TaskTemplate::default()
         };
-        let probe_label = pod.probes(first, &mut task);
+        let probe_label = pod.probes(first, &env, &mut task);
         // A task counts as running only once its companions run. However, a headless Service must resolve the
         // pod's name while the companions are still starting. With `wait_for_ready`, the name resolves before the
         // task counts as running.
@@ -90,7 +90,7 @@ impl<'a> Pod<'a> {
                     "the sidecar only outlives the first container: it is stopped with the others",
                 );
             }
-            companions.push(CompanionSpec { runs_first, ..self.container(&init, false) });
+            companions.push(CompanionSpec { runs_first, ..self.container(&init, false).0 });
         }
         companions
     }

@@ -6,7 +6,7 @@ use swarm_model::probe::{
 use swarm_model::task_template::TaskTemplate;
 
 use super::draft::Pod;
-use super::env::probe_command;
+use super::env::{Env, probe_command};
 use super::network::named_port;
 use crate::cursor::Cursor;
 
@@ -15,9 +15,10 @@ impl Pod<'_> {
     pub(super) fn probes(
         &self,
         container: &Cursor<'_>,
+        env: &Env,
         task: &mut TaskTemplate,
     ) -> Option<(String, String)> {
-        let delay_ms = self.checks(container, task);
+        let delay_ms = self.checks(container, env, task);
         let hook = container.get("lifecycle.preStop");
         let command = hook.get("exec.command").texts().join(" ");
         let sleep = command.split_once(" -c ").map_or(&*command, |(_, script)| script);
@@ -41,9 +42,9 @@ impl Pod<'_> {
 
     /// Maps the three probes of a container to the two probes of a task. Returns the part of the health check's
     /// start period that a success does not end, in milliseconds.
-    fn checks(&self, container: &Cursor<'_>, task: &mut TaskTemplate) -> u64 {
+    fn checks(&self, container: &Cursor<'_>, env: &Env, task: &mut TaskTemplate) -> u64 {
         let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
-            .map(|it| probe(container, &container.get(it)));
+            .map(|it| probe(container, env, &container.get(it)));
         // The kubelet does not probe during an initial delay, so an early success must not end that delay.
         let mut delay_ms =
             live.iter().chain(&start).map(|it| it.start_period_ms).max().unwrap_or(0);
@@ -78,7 +79,7 @@ impl Pod<'_> {
     }
 }
 
-fn probe(container: &Cursor<'_>, at: &Cursor<'_>) -> Option<Probe> {
+fn probe(container: &Cursor<'_>, env: &Env, at: &Cursor<'_>) -> Option<Probe> {
     at.node?;
     let millis = |field, default| at.get(field).millis().filter(|it| *it > 0).unwrap_or(default);
     let timeout_ms = millis("timeoutSeconds", 1000);
@@ -96,11 +97,11 @@ fn probe(container: &Cursor<'_>, at: &Cursor<'_>) -> Option<Probe> {
             .unwrap_or(3)
             .min(PROBE_RETRIES_MAX),
         start_period_ms: millis("initialDelaySeconds", 0),
-        ..Probe::new(check(container, at)?)
+        ..Probe::new(check(container, env, at)?)
     })
 }
 
-fn check(container: &Cursor<'_>, probe: &Cursor<'_>) -> Option<Check> {
+fn check(container: &Cursor<'_>, env: &Env, probe: &Cursor<'_>) -> Option<Check> {
     let given = ["exec", "httpGet", "tcpSocket", "grpc"].into_iter();
     let given: Vec<_> = given.filter_map(|kind| Some((kind, probe.get(kind).given()?))).collect();
     let [(kind, at)] = &given[..] else {
@@ -108,7 +109,7 @@ fn check(container: &Cursor<'_>, probe: &Cursor<'_>) -> Option<Check> {
         return None;
     };
     if *kind == "exec" {
-        return Some(Check::Command(probe_command(container, at)));
+        return Some(Check::Command(probe_command(container, env, at)));
     }
     let (host, name) = (at.get("host"), at.get("port").given()?);
     if !matches!(host.str(), "" | "localhost" | "127.0.0.1") {

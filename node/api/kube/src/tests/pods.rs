@@ -91,6 +91,16 @@ fn an_exec_probe_gets_the_values_of_env() {
 }
 
 #[test]
+fn an_exec_probe_never_gets_the_value_of_a_secret() {
+    let fields = "envFrom: [{secretRef: {name: s}}], env: [{name: DSN, value: 'db:$(PW)'}], \
+                  livenessProbe: {exec: {command: [echo, '$(PW)', '$$(PW)', '$(DSN)']}}";
+    let text = web(fields, "") + &object("Secret", "s", "stringData: {PW: p}");
+    let health = service(&text).task_template.health.expect("has a health check");
+    let words = ["echo", "$$(PW)", "$$(PW)", "db:$$(PW)"].map(str::to_owned).to_vec();
+    assert_eq!(health.check, Check::Command(words));
+}
+
+#[test]
 fn only_the_initial_delay_outlasts_a_successful_probe() {
     let live = "livenessProbe: {tcpSocket: {port: 1}, initialDelaySeconds: 120}";
     for (fields, label) in [
