@@ -44,6 +44,10 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
     vec![Native::Object(spec.into())]
 }
 
+/// The warning for a claim that is applied again while it is being deleted.
+pub(crate) const DELETION_CANCELLED: &str =
+    "the deletion of the claim is cancelled: it keeps its data";
+
 /// Handles a claim or a StatefulSet whose volume is being deleted. A new claim or StatefulSet is refused, because
 /// it must not get the old data. Applying an existing claim again cancels the deletion: the volume is declared
 /// again without [`RELEASED_LABEL`], which marks it for removal, so the claim keeps its data.
@@ -58,7 +62,7 @@ pub(crate) fn check_released(world: &ObjectIndex<'_>, root: &Cursor<'_>, volume:
     }
     let name = root.get("metadata.name");
     if find(Kind::Config, &root.key().record()).is_some() {
-        name.warn("the deletion of the claim is cancelled: it keeps its data");
+        name.warn(DELETION_CANCELLED);
     } else {
         name.refuse(format!(
             "the volume {volume} is still being deleted: try again when its pods have ended"

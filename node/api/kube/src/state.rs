@@ -4,6 +4,7 @@ use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
 use swarm_model::service::ServiceSpec;
 
+use crate::claim::DELETION_CANCELLED;
 use crate::finding::Finding;
 use crate::names::OWNER_LABEL;
 use crate::object::Object;
@@ -62,5 +63,11 @@ impl Changes {
         });
         self.services.clear();
         self.removed.clear();
+    }
+
+    /// Drops the volumes and the warning about a cancelled deletion, so that the deletion of a claim continues.
+    pub fn keep_deletion(&mut self) {
+        self.objects.retain(|it| it.kind() != Kind::Volume);
+        self.warnings.retain(|it| it.reason != DELETION_CANCELLED);
     }
 }

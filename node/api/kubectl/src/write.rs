@@ -185,6 +185,10 @@ async fn change(
         // The client has sent back the object that it read, so store only the record. Applying the translation
         // would revert changes that were made through the native API and that the object does not show.
         changes.keep_record_of(&object);
+        // Only an apply says that the object should exist. A patch that removes finalizers means the opposite.
+        if !matches!(edit.verb, Verb::Apply { .. }) {
+            changes.keep_deletion();
+        }
     }
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
     // Select the record by kind: the changes also contain the records of workloads that were waiting for this

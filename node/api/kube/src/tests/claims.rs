@@ -63,6 +63,9 @@ fn unchanged_claim_cancels_its_deletion_alone_or_with_a_new_user() {
     let mut changes = translate(&again, &state).expect("is accepted");
     changes.keep_record_of(&again.objects[0]);
     assert!(cancels(&changes));
+    changes.keep_deletion();
+    assert!(!cancels(&changes));
+    assert!(changes.warnings.iter().all(|it| !it.reason.contains("cancelled")));
     let claimed = "volumes: [{name: data, persistentVolumeClaim: {claimName: files}}]";
     let user = web("volumeMounts: [{name: data, mountPath: /data}]", claimed);
     assert!(cancels(&apply(&mut state, &(user + &claim()))));
