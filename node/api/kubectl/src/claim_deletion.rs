@@ -227,11 +227,17 @@ fn check_unused(
         .services
         .get(&task.service)
         .map_or_else(|| "a deleted workload".to_owned(), |it| title(it));
-    let advice = match member {
-        Some(Member { set, template: Some(_), .. }) if task.desired <= DesiredState::Running => {
+    let advice = match (snapshot.down_node(task), member) {
+        (Some(node), _) => format!(
+            "its node {node} is down; try again when the node is back, or give up the node and all its data \
+             with `swarm node rm --force {node}`"
+        ),
+        (None, Some(Member { set, template: Some(_), .. }))
+            if task.desired <= DesiredState::Running =>
+        {
             format!("scale down the StatefulSet {set}, or cordon the pod's node and delete the pod")
         }
-        Some(_) | None => "try again when the pod has ended".to_owned(),
+        (None, _) => "try again when the pod has ended".to_owned(),
     };
     Err(target.error(StatusCode::CONFLICT, &format!("is in use by a pod of {user}: {advice}")))
 }

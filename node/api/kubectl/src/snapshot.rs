@@ -221,8 +221,14 @@ impl Snapshot {
     }
 
     fn is_on_down_node(&self, task: &Task) -> bool {
-        let node = task.node.and_then(|id| self.view.nodes.get(&id));
-        node.is_some_and(|it| it.status.reachability == Reachability::Down)
+        self.down_node(task).is_some()
+    }
+
+    /// The host name of a task's node, if that node is down.
+    pub(crate) fn down_node(&self, task: &Task) -> Option<&str> {
+        let node = self.view.nodes.get(&task.node?)?;
+        let is_down = node.status.reachability == Reachability::Down;
+        is_down.then_some(node.description.hostname.as_str())
     }
 
     fn tasks_of_service(&self, id: ServiceId) -> &[TaskEntry] {
