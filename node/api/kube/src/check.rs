@@ -5,7 +5,7 @@ use swarm_model::similar::meant;
 
 use crate::cursor::Cursor;
 use crate::kinds;
-use crate::names::is_dns;
+use crate::names::{is_dns, is_label_value};
 use crate::object_index::template;
 use crate::quantity;
 use crate::table::{Effect, Field, TYPES};
@@ -37,14 +37,8 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
 
 /// Checks the values of the labels of an object or a pod template. No selector could name an invalid value.
 fn label_values(owner: &Cursor<'_>) {
-    let is_plain = |c: char| c.is_ascii_alphanumeric();
     for (_, label) in owner.get("metadata.labels").fields() {
-        let Some(text) = label.non_empty() else { continue };
-        let is_valid = text.len() <= 63
-            && text.starts_with(is_plain)
-            && text.ends_with(is_plain)
-            && text.chars().all(|c| is_plain(c) || "-_.".contains(c));
-        if !is_valid {
+        if !is_label_value(label.str()) {
             label.refuse(
                 "must have at most 63 letters, digits, '-', '_' and '.', and begin and end with a letter or digit",
             );
