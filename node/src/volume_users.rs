@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use swarm_model::id::ObjectId;
 use swarm_model::kind::Kind;
+use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::mount::VolumeSource;
 use swarm_model::object::Object;
 use swarm_model::service::Service;
@@ -12,7 +13,6 @@ use swarm_model::task::Task;
 use swarm_model::template::stored;
 use swarm_model::view::View;
 
-use crate::api::KUBE_OWNER_LABEL;
 use crate::volumes;
 
 /// Marks a volume whose claim was deleted. The leader removes the volume when its last user is gone. The value is
@@ -45,17 +45,17 @@ pub fn uses_data(task: &Task, volume: ObjectId, slot: Option<u32>) -> bool {
 
 /// The config that stores the PersistentVolumeClaim from which `volume` was made, if the claim still exists.
 pub(crate) fn claim_record<'a>(view: &'a View, volume: &Object) -> Option<&'a Arc<Object>> {
-    let owner = volume.spec.labels().get(KUBE_OWNER_LABEL);
+    let owner = volume.spec.labels().get(KUBE_OBJECT_LABEL);
     let owner = owner.filter(|it| it.starts_with("PersistentVolumeClaim/"))?;
     view.objects.values().find(|it| {
-        it.spec.kind() == Kind::Config && it.spec.labels().get(KUBE_OWNER_LABEL) == Some(owner)
+        it.spec.kind() == Kind::Config && it.spec.labels().get(KUBE_OBJECT_LABEL) == Some(owner)
     })
 }
 
 /// The Kubernetes object that claims a volume: a PersistentVolumeClaim or a StatefulSet. A StatefulSet claims the
 /// volume while at least one of its slots has data in the volume.
 pub(crate) fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String> {
-    let owner = volume.spec.labels().get(KUBE_OWNER_LABEL)?;
+    let owner = volume.spec.labels().get(KUBE_OBJECT_LABEL)?;
     let data = view.volume_data.get(&volume.id);
     let has_members = data.is_some_and(|it| it.nodes.values().any(|slots| !slots.is_empty()));
     let is_claimed =

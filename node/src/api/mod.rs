@@ -83,7 +83,6 @@ mod write_response;
 
 pub use backend::Backend;
 pub use exec::ExecSpec;
-pub use kube_secrets::KUBE_OWNER_LABEL;
 pub use last_line::{LINES_READ, LastLine};
 pub use local_logs::local_logs;
 pub use paths::{PathEntry, PathState, PathVia};

@@ -6,10 +6,10 @@ use std::time::Duration;
 use swarm_model::command::Op;
 use swarm_model::edit::Edit;
 use swarm_model::kind::Kind;
+use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::object::Object;
 use swarm_model::view::View;
 
-use crate::api::KUBE_OWNER_LABEL;
 use crate::core::Core;
 use crate::volume_users::{self, RELEASED_LABEL};
 use crate::volumes;
@@ -46,7 +46,7 @@ fn next_removal(view: &View) -> Option<Op> {
     let is_due = |volume: &Object| {
         volume.spec.kind() == Kind::Volume
             && volume.spec.labels().contains_key(RELEASED_LABEL)
-            && volume.spec.labels().get(KUBE_OWNER_LABEL).is_some_and(is_claim)
+            && volume.spec.labels().get(KUBE_OBJECT_LABEL).is_some_and(is_claim)
             && volume_users::services(view, volume.id).next().is_none()
             && !view.tasks.values().any(|task| volumes::uses(task, volume.id))
     };

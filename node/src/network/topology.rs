@@ -9,6 +9,7 @@ use swarm_model::address::Holder;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::INGRESS;
+use swarm_model::labels::KUBE_OBJECT_LABEL;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
@@ -20,8 +21,6 @@ use super::{balancers, hostname, ipv6, ports};
 use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
-/// The label of a service that was made from a Kubernetes workload.
-const WORKLOAD_LABEL: &str = "kubernetes.io/object";
 /// The network of all Kubernetes pods.
 const POD_NETWORK: &str = "cluster.local";
 
@@ -142,8 +141,8 @@ fn services(
         let mut entries: BTreeMap<ObjectId, topology::Service> = BTreeMap::new();
         for template in templates_in_use(view, service) {
             for joined in &template.runtime.program().networks {
-                let has_pods =
-                    joined.name == POD_NETWORK && service.spec.labels.contains_key(WORKLOAD_LABEL);
+                let has_pods = joined.name == POD_NETWORK
+                    && service.spec.labels.contains_key(KUBE_OBJECT_LABEL);
                 let new = || {
                     let native = entry(view, joined.network, service, own, heard);
                     if has_pods { for_pods(native) } else { native }
@@ -282,8 +281,8 @@ mod tests {
             let labels = BTreeMap::from([(label.to_owned(), String::new())]);
             labelled_in_shop(labels, new, ObservedState::Running).remove(0).name
         };
-        assert_eq!(name(WORKLOAD_LABEL, POD_NETWORK), "api.pod");
-        assert_eq!(name(WORKLOAD_LABEL, "shop"), "api");
+        assert_eq!(name(KUBE_OBJECT_LABEL, POD_NETWORK), "api.pod");
+        assert_eq!(name(KUBE_OBJECT_LABEL, "shop"), "api");
         assert_eq!(name("team", POD_NETWORK), "api");
     }
 

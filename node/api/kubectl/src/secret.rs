@@ -77,11 +77,3 @@ pub(crate) fn remove_strings(object: &mut Value, patch: &Value) {
         data.retain(|key, _| patch["stringData"].get(key) != Some(&Value::Null));
     }
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_node_reads_secrets_by_the_label_that_the_translation_sets() {
-        assert_eq!(swarm_node::api::KUBE_OWNER_LABEL, swarm_kube::OWNER_LABEL);
-    }
-}
