@@ -100,8 +100,8 @@ quorum=$(workload StatefulSet quorum 'replicas: 2, serviceName: quorum')
 says created apply <<<"${quorum/env: /$probes, env: }"
 rolled_out sts/quorum
 says updated kubectl set env sts/quorum WORD=two
-says '^quorum-0 +0/1 +Running' kubectl get pods
-stays '^two one$' words quorum
+says '^quorum-1 +0/1 +Running' kubectl get pods
+stays '^one two$' words quorum
 says deleted kubectl delete --timeout 60s sts/quorum svc/quorum
 
 # A second container that keeps crashing holds the rollout back.
