@@ -7,8 +7,10 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use swarm_model::id::{ServiceId, TaskId};
+use swarm_model::probe::HealthState;
 use swarm_model::slot::Slot;
 use swarm_model::task::{ExitStatus, Task};
+use swarm_model::task_state::ObservedState;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -84,6 +86,15 @@ fn number(slot: Slot) -> u32 {
     }
 }
 
+/// The state that Docker's clients see. An unhealthy task runs until it is drained, but the clients would count it as
+/// a success of its update.
+fn state(observed: ObservedState, health: Option<HealthState>) -> ObservedState {
+    match (observed, health) {
+        (ObservedState::Running, Some(HealthState::Unhealthy)) => ObservedState::Failed,
+        _ => observed,
+    }
+}
+
 /// The exit code as a shell shows it.
 fn exit_code(exit: ExitStatus) -> i32 {
     exit.code.or(exit.signal.map(|signal| 128 + signal)).unwrap_or_default()
@@ -106,7 +117,9 @@ fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<
             node: task.node.map(|node| node.to_string()).unwrap_or_default(),
             status: Status {
                 timestamp: status.since,
-                state: status.state.to_string().to_lowercase(),
+                state: state(status.state, status.health.as_ref().map(|it| it.status))
+                    .to_string()
+                    .to_lowercase(),
                 message: &status.message,
                 err: &status.error,
                 container_status: ContainerStatus {
@@ -183,6 +196,14 @@ mod tests {
         filters.add("desired-state", "running");
         assert!(!remove_accepted(&mut filters));
         assert_eq!(filters, Filters::one("desired-state", "running"));
+    }
+
+    #[test]
+    fn an_unhealthy_task_has_failed_while_it_is_drained() {
+        use ObservedState::{Failed, Running, Shutdown};
+        assert_eq!(state(Running, Some(HealthState::Unhealthy)), Failed);
+        assert_eq!(state(Running, Some(HealthState::Healthy)), Running);
+        assert_eq!(state(Shutdown, Some(HealthState::Unhealthy)), Shutdown);
     }
 
     #[test]
