@@ -164,17 +164,22 @@ impl Link {
         }
     }
 
-    /// Dials again when the peer stops answering on `connection` while its own connections come from another
-    /// address. This happens if a router changes its address translation (NAT): the peer announces nothing, and
-    /// QUIC only follows the address of the dialing side.
+    /// Dials again when the peer stops answering on `connection`, and a dial is likely to succeed:
     ///
-    /// Without another address, a dial would take the same path as `connection`, so none is made. `connection`
-    /// stays in use during the dial, because it may still deliver datagrams on a lossy or one-way link.
+    /// - The peer's own connections come from another address. This happens if a router changes its address
+    ///   translation (NAT): the peer announces nothing, and QUIC only follows the address of the dialing side.
+    /// - The peer has made a new connection meanwhile, as after a restart. It would reset `connection` at the next
+    ///   packet, but after a long silence, QUIC may wait for half a minute before it sends one.
+    ///
+    /// `connection` stays in use during the dial, because it may still deliver datagrams on a lossy or one-way link.
     async fn successor(&self, shared: &Shared, connection: &Connection) -> Connection {
         loop {
             self.overdue.notified().await;
             let addr = connection.remote_address();
-            if shared.inbound.sources(self.node).iter().all(|source| *source == addr) {
+            let has_moved = shared.inbound.sources(self.node).iter().any(|source| *source != addr);
+            let received = connection.stats().udp_rx.bytes;
+            let is_back = self.unanswered().received_at_visit.take() == Some(received);
+            if !has_moved && !is_back {
                 continue;
             }
             tracing::debug!(peer = %self.node, %addr, "connection silent: dialing again");

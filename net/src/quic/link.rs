@@ -119,11 +119,14 @@ impl Link {
         });
     }
 
+    pub(super) fn unanswered(&self) -> MutexGuard<'_, Unanswered> {
+        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Records that a datagram is sent on `connection`.
     pub(super) fn sending(&self, connection: &Connection) {
         let stats = connection.stats();
-        let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
-        if unanswered.sent(Instant::now(), stats.udp_rx.bytes, stats.path.rtt) {
+        if self.unanswered().sent(Instant::now(), stats.udp_rx.bytes, stats.path.rtt) {
             self.overdue.notify_waiters();
         }
     }
@@ -158,6 +161,8 @@ impl Link {
     /// Called when the peer is known to be alive. Ends a back-off, and restarts a dial that has been running for
     /// longer than `patience`.
     pub(crate) fn seen(&self, patience: Duration) {
+        let received = self.live().map(|connection| connection.stats().udp_rx.bytes);
+        self.unanswered().received_at_visit = received;
         self.hurry(patience);
     }
 

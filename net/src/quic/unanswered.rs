@@ -14,6 +14,8 @@ use super::limits;
 pub(super) struct Unanswered {
     /// The time of sending, and the number of bytes that the connection had received by then.
     oldest: Option<(Instant, u64)>,
+    /// The number of bytes that the connection had received when the peer last opened a connection of its own.
+    pub(super) received_at_visit: Option<u64>,
 }
 
 impl Unanswered {

@@ -8,6 +8,7 @@ use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
 use super::{Node, any_port, identity, node, root};
+use crate::ca::Root;
 use crate::conformance::LONG;
 use crate::transport::Transport;
 
@@ -15,6 +16,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Two nodes with a router between them.
 struct Site {
+    root: Root,
     inside: Node,
     outside: Node,
     /// The inside node reaches the outside node at this socket's address.
@@ -36,7 +38,7 @@ impl Site {
         let (gate, private) = (socket().await, socket().await);
         inside.mesh.set_address(outside.id, gate.local_addr().expect("bound"));
         outside.mesh.set_address(inside.id, private.local_addr().expect("bound"));
-        let mut site = Self { inside, outside, gate, _private: private };
+        let mut site = Self { root, inside, outside, gate, _private: private };
         site.gossip(mapping, mapping, Bytes::from_static(b"before")).await;
         site
     }
@@ -86,6 +88,19 @@ async fn gossip_follows_a_peer_whose_public_port_changes() {
         site.gossip(port, port, round.to_string().into()).await;
         assert_eq!(site.outside.mesh.address(site.inside.id), port.local_addr().ok());
     }
+}
+
+#[tokio::test]
+async fn gossip_reaches_a_restarted_peer_that_does_not_reset_the_old_connection() {
+    let mapping = socket().await;
+    let mut site = Site::connected(&mapping).await;
+    // The router no longer passes on the packets of the old node.
+    let _old_gate = std::mem::replace(&mut site.gate, socket().await);
+    // The reset of a node with another key is not valid for the old connection.
+    let restarted = node(&identity(&site.root, 1, Role::Worker), any_port());
+    restarted.mesh.set_address(site.outside.id, site.gate.local_addr().expect("bound"));
+    let _silent = std::mem::replace(&mut site.inside, restarted);
+    site.gossip(&mapping, &mapping, Bytes::from_static(b"after")).await;
 }
 
 #[tokio::test]
