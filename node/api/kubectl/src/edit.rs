@@ -154,7 +154,13 @@ impl Edit {
         let mut new = self.checked(target, given)?;
         if let Some((declared, shown)) = &views {
             check_current(target, &new["metadata"], shown)?;
-            if matches!(self.verb, Verb::Replace | Verb::JsonPatch) && target.part.is_empty() {
+            // A merge patch can also contain the whole object. Storing the defaults of a Pod would replace it.
+            let may_echo = match self.verb {
+                Verb::Replace | Verb::JsonPatch => true,
+                Verb::Merge { .. } => target.resource.kind == "Pod",
+                Verb::Create | Verb::Apply { .. } => false,
+            };
+            if may_echo && target.part.is_empty() {
                 new = fields::without_defaults(&new, shown, declared);
             }
         }

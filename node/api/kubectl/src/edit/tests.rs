@@ -37,6 +37,27 @@ fn a_json_patch_sees_the_defaults_but_does_not_declare_them() {
 }
 
 #[test]
+fn a_merge_patch_with_the_whole_pod_does_not_declare_its_node() {
+    let target = Target::of("v1", &["namespaces", "default", "pods", "a"]).expect("is known");
+    let spec = json!({"containers": [{"name": "a", "image": "app"}]});
+    let declared =
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec});
+    let mut shown = declared.clone();
+    shown["spec"]["nodeName"] = "n1".into();
+    shown["spec"]["restartPolicy"] = "Always".into();
+    let old = Existing { declared, shown };
+    for is_strategic in [false, true] {
+        let (verb, mut body) = (Verb::Merge { is_strategic }, old.shown.clone());
+        body["metadata"]["labels"] = json!({"q": "x"});
+        let edit =
+            Edit { verb, body, manager: "test".to_owned(), is_strict: true, now: String::new() };
+        let new = edit.result(&target, Some(&old)).expect("applies");
+        assert_eq!(new["spec"], spec);
+        assert_eq!(new["metadata"]["labels"], json!({"q": "x"}));
+    }
+}
+
+#[test]
 fn a_stale_resource_version_is_a_conflict_for_each_verb() {
     let at = |version: &str| {
         let mut object = web(json!({"replicas": 2}));
