@@ -31,6 +31,12 @@ pub(crate) fn keeps_run(new: &Value, old: &Existing, warnings: &[Finding]) -> bo
     is_echo(&rest, old)
 }
 
+/// Whether `new` is a Job whose pods are declared as in `old`.
+pub(crate) fn keeps_template(new: &Value, old: &Existing) -> bool {
+    let is_same = |name: &str| is_equivalent(&new["spec"][name], &old.declared["spec"][name]);
+    new["kind"] == "Job" && is_same("template") && is_same("completionMode")
+}
+
 /// An object without its status, and with only the metadata that users declare.
 fn essence(mut object: Value) -> Value {
     let is_job = object["kind"] == "Job";

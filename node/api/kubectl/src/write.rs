@@ -189,6 +189,8 @@ async fn change(
         if !matches!(edit.verb, Verb::Apply { .. }) {
             changes.keep_deletion();
         }
+    } else if is_settled && old.as_ref().is_some_and(|it| noop_update::keeps_template(&new, it)) {
+        changes.keep_template_of(&object, &snapshot.state());
     }
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
     // Select the record by kind: the changes also contain the records of workloads that were waiting for this

@@ -136,6 +136,23 @@ fn a_new_backoff_limit_waits_for_a_new_template() {
 }
 
 #[test]
+fn a_job_can_keep_the_old_values_of_a_config_map_unless_it_is_suspended() {
+    let pod = POD.replace("image: a", "image: a, envFrom: [{configMapRef: {name: c}}]");
+    let job = |fields: &str| batch("Job", "a", &format!("{pod}, {fields}"));
+    let settings = |value: &str| object("ConfigMap", "c", &format!("data: {{A: {value}}}"));
+    for (before, after, want) in [(false, true, "old"), (true, false, "new")] {
+        let mut state = State::default();
+        apply(&mut state, &(job(&format!("suspend: {before}")) + &settings("old")));
+        apply(&mut state, &settings("new"));
+        let patch = request(&job(&format!("suspend: {after}"))).expect("is read");
+        let mut changes = crate::translate(&patch, &state).expect("is translated");
+        changes.keep_template_of(&patch.objects[0], &state);
+        assert_eq!(changes.services[0].job.suspend, after);
+        assert_eq!(super::container(&changes.services[0]).program.env["A"], want);
+    }
+}
+
+#[test]
 fn a_job_from_a_cron_job_is_deleted_with_it() {
     let owned = batch("Job", "b, ownerReferences: [{kind: CronJob, name: a, uid: x}]", POD);
     let mut state = State::default();
