@@ -20,6 +20,7 @@ pub(super) struct HostPorts {
 
 impl HostPorts {
     /// The ports of `assignment`. A standalone container has none, because the API checks its ports.
+    /// Ports with a listen address are left out, because another program may have them on another address.
     pub(super) fn of(
         assignment: &Assignment,
         publisher: Option<Publisher>,
@@ -28,6 +29,8 @@ impl HostPorts {
         let template = &assignment.template;
         let applies = !assignment.addresses.is_empty() && template.standalone().is_none();
         let fixed = template.ports.iter().filter(|it| applies && !it.is_ingress() && !it.is_free());
+        let fixed =
+            fixed.filter(|port| template.listen_addresses.iter().all(|it| it.port() != **port));
         Self { ports: fixed.map(Port::host).collect(), publisher, work }
     }
 

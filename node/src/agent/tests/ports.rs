@@ -1,6 +1,7 @@
 //! Free ports of a machine: each task gets its own port, and the task's replacement gets the same port.
 
 use swarm_model::fuzz::sample;
+use swarm_model::listen::ListenAddress;
 use swarm_model::meta::{Meta, Version};
 use swarm_model::port::{ANY, HostPort, Port, Protocol, PublishMode};
 use swarm_model::task::Task;
@@ -160,13 +161,18 @@ async fn a_task_in_a_network_is_rejected_if_another_program_has_its_host_port() 
         asked
     };
     let ingress = Port { mode: PublishMode::Ingress, ..taken };
-    daemon.assign(vec![joined(1, taken), joined(2, ingress)]).await;
+    let mut elsewhere = joined(3, taken);
+    let address = ListenAddress::new(taken, [127, 0, 0, 2].into());
+    Arc::make_mut(&mut elsewhere.template).listen_addresses.push(address);
+    daemon.assign(vec![joined(1, taken), joined(2, ingress), elsewhere]).await;
     let end = daemon.until(1, Some(ObservedState::Rejected)).await.expect("the task was assigned");
     let expect = format!("port {} is in use by another program of this node (", taken.host());
     assert!(end.error.starts_with(&expect), "{}", end.error);
     assert_eq!(machine.starts(1), 0);
     // The other nodes serve an ingress port, so the task is still useful here.
     daemon.until(2, RUNNING).await;
+    // The other program does not listen on this task's address.
+    daemon.until(3, RUNNING).await;
 }
 
 #[tokio::test(start_paused = true)]
