@@ -15,8 +15,8 @@ use swarm_network::requirements::{HostFirewall, Missing, closed_firewalls, missi
 use super::Finding;
 use crate::network::{client, routes};
 
-/// Time limit for a response from the data plane.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Time limit for a response from the data plane, which first measures the paths for up to 2 s.
+const PATIENCE: Duration = Duration::from_secs(4);
 
 pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
     if !rustix::process::geteuid().is_root() {
@@ -36,7 +36,7 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
 }
 
 fn status(data_dir: &Path) -> Option<Status> {
-    match client(data_dir).ask(&Request::Status, PATIENCE) {
+    match client(data_dir).ask(&Request::Measure, PATIENCE) {
         Ok(Response::Status(status)) => Some(status),
         Ok(_) | Err(_) => None,
     }
