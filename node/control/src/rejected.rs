@@ -34,7 +34,14 @@ pub(crate) fn everywhere(
         !is_bound(facts.view, service, task.slot)
             && *known.get_or_init(|| is_untried(facts, service))
     };
-    if !is_rejection(last, service) || is_left() {
+    // The task may fill the last suitable node itself, which then has no room for one more task.
+    let is_being_tried = || {
+        let mut others = facts.view.tasks_of(service.id);
+        task.node.is_some()
+            && !task.status.state.is_terminal()
+            && !others.any(|it| it.node == task.node && is_rejection(it, service))
+    };
+    if !is_rejection(last, service) || is_left() || is_being_tried() {
         return None;
     }
     let rejections = ended().filter(|task| is_rejection(task, service));

@@ -64,6 +64,24 @@ fn program_that_only_one_node_has_is_started_there_at_once() {
 }
 
 #[test]
+fn a_task_on_the_last_free_node_is_not_rejected_everywhere() {
+    for unable in 0..3 {
+        let mut cluster = Cluster::new(3);
+        let mut able = cluster.nodes.clone();
+        able.remove(unable);
+        let mut template = template("rare");
+        template.placement.max_replicas_per_node = 1;
+        let web = cluster.create(spec("web", Some(2), template));
+        for _ in 0..10 {
+            cluster.round();
+            assert_eq!(said(&cluster, web), [""; 0]);
+            agents(&mut cluster, "rare", &able);
+        }
+        assert_eq!(cluster.running(web).len(), 2);
+    }
+}
+
+#[test]
 fn after_all_nodes_rejected_a_version_they_are_tried_again_in_turn() {
     let mut cluster = Cluster::new(3);
     let web = cluster.create(spec("web", Some(1), template("rare")));
