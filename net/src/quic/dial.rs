@@ -171,7 +171,7 @@ impl Link {
     /// - The peer has made a new connection meanwhile, as after a restart. It would reset `connection` at the next
     ///   packet, but after a long silence, QUIC may wait for half a minute before it sends one.
     ///
-    /// `connection` stays in use during the dial, because it may still deliver datagrams on a lossy or one-way link.
+    /// `connection` stays in use during the dial: it may still deliver datagrams on a lossy or one-way link.
     async fn successor(&self, shared: &Shared, connection: &Connection) -> Connection {
         loop {
             self.overdue.notified().await;

@@ -21,8 +21,8 @@ const FIRST_WORD: Duration = Duration::from_secs(3);
 /// A leader may declare another node down only if a majority has responded to the leader within this time. The
 /// time spans several heartbeats.
 const MAJORITY_PROVED: Duration = Duration::from_secs(2);
-/// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade or a recovery
-/// does not cause the tasks to be replaced.
+/// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade or a
+/// recovery does not cause the tasks to be replaced.
 const RESTART: Duration = Duration::from_secs(10);
 /// Interval between checks while gossip reports nothing new.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -87,8 +87,8 @@ async fn nodes(core: &Core) {
     }
 }
 
-/// How long a new leader declares no node down. A recovery leaves a single voter, and the other nodes cannot answer
-/// it until they have restarted in the new epoch. Pure.
+/// How long a new leader declares no node down. A recovery leaves a single voter, and the other nodes cannot
+/// answer it until they have restarted in the new epoch. Pure.
 fn time_to_follow(epoch: Epoch, voters: usize) -> Duration {
     if voters == 1 && epoch != Epoch::FIRST { RESTART } else { Duration::ZERO }
 }

@@ -86,8 +86,8 @@ fn number(slot: Slot) -> u32 {
     }
 }
 
-/// The state that Docker's clients see. An unhealthy task runs until it is drained, but the clients would count it as
-/// a success of its update.
+/// The state that Docker's clients see. An unhealthy task runs until it is drained, but the clients would
+/// count it as a success of its update.
 fn state(observed: ObservedState, health: Option<HealthState>) -> ObservedState {
     match (observed, health) {
         (ObservedState::Running, Some(HealthState::Unhealthy)) => ObservedState::Failed,

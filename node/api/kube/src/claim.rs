@@ -14,6 +14,7 @@ use crate::native::{Native, labels};
 use crate::object_index::ObjectIndex;
 use crate::quantity;
 use crate::selector::selects;
+use crate::state::DELETION_CANCELLED;
 
 const CLAIM: &str = "PersistentVolumeClaim";
 
@@ -43,10 +44,6 @@ pub(crate) fn volume(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native> 
     let spec = VolumeSpec { name, labels, driver: String::new(), options: BTreeMap::new() };
     vec![Native::Object(spec.into())]
 }
-
-/// The warning for a claim that is applied again while it is being deleted.
-pub(crate) const DELETION_CANCELLED: &str =
-    "the deletion of the claim is cancelled: it keeps its data";
 
 /// Handles a claim or a StatefulSet whose volume is being deleted. A new claim or StatefulSet is refused, because
 /// it must not get the old data. Applying an existing claim again cancels the deletion: the volume is declared

@@ -4,10 +4,13 @@ use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
 use swarm_model::service::ServiceSpec;
 
-use crate::claim::DELETION_CANCELLED;
 use crate::finding::Finding;
 use crate::names::OWNER_LABEL;
 use crate::object::Object;
+
+/// The warning for a claim that is applied again while it is being deleted.
+pub(crate) const DELETION_CANCELLED: &str =
+    "the deletion of the claim is cancelled: it keeps its data";
 
 /// The objects to apply or delete, with the options of the command.
 #[derive(Debug, Clone, Default)]
