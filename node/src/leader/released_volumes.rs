@@ -44,13 +44,12 @@ fn next_removal(view: &View) -> Option<Op> {
         owner.starts_with("PersistentVolumeClaim/") || owner.starts_with("StatefulSet/")
     };
     let is_due = |volume: &Object| {
-        volume.spec.kind() == Kind::Volume
-            && volume.spec.labels().contains_key(RELEASED_LABEL)
+        volume.spec.labels().contains_key(RELEASED_LABEL)
             && volume.spec.labels().get(KUBE_OBJECT_LABEL).is_some_and(is_claim)
             && volume_users::services(view, volume.id).next().is_none()
             && !view.tasks.values().any(|task| volumes::uses(task, volume.id))
     };
-    let volume = view.objects.values().find(|it| is_due(it))?;
+    let volume = view.objects_of(Kind::Volume).find(|it| is_due(it))?;
     let objects = volume_users::claim_record(view, volume).into_iter().chain([volume]);
     let edits = objects.map(|it| Edit::RemoveObject {
         kind: it.spec.kind(),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::balancer::BalancerSpec;
 use crate::id::{ObjectId, ServiceId, TaskId};
+use crate::kind::Kind;
 use crate::kind::network::PREFIX;
 use crate::network::NetworkSpec;
 use crate::object::{Declaration as _, ObjectSpec};
@@ -46,12 +47,12 @@ impl View {
 
     /// All networks with their ids.
     pub fn networks(&self) -> impl Iterator<Item = (ObjectId, &NetworkSpec)> {
-        self.objects.values().filter_map(|it| Some((it.id, NetworkSpec::of(&it.spec)?)))
+        self.objects_of(Kind::Network).filter_map(|it| Some((it.id, NetworkSpec::of(&it.spec)?)))
     }
 
     /// All balancers with their ids.
     pub fn balancers(&self) -> impl Iterator<Item = (ObjectId, &BalancerSpec)> {
-        self.objects.values().filter_map(|it| Some((it.id, BalancerSpec::of(&it.spec)?)))
+        self.objects_of(Kind::Balancer).filter_map(|it| Some((it.id, BalancerSpec::of(&it.spec)?)))
     }
 
     /// The addresses of `holder` in `networks`, each with its network.

@@ -26,6 +26,11 @@ pub struct ParseNameError {
 }
 
 impl Name {
+    /// A lower bound for ranges. It is not a valid name.
+    pub(crate) fn before_all() -> Self {
+        Self(Arc::default())
+    }
+
     /// The text.
     pub fn as_str(&self) -> &str {
         &self.0

@@ -244,6 +244,16 @@ impl View {
         self.object_names.get(&(kind, name.clone())).and_then(|id| self.objects.get(id))
     }
 
+    /// The objects of one kind, by id. The time does not depend on the number of other objects, so code that runs
+    /// for each revision uses this instead of a scan of `objects`.
+    pub fn objects_of(&self, kind: Kind) -> impl Iterator<Item = &Arc<Object>> {
+        let from_kind = self.object_names.range((kind, Name::before_all())..);
+        let of_kind = from_kind.take_while(|((other, _), _)| *other == kind);
+        let mut ids: Vec<ObjectId> = of_kind.map(|(_, id)| *id).collect();
+        ids.sort_unstable();
+        ids.into_iter().filter_map(|id| self.objects.get(&id))
+    }
+
     /// The version and the content of the object to which a program's reference `it` points; `None` if that
     /// version of the object does not exist.
     pub fn used(&self, it: &Use<'_>) -> Option<(Version, &ObjectSpec)> {

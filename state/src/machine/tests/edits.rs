@@ -4,6 +4,7 @@ use swarm_model::kind::Kind;
 use swarm_model::object::{NEWEST, ObjectSpec};
 use swarm_model::runtime::ConfigReference;
 use swarm_model::task_template::OnChange;
+use swarm_model::volume::VolumeSpec;
 
 use super::*;
 
@@ -95,4 +96,23 @@ fn object_is_changed_only_once_and_errors_name_it() {
     spec.priority.0 = 101;
     let refused = all(&mut log, vec![Edit::CreateService { id, spec }]).expect_err("too high");
     assert!(refused.to_string().starts_with("invalid service: web: Priority: "), "{refused}");
+}
+
+#[test]
+fn objects_of_one_kind_are_listed_by_id() {
+    let mut log = Log::with_cluster();
+    let volume = VolumeSpec {
+        name: "a".parse().expect("valid"),
+        labels: BTreeMap::new(),
+        driver: String::new(),
+        options: BTreeMap::new(),
+    };
+    let spec = Box::new(volume.into());
+    let volume = Edit::CreateObject { id: ObjectId::from_raw(2), spec, key: None };
+    let edits = vec![new_config(4, "0"), new_config(3, "a"), volume, new_config(1, "z")];
+    all(&mut log, edits).expect("new");
+    let ids = |kind| Vec::from_iter(log.machine.view().objects_of(kind).map(|it| it.id.raw()));
+    assert_eq!(ids(Kind::Config), [1, 3, 4]);
+    assert_eq!(ids(Kind::Volume), [2]);
+    assert!(ids(Kind::Network).is_empty());
 }
