@@ -147,31 +147,32 @@ impl Job<'_> {
         let mut tries = 0;
         loop {
             let before = at.done;
-            let mut last = None;
-            for place in &self.places {
-                let fed = match place.blob(at.digest, at.done).await {
-                    Ok((start, body)) => {
-                        let fed = self.feed(body.into_chunks(), start, at, patience).await;
-                        let (registry, digest) = (place.registry.clone(), at.digest);
-                        fed.map_err(|why| Error::Cut {
-                            registry,
-                            digest,
-                            done: at.done,
-                            size: at.size,
-                            why,
-                        })
-                    }
-                    Err(error) => Err(error),
-                };
-                if at.is_over() {
-                    return Ok(());
-                }
-                last = fed.err();
+            let last = self.fetch_from_places(at).await.err();
+            if at.is_over() {
+                return Ok(());
             }
             tries = if at.done > before { 0 } else { tries + 1 };
             match last {
                 Some(error) if tries >= TRIES_MAX || !is_passing(&error) => return Err(error),
                 _ => sleep(PAUSE * 2u32.pow(tries)).await,
+            }
+        }
+    }
+
+    /// Reads from the mirrors and the registry until the blob is complete, from each at most once.
+    async fn fetch_from_places(&self, at: &mut At<'_>) -> Result<(), Error> {
+        let patience = self.images.settings().registries.patience;
+        let (digest, mut first) = (at.digest, 0);
+        loop {
+            let done = at.done;
+            let asked = self.ask_places(first, |place| Box::pin(place.blob(digest, done)));
+            let (index, (start, body)) = asked.await?;
+            let fed = self.feed(body.into_chunks(), start, at, patience).await;
+            first = index + 1;
+            if at.is_over() || first == self.places.len() {
+                let registry = self.places[index].registry.clone();
+                let (done, size) = (at.done, at.size);
+                return fed.map_err(|why| Error::Cut { registry, digest, done, size, why });
             }
         }
     }

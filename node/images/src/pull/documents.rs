@@ -23,20 +23,16 @@ impl Job<'_> {
         &self,
         reference: &str,
     ) -> Result<(Digest, Vec<u8>), Error> {
-        let mut last = None;
-        for place in &self.places {
-            match place.manifest(reference).await {
-                Err(error) => {
-                    tracing::debug!(%error, "cannot get a manifest");
-                    last = Some(error);
-                }
-                Ok((digest, bytes)) => {
-                    self.images.confirmed().add(digest);
-                    return Ok((digest, bytes));
-                }
-            }
-        }
-        Err(last.expect("the registry is one of the places"))
+        let asked = self.ask_places(0, |place| {
+            Box::pin(async move {
+                let (digest, bytes) = place.manifest(reference).await?;
+                // A broken mirror may answer with a web page.
+                super::read(digest, &bytes).map(|_document| (digest, bytes))
+            })
+        });
+        let (_place, (digest, bytes)) = asked.await?;
+        self.images.confirmed().add(digest);
+        Ok((digest, bytes))
     }
 
     /// Downloads manifest and configuration, and checks that containers can start from the image.
@@ -160,14 +156,8 @@ impl Job<'_> {
         if kind == Kind::Manifest {
             return self.ask_for_manifest(&digest.to_string()).await.map(|(_digest, bytes)| bytes);
         }
-        let mut last = None;
-        for place in &self.places {
-            match place.document("configuration", digest).await {
-                Err(error) => last = Some(error),
-                found => return found,
-            }
-        }
-        Err(last.expect("the registry is one of the places"))
+        let asked = self.ask_places(0, |place| Box::pin(place.document("configuration", digest)));
+        asked.await.map(|(_place, bytes)| bytes)
     }
 
     /// Gets a document from another node; `None` if the received document is incomplete or wrong.

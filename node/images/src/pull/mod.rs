@@ -6,6 +6,7 @@ mod documents;
 mod follow;
 mod in_flight;
 mod partial_file;
+mod places;
 mod renew;
 mod serve;
 mod source;

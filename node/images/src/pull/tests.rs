@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -283,6 +284,62 @@ async fn a_token_is_fetched_with_the_login_and_sent_to_no_other_server() {
     assert!(error.contains("requires a login"), "{error}");
 }
 
+fn node_with_mirror(
+    registry: &Registry,
+    mirror: &Registry,
+    patience: u64,
+) -> (tempfile::TempDir, Images) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut settings = settings();
+    let (origin, address) = (registry.address.to_string(), format!("http://{}", mirror.address));
+    settings.registries.mirrors =
+        Mirrors::new(move |asked| (asked == origin).then(|| address.clone()).into_iter().collect());
+    settings.registries.patience = Duration::from_secs(patience);
+    let images = Images::open(dir.path(), settings).unwrap();
+    (dir, images)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_registry_answers_for_a_mirror_that_is_overloaded_or_sends_a_web_page() {
+    if !is_root() {
+        return;
+    }
+    let (layout, digest, _blob) = layout();
+    for reply in [Reply::new(503, "").with("retry-after", "20"), Reply::new(200, "<html>")] {
+        let registry = Registry::new(&layout, honest);
+        let is_page = reply.status == 200;
+        let mirror = Registry::new(&layout, move |request| {
+            (!is_page || request.path.contains("manifests")).then(|| reply.clone())
+        });
+        let (_dir, images) = node_with_mirror(&registry, &mirror, 15);
+        images.pull(&registry.name("v0"), &Pull::default()).await.unwrap();
+        assert!(is_whole(&images, digest));
+        let asked: Vec<_> = mirror.seen("").into_iter().map(|request| request.path).collect();
+        let distinct: BTreeSet<_> = asked.iter().collect();
+        assert_eq!(asked.len(), distinct.len(), "the pull waited for the mirror: {asked:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_mirror_is_awaited_if_the_registry_fails() {
+    let (layout, digest, _blob) = layout();
+    let registry_asked = Arc::new(OnceLock::new());
+    let registry = Registry::new(&layout, {
+        let registry_asked = registry_asked.clone();
+        move |_request| {
+            registry_asked.get_or_init(|| ());
+            Some(Reply::new(500, ""))
+        }
+    });
+    let mirror = Registry::new(&layout, move |_request| {
+        registry_asked.wait();
+        None
+    });
+    let (_dir, images) = node_with_mirror(&registry, &mirror, 15);
+    let resolved = images.resolve(&registry.name("v0"), &Pull::default()).await.unwrap();
+    assert_eq!(resolved.digest, digest);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mirror_is_asked_first_and_the_registry_if_it_fails() {
     if !is_root() {
@@ -293,12 +350,7 @@ async fn a_mirror_is_asked_first_and_the_registry_if_it_fails() {
     let mirror = Registry::new(&layout, move |request| {
         request.path.ends_with(&blob.to_string()).then(|| Reply::new(404, ""))
     });
-    let dir = tempfile::tempdir().unwrap();
-    let mut settings = settings();
-    let (origin, address) = (registry.address.to_string(), format!("http://{}", mirror.address));
-    settings.registries.mirrors =
-        Mirrors::new(move |asked| (asked == origin).then(|| address.clone()).into_iter().collect());
-    let images = Images::open(dir.path(), settings).unwrap();
+    let (_dir, images) = node_with_mirror(&registry, &mirror, 600);
     images.pull(&registry.name("v0"), &Pull::default()).await.unwrap();
     assert!(is_whole(&images, digest));
     let asked: Vec<_> = registry.seen("").into_iter().map(|request| request.path).collect();
