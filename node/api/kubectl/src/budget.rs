@@ -31,7 +31,8 @@ impl Count {
         let entry = snapshot.service(workload)?;
         let wanted = entry.service_status.desired_tasks as usize;
         let least = entry.service.spec.min_available?.of(wanted).max(declared(spec, wanted));
-        let ready = snapshot.tasks_of(workload).iter().filter(|it| it.task.takes_work()).count();
+        let ready =
+            snapshot.tasks_of(workload).iter().filter(|it| snapshot.is_ready(&it.task)).count();
         Some(Self { wanted, ready, least })
     }
 
@@ -55,8 +56,18 @@ fn declared(spec: &Value, wanted: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarm_model::service::ServiceMode;
 
     use super::*;
+    use crate::snapshot::testing::with_down_node;
+
+    #[test]
+    fn a_pod_on_a_down_node_uses_up_the_budget() {
+        let snapshot = with_down_node("StatefulSet", ServiceMode::Replicated { replicas: 3 });
+        let (workload, budget) = (&snapshot.records[0], &snapshot.records[1]);
+        let count = Count::of(&snapshot, budget, workload).expect("the budget applies");
+        assert_eq!((count.wanted, count.ready, count.least, count.spare()), (3, 2, 2, 0));
+    }
 
     #[test]
     fn shares_are_rounded_up_as_in_kubernetes() {

@@ -50,9 +50,11 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
             "is a finished run of the CronJob {owner}: it stays until the CronJob's history limits remove it"
         ),
         None if kind == "Job" => {
-            format!(
-                "is a run of the CronJob {owner}: change the CronJob, or use `swarm service stop-run`"
-            )
+            let is_owner = |it: &&Record| it.name() == owner && it.namespace() == target.namespace;
+            let cron_job = snapshot.of_kind("CronJob").find(is_owner);
+            let service =
+                cron_job.map_or_else(|| owner.to_owned(), |it| it.object.native.to_string());
+            advice_for_run(name, owner, &service)
         }
         None if kind == "PersistentVolumeClaim" && call.method == Method::DELETE => {
             return Ok(None);
@@ -63,6 +65,14 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
         None => format!("is a revision of the Deployment {owner}: change the Deployment"),
     };
     Err(target.error(StatusCode::FORBIDDEN, &advice))
+}
+
+/// The advice for an active Job of a CronJob. The Job's name ends with the number of its run.
+fn advice_for_run(job: &str, cron_job: &str, service: &str) -> String {
+    let run = job.rsplit('-').next().unwrap_or_default();
+    format!(
+        "is a run of the CronJob {cron_job}: change the CronJob, or use `swarm service stop-run {service} {run}`"
+    )
 }
 
 /// Sets the number of tasks of a native service.
@@ -102,4 +112,15 @@ async fn scale(
         parse(&bytes(call.node.send(Method::POST, &path, body.into()).await?).await?)?;
     scale["metadata"]["resourceVersion"] = written.version.to_string().into();
     Ok(reply::warned(reply::ok(&scale), &written.warnings))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::advice_for_run;
+
+    #[test]
+    fn advice_for_a_run_names_the_service_and_the_number() {
+        let advice = advice_for_run("db-dump-12", "db-dump", "db-dump.shop");
+        assert!(advice.ends_with("`swarm service stop-run db-dump.shop 12`"), "{advice}");
+    }
 }

@@ -326,3 +326,6 @@ fn for_translation(spec: &ObjectSpec) -> Option<ObjectSpec> {
     }
     (spec.kind() != Kind::Config || spec.labels().contains_key(OWNER_LABEL)).then(|| spec.clone())
 }
+
+#[cfg(test)]
+pub(crate) mod testing;

@@ -27,6 +27,7 @@ use crate::node::{Node, lines, parse};
 use crate::pods::{Container, Located};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
+use crate::snapshot::Snapshot;
 
 /// While a client follows an init container's log, the node checks at this interval whether the pod has started.
 /// After the start, the node waits one more interval for the last lines.
@@ -98,7 +99,7 @@ fn parameter<T>(
 /// The lines of one container.
 ///
 /// # Errors
-/// When the container has no previous run, or the node refuses.
+/// When the container has no previous run, the pod's node cannot be reached, or this node refuses.
 pub(crate) async fn read(
     node: &Node,
     pod: &Located,
@@ -129,7 +130,15 @@ pub(crate) async fn read(
         None => path.extend(query.tail.map(|tail| format!("&tail={tail}"))),
     }
     path.extend(window.since.map(|since| format!("&since={since}")));
-    let own = entries(node, &path).await?.filter_map(move |it| ready(line(&marks, it)));
+    let all = if query.follow {
+        // The first line may never come, so the response cannot wait for it.
+        check_node(&Snapshot::local(node).await, task)?;
+        entries(node, &path).await?
+    } else {
+        let all = entries(node, &path).await?;
+        check_first(all).await?
+    };
+    let own = all.filter_map(move |it| ready(line(&marks, it)));
     let own = own.skip(window.skip).take(if query.follow { usize::MAX } else { window.count });
     Ok(match is_init && query.follow {
         true => own.take_until(has_started(node.clone(), task).boxed()).boxed(),
@@ -140,6 +149,31 @@ pub(crate) async fn read(
 async fn entries(node: &Node, path: &str) -> Result<BoxStream<'static, LogEntry>, Error> {
     let lines = lines(node.open(path).await?.into_body());
     Ok(lines.filter_map(|line| ready(parse(&line).ok())).boxed())
+}
+
+/// Fails if the node of `task` is down.
+fn check_node(snapshot: &Snapshot, task: TaskId) -> Result<(), Error> {
+    let entry = snapshot.tasks.iter().find(|it| it.task.id == task);
+    match entry.and_then(|it| snapshot.down_node(&it.task)) {
+        Some(host) => Err(unreadable(host, "it is down")),
+        None => Ok(()),
+    }
+}
+
+/// Fails if the first entry is an error. Once the response has begun, its status cannot report an error.
+async fn check_first(
+    mut all: BoxStream<'static, LogEntry>,
+) -> Result<BoxStream<'static, LogEntry>, Error> {
+    let Some(first) = all.next().await else { return Ok(futures::stream::empty().boxed()) };
+    if let Some(error) = &first.error {
+        return Err(unreadable(&first.node_hostname, error));
+    }
+    Ok(futures::stream::iter([first]).chain(all).boxed())
+}
+
+fn unreadable(host: &str, reason: &str) -> Error {
+    let message = format!("cannot read the log from node {host}: {reason}");
+    Error::new(StatusCode::SERVICE_UNAVAILABLE, message)
 }
 
 /// The line of a log entry; `None` if the entry belongs to another container.
@@ -158,7 +192,7 @@ async fn scan(node: &Node, task: TaskId, marks: &Marks) -> Result<Index, Error> 
     let mut index = Index::default();
     while let Some(entry) = entries.next().await {
         if let Some(error) = entry.error {
-            return Err(Error::new(StatusCode::SERVICE_UNAVAILABLE, error));
+            return Err(unreadable(&entry.node_hostname, &error));
         }
         index.push(marks, entry.at, entry.line.as_bytes());
     }
@@ -174,5 +208,53 @@ async fn has_started(node: Node, task: TaskId) {
         if entry.is_none_or(|it| it.task.status.state >= ObservedState::Running) {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::id::NodeId;
+    use swarm_model::service::ServiceMode;
+
+    use super::*;
+    use crate::snapshot::testing::with_down_node;
+
+    fn log(errors: &[Option<&str>]) -> BoxStream<'static, LogEntry> {
+        let entry = |error: &Option<&str>| LogEntry {
+            at: Timestamp::default(),
+            task: None,
+            task_name: String::new(),
+            node: NodeId::default(),
+            node_hostname: "n1".to_owned(),
+            node_hostname_shared: false,
+            stream: String::new(),
+            line: String::new(),
+            raw: None,
+            error: error.map(str::to_owned),
+            missing_tasks: 0,
+            node_removed: false,
+        };
+        let all: Vec<LogEntry> = errors.iter().map(entry).collect();
+        futures::stream::iter(all).boxed()
+    }
+
+    #[tokio::test]
+    async fn a_log_that_begins_with_an_error_is_refused() {
+        let Err(error) = check_first(log(&[Some("it cannot be reached")])).await else {
+            panic!("the log is served")
+        };
+        assert_eq!(error.code, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(error.message, "cannot read the log from node n1: it cannot be reached");
+        for errors in [vec![], vec![None, Some("later")]] {
+            let all = check_first(log(&errors)).await.expect("the log is served");
+            assert_eq!(all.count().await, errors.len());
+        }
+    }
+
+    #[test]
+    fn a_log_on_a_down_node_cannot_be_followed() {
+        let snapshot = with_down_node("DaemonSet", ServiceMode::Global {});
+        assert!(check_node(&snapshot, snapshot.tasks[0].task.id).is_err());
+        assert!(check_node(&snapshot, snapshot.tasks[1].task.id).is_ok());
     }
 }

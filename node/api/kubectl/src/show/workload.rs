@@ -57,6 +57,11 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
 fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Value {
     let (service, desired) = (&entry.service, entry.service_status.desired_tasks as usize);
     let tasks = snapshot.tasks_of(record).iter().map(|it| &it.task);
+    // The desired number of a DaemonSet excludes nodes that are down, so their pods count only as misscheduled.
+    let is_stranded =
+        |task: &&Task| record.kind() == "DaemonSet" && snapshot.down_node(task).is_some();
+    let (stranded, tasks): (Vec<&Task>, Vec<&Task>) =
+        tasks.filter(|it| it.is_active()).partition(is_stranded);
     // If a node has a taint that a DaemonSet does not tolerate, the DaemonSet cannot replace its pod on that node.
     // As in Kubernetes, such a pod counts only as misscheduled, so that a rollout does not wait for the pod.
     let is_misscheduled = |task: &&Task| {
@@ -65,7 +70,7 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
             && node.is_some_and(|it| it.takes_tasks() && !admits(service, it))
     };
     let (misscheduled, tasks): (Vec<&Task>, Vec<&Task>) =
-        tasks.filter(|it| it.is_active()).partition(is_misscheduled);
+        tasks.into_iter().partition(is_misscheduled);
     let desired = desired.saturating_sub(misscheduled.len());
     let updated = tasks.iter().filter(|it| it.template_version == service.template_version).count();
     let (all, ready) = (tasks.len(), tasks.iter().filter(|it| snapshot.is_ready(it)).count());
@@ -75,7 +80,7 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
         return json!({
             "observedGeneration": generation, "desiredNumberScheduled": desired, "currentNumberScheduled": all,
             "updatedNumberScheduled": updated, "numberReady": ready, "numberAvailable": ready,
-            "numberMisscheduled": misscheduled.len(),
+            "numberMisscheduled": misscheduled.len() + stranded.len(),
         });
     }
     let is_late = service.is_paused() || tasks.iter().any(|it| is_overdue(service, it));
@@ -107,4 +112,27 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
         status["currentReplicas"] = all.into();
     }
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::service::ServiceMode;
+
+    use super::of_service;
+    use crate::snapshot::testing::with_down_node;
+
+    #[test]
+    fn pod_of_a_daemon_set_on_a_down_node_is_only_misscheduled() {
+        let snapshot = with_down_node("DaemonSet", ServiceMode::Global {});
+        let status = of_service(&snapshot, &snapshot.records[0], &snapshot.services[0]);
+        for name in [
+            "desiredNumberScheduled",
+            "currentNumberScheduled",
+            "updatedNumberScheduled",
+            "numberReady",
+        ] {
+            assert_eq!(status[name], 2, "{name}");
+        }
+        assert_eq!(status["numberMisscheduled"], 1);
+    }
 }
