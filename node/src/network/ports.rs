@@ -8,6 +8,7 @@ use swarm_model::id::NodeId;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 use swarm_network::topology::PublishedPort;
 
@@ -85,6 +86,11 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
                 targets.is_reserved |= task.template.ports.contains(port);
                 let declared = task.template.ports.get(at).unwrap_or(port);
                 targets.addresses.extend(options.addresses(declared));
+                // A task that waits for its restart keeps its port, but has no interface yet. Without a target,
+                // the port refuses connections instead of dropping them.
+                if task.desired == DesiredState::Ready {
+                    continue;
+                }
                 let address = if port.protocol == Protocol::Tcp { tcp } else { udp };
                 let target = SocketAddrV4::new(address, port.target);
                 targets.all.push(target);
@@ -114,7 +120,7 @@ mod tests {
     use swarm_model::meta::{Meta, Version};
     use swarm_model::reference::NetworkReference;
     use swarm_model::service::{ServiceMode, ServiceSpec};
-    use swarm_model::task_state::{DesiredState, ObservedState};
+    use swarm_model::task_state::ObservedState;
     use swarm_model::task_template::TaskTemplate;
 
     use super::*;
@@ -200,6 +206,20 @@ mod tests {
         service.removing = true;
         view.put_service(service);
         assert_eq!(leads(&view, HERE), [(81, vec![21])]);
+    }
+
+    #[test]
+    fn the_port_of_a_task_that_waits_for_its_restart_is_reserved_and_has_no_target() {
+        let (mut view, own) = (View::default(), template(81, PublishMode::Host));
+        add(&mut view, 1, &own, &[(HERE, &own)]);
+        for (desired, expect) in [(DesiredState::Ready, vec![]), (DesiredState::Running, vec![11])]
+        {
+            let mut task = view.tasks[&TaskId::from_raw(11)].as_ref().clone();
+            (task.desired, task.status.state) = (desired, ObservedState::Ready);
+            view.put_task(task);
+            assert_eq!(leads(&view, HERE), [(81, expect)], "{desired}");
+            assert!(of(&view, HERE, &BTreeSet::new())[0].is_reserved, "{desired}");
+        }
     }
 
     #[test]

@@ -27,6 +27,9 @@ pub(super) struct Names {
     /// `None` if the network has no IPv6.
     pub(super) prefix: Option<Prefix>,
     addresses: Addresses,
+    /// The virtual addresses of services without tasks, by alias. They answer only if the name has no other
+    /// address.
+    idle: Addresses,
     /// The addresses of tasks, by host name. A service with the same name takes precedence.
     hostnames: Addresses,
     hosts: BTreeMap<(Ipv4Addr, usize), Host>,
@@ -61,9 +64,11 @@ impl Names {
     /// Replaces the names of some services: removes the entries of `before`, and adds the entries of `after`.
     pub(super) fn replace(&mut self, before: &Self, after: Self) {
         before.addresses.keys().for_each(|key| drop(self.addresses.remove(key)));
+        before.idle.keys().for_each(|key| drop(self.idle.remove(key)));
         before.hostnames.keys().for_each(|key| drop(self.hostnames.remove(key)));
         before.hosts.keys().for_each(|key| drop(self.hosts.remove(key)));
         self.addresses.extend(after.addresses);
+        self.idle.extend(after.idle);
         self.hostnames.extend(after.hostnames);
         self.hosts.extend(after.hosts);
     }
@@ -79,7 +84,10 @@ impl Names {
             Some((port, name)) => (Some(port), name),
             None => (None, name),
         };
-        let addresses = find(&self.addresses, name).or_else(|| find(&self.hostnames, name))?;
+        let mut addresses = find(&self.addresses, name).or_else(|| find(&self.hostnames, name))?;
+        if addresses.is_empty() {
+            addresses = find(&self.idle, name).unwrap_or_default();
+        }
         let hosts = || addresses.iter().filter_map(|address| self.host(*address));
         let services = hosts().flat_map(|host| {
             let ports = host.ports.iter().filter(|it| port.is_none_or(|port| port == **it));
@@ -117,7 +125,12 @@ fn add(names: &mut Names, domain: &str, at: usize, service: &Service) {
     let all: BTreeSet<String> = aliases.chain([name.clone()]).collect();
     for alias in &all {
         add(format!("{TASKS}{alias}"), &ready);
-        add(alias.clone(), &by_name);
+        if service.tasks.is_empty() && *alias != name {
+            add(alias.clone(), &BTreeSet::new());
+            names.idle.insert((alias.clone(), at), by_name.clone());
+        } else {
+            add(alias.clone(), &by_name);
+        }
     }
     let host = |name: &str| Host { name: full(name), ports: service.ports.clone() };
     names.hosts.extend(service.address.map(|address| ((address, at), host(&name))));

@@ -294,6 +294,24 @@ mod tests {
     }
 
     #[test]
+    fn a_shared_alias_leaves_out_services_without_tasks() {
+        let check = |blue_runs: bool, green_runs: bool, name: &str| {
+            let colour = |name: &str, last: u8, runs: bool| {
+                let tasks = [("1", [10, 0, 2, last + 10], true)];
+                service(name, Some([10, 0, 2, last]), &tasks[..usize::from(runs)])
+            };
+            let mut topology = topology();
+            topology.networks.get_mut(&ObjectId::from_raw(2)).unwrap().services =
+                vec![colour("blue", 1, blue_runs), colour("green", 2, green_runs)];
+            ask_in(&Zone::new(&topology), OUTSIDE, name, TYPE_A)
+        };
+        assert_eq!(check(true, true, "site"), "10.0.2.1 10.0.2.2");
+        assert_eq!(check(false, true, "site"), "10.0.2.2");
+        assert_eq!(check(false, false, "site"), "10.0.2.1 10.0.2.2");
+        assert_eq!(check(false, true, "blue"), "10.0.2.1");
+    }
+
+    #[test]
     fn a_link_is_a_name_for_one_container() {
         let mut topology = topology();
         let question = Question::read(&question("store", TYPE_A, None), Transport::Udp).unwrap();

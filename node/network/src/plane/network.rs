@@ -418,12 +418,14 @@ impl ContainerNetwork {
         format!("{}-guard", self.name())
     }
 
-    /// The name of an interface that another program has removed, if any.
+    /// The name of an interface that another program has removed, if any. The link to the host is named by the
+    /// host's end, which is the end that users see.
     pub(super) fn lost(&self) -> Option<&str> {
         let Interfaces { overlay, ingress, host } = self.interfaces;
         let inside = [(OVERLAY, overlay), (entry::INTERFACE, ingress), (HOST, host)];
         let is_lost = |(name, index): &(&str, u32)| self.links.index(name) != Some(*index);
-        inside.into_iter().find(is_lost).map(|(name, _)| name)
+        let (name, _) = inside.into_iter().find(is_lost)?;
+        Some(if name == HOST { self.device.as_str() } else { name })
     }
 
     /// Runs `work` in the containers' network.
