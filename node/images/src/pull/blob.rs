@@ -144,10 +144,15 @@ impl Job<'_> {
                 }
             }
         }
+        let mut order = self.all_places();
+        if !may_ask_others {
+            // The wrong content may have come from a mirror.
+            order.reverse();
+        }
         let mut tries = 0;
         loop {
             let before = at.done;
-            let last = self.fetch_from_places(at).await.err();
+            let last = self.fetch_from_places(at, order.clone()).await.err();
             if at.is_over() {
                 return Ok(());
             }
@@ -159,22 +164,28 @@ impl Job<'_> {
         }
     }
 
-    /// Reads from the mirrors and the registry until the blob is complete, from each at most once.
-    async fn fetch_from_places(&self, at: &mut At<'_>) -> Result<(), Error> {
+    /// Reads from the places in `order` until the blob is complete, from each at most once. If it stays
+    /// incomplete, returns the registry's error.
+    async fn fetch_from_places(&self, at: &mut At<'_>, mut order: Vec<usize>) -> Result<(), Error> {
         let patience = self.images.settings().registries.patience;
-        let (digest, mut first) = (at.digest, 0);
-        loop {
+        let (digest, mut of_registry) = (at.digest, None);
+        while !order.is_empty() && !at.is_over() {
             let done = at.done;
-            let asked = self.ask_places(first, |place| Box::pin(place.blob(digest, done)));
-            let (index, (start, body)) = asked.await?;
+            let asked = self.ask_places(order.clone(), |place| Box::pin(place.blob(digest, done)));
+            let (place, (start, body)) = match asked.await {
+                Ok(answer) => answer,
+                Err(error) => return of_registry.unwrap_or(Err(error)),
+            };
             let fed = self.feed(body.into_chunks(), start, at, patience).await;
-            first = index + 1;
-            if at.is_over() || first == self.places.len() {
-                let registry = self.places[index].registry.clone();
+            order.retain(|other| *other != place);
+            if self.is_registry(place) {
+                let registry = self.places[place].registry.clone();
                 let (done, size) = (at.done, at.size);
-                return fed.map_err(|why| Error::Cut { registry, digest, done, size, why });
+                of_registry =
+                    Some(fed.map_err(|why| Error::Cut { registry, digest, done, size, why }));
             }
         }
+        of_registry.unwrap_or(Ok(()))
     }
 
     /// Passes data that begins at byte `start` to the disk, skipping the part that is already stored.

@@ -17,13 +17,12 @@ pub(super) enum Kind {
 }
 
 impl Job<'_> {
-    /// Asks the mirrors and then the registry for a manifest. If all of them fail, the registry's error is
-    /// returned.
+    /// Asks the mirrors and the registry for a manifest. If all of them fail, returns the registry's error.
     pub(super) async fn ask_for_manifest(
         &self,
         reference: &str,
     ) -> Result<(Digest, Vec<u8>), Error> {
-        let asked = self.ask_places(0, |place| {
+        let asked = self.ask_places(self.all_places(), |place| {
             Box::pin(async move {
                 let (digest, bytes) = place.manifest(reference).await?;
                 // A broken mirror may answer with a web page.
@@ -156,7 +155,9 @@ impl Job<'_> {
         if kind == Kind::Manifest {
             return self.ask_for_manifest(&digest.to_string()).await.map(|(_digest, bytes)| bytes);
         }
-        let asked = self.ask_places(0, |place| Box::pin(place.document("configuration", digest)));
+        let asked = self.ask_places(self.all_places(), |place| {
+            Box::pin(place.document("configuration", digest))
+        });
         asked.await.map(|(_place, bytes)| bytes)
     }
 

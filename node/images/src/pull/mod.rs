@@ -16,6 +16,7 @@ mod tests;
 use std::fmt;
 use std::io::Read;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -93,6 +94,8 @@ struct Job<'a> {
     name: &'a Reference,
     how: &'a Pull,
     places: Vec<Session>,
+    /// The number of places up to the last mirror that was slow.
+    slow_mirrors: AtomicUsize,
     lease: Lease,
 }
 
@@ -201,7 +204,14 @@ impl Images {
 
     async fn job<'a>(&'a self, name: &'a Reference, how: &'a Pull) -> Result<Job<'a>, Error> {
         let places = self.registries().places(name, &how.login).await?;
-        Ok(Job { images: self, name, how, places, lease: self.lease() })
+        Ok(Job {
+            images: self,
+            name,
+            how,
+            places,
+            slow_mirrors: AtomicUsize::new(0),
+            lease: self.lease(),
+        })
     }
 }
 

@@ -307,10 +307,7 @@ async fn the_registry_answers_for_a_mirror_that_is_overloaded_or_sends_a_web_pag
     let (layout, digest, _blob) = layout();
     for reply in [Reply::new(503, "").with("retry-after", "20"), Reply::new(200, "<html>")] {
         let registry = Registry::new(&layout, honest);
-        let is_page = reply.status == 200;
-        let mirror = Registry::new(&layout, move |request| {
-            (!is_page || request.path.contains("manifests")).then(|| reply.clone())
-        });
+        let mirror = Registry::new(&layout, move |_request| Some(reply.clone()));
         let (_dir, images) = node_with_mirror(&registry, &mirror, 15);
         images.pull(&registry.name("v0"), &Pull::default()).await.unwrap();
         assert!(is_whole(&images, digest));
