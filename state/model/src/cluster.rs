@@ -11,6 +11,7 @@ use crate::id::{ClusterId, NodeId, SealingKeyId, TokenId};
 use crate::meta::Meta;
 use crate::node::Role;
 use crate::spec_error::SpecError;
+use crate::timing::Timing;
 use crate::units::Timestamp;
 use crate::unknown_variant::UnknownVariant;
 
@@ -38,6 +39,30 @@ impl FromStr for WorkerChanges {
     }
 }
 
+/// The network of a new service whose containers name no network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum DefaultNetwork {
+    /// The containers share the network of their node.
+    #[default]
+    Host,
+    /// Each container has a network of its own. It reaches the outside, and only its published ports are open.
+    Isolated,
+}
+
+impl FromStr for DefaultNetwork {
+    type Err = UnknownVariant;
+
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
+        match text {
+            "host" => Ok(Self::Host),
+            "isolated" => Ok(Self::Isolated),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "host, isolated" }),
+        }
+    }
+}
+
 /// Settings of the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -53,6 +78,10 @@ pub struct ClusterSpec {
     pub max_voters: u32,
     /// Whether users on workers may change services and configs.
     pub worker_changes: WorkerChanges,
+    /// The pinned step of the timing; `None` if each node chooses its step from its round trips to the voters.
+    pub timing: Option<Timing>,
+    /// The network of a new service whose containers name no network.
+    pub default_network: DefaultNetwork,
 }
 
 impl Default for ClusterSpec {
@@ -63,6 +92,8 @@ impl Default for ClusterSpec {
             cert_expiry_ms: 2160 * 3600 * 1000,
             max_voters: 5,
             worker_changes: WorkerChanges::Allow,
+            timing: None,
+            default_network: DefaultNetwork::Host,
         }
     }
 }

@@ -338,6 +338,30 @@ pub enum Op {
         /// other data for the volume.
         slot: Option<u32>,
     },
+    /// Removes a member by force, but keeps the records of its data. The data count as lost, and their slots wait
+    /// for [`Op::SettleLoss`].
+    AbandonNode {
+        /// The node.
+        id: NodeId,
+    },
+    /// Ends the wait for lost data, because a user has restored the data or accepts the loss.
+    SettleLoss {
+        /// The key of the data in `View::volume_data`.
+        data: ObjectId,
+        /// The node that had the data.
+        node: NodeId,
+        /// The number of a slot, if the other slots of that node go on waiting.
+        slot: Option<u32>,
+        /// The member that has the restored data. With `None`, the slots start empty on any node.
+        heir: Option<NodeId>,
+    },
+    /// A node reports which of the services' images it holds completely, of those that are in no registry.
+    ReportImages {
+        /// The reporting node.
+        node: NodeId,
+        /// The digests. They replace the node's earlier report.
+        digests: Vec<String>,
+    },
 }
 
 /// Configs have operations of their own, which predate the generic operations for objects. The older operations

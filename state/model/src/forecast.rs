@@ -29,6 +29,9 @@ pub struct Forecast {
     pub steps: Vec<Step>,
     /// Number of steps that are omitted from `steps`. They are still counted in `services`.
     pub left_out: u64,
+    /// The warnings that the change would cause.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 impl Forecast {

@@ -1,10 +1,12 @@
-//! Ingress: ports that every node listens on. Traffic to these ports is forwarded to containers in networks.
+//! The network [`INGRESS`], which isolates the containers that name no other network.
 //!
-//! A container that has an ingress port but no network joins the network [`INGRESS`]. The cluster creates this
-//! network when a service needs it, unless a user has already created it.
+//! Its containers reach the outside, but not each other, and only their published ports are open. A container
+//! joins it for an ingress port (a port that every node listens on), by name, or by a default. The cluster creates
+//! this network when a service needs it, unless a user has already created it.
 
 use std::collections::BTreeMap;
 
+use crate::cluster::DefaultNetwork;
 use crate::id::ObjectId;
 use crate::kind::network::NetworkSpec;
 use crate::port::{Port, Protocol};
@@ -27,18 +29,53 @@ pub fn network() -> NetworkSpec {
     }
 }
 
+/// A reference to the network by its name.
+pub fn reference() -> NetworkReference {
+    let (network, name) = (ObjectId::default(), INGRESS.to_owned());
+    NetworkReference { network, name, aliases: Vec::new(), address: None }
+}
+
 impl TaskTemplate {
-    /// Adds the ingress network to the task's networks if the task needs that network, and removes it otherwise.
+    /// Whether the tasks use the network of their node, where other machines reach all their ports.
+    pub fn shares_node_network(&self) -> bool {
+        self.runtime.program().networks.is_empty() && !self.runtime.has_own_network()
+    }
+
+    /// Whether the tasks are containers that name no network, not even that of their node.
+    pub fn names_no_network(&self) -> bool {
+        let container = self.runtime.container();
+        container.is_some_and(|it| it.network.is_none() && it.program.networks.is_empty())
+    }
+
+    /// Puts containers that name no network into the ingress network.
+    pub fn isolate(&mut self) {
+        if self.names_no_network() {
+            self.runtime.program_mut().networks.push(reference());
+        }
+    }
+
+    /// Chooses the network of containers that name none. `before` is the current template of an existing service.
+    /// Such a service neither loses its isolation nor follows a later change of `default`.
+    pub fn choose_network(&mut self, before: Option<&Self>, default: DefaultNetwork) {
+        let is_isolated = match before {
+            Some(before) if before.names_no_network() => false,
+            Some(before) if !before.shares_node_network() => true,
+            Some(_) | None => default == DefaultNetwork::Isolated,
+        };
+        if is_isolated {
+            self.isolate();
+        }
+    }
+
+    /// Adds the ingress network if a port needs it, and removes it if the containers name another network.
     pub(crate) fn settle_ingress(&mut self) {
-        let needs_it = self.ports.iter().any(Port::is_ingress);
+        if self.ports.iter().any(Port::is_ingress) {
+            self.isolate();
+        }
         let RuntimeSpec::Container(container) = &mut self.runtime else { return };
         let networks = &mut container.program.networks;
-        let has_others = networks.iter().any(|it| it.name != INGRESS);
-        if !needs_it || has_others || container.network.is_some() {
+        if container.network.is_some() || networks.iter().any(|it| it.name != INGRESS) {
             networks.retain(|it| it.name != INGRESS);
-        } else if networks.is_empty() {
-            let (network, name) = (ObjectId::default(), INGRESS.to_owned());
-            networks.push(NetworkReference { network, name, aliases: Vec::new(), address: None });
         }
     }
 
@@ -106,7 +143,32 @@ mod tests {
         assert_eq!(joined(&[INGRESS], ingress), [INGRESS]);
         assert_eq!(joined(&["shop"], ingress), ["shop"]);
         assert_eq!(joined(&[INGRESS, "shop"], ingress), ["shop"], "after --network-add shop");
-        assert_eq!(joined(&[INGRESS], host), [""; 0], "after --publish-rm");
+        assert_eq!(joined(&[INGRESS], host), [INGRESS], "after --publish-rm");
+        assert_eq!(joined(&[], host), [""; 0]);
+    }
+
+    #[test]
+    fn only_a_request_for_the_network_of_the_node_ends_the_isolation() {
+        use DefaultNetwork::{Host, Isolated};
+        let template = |network, networks: &[&str]| {
+            let container = ContainerSpec { network, ..container(networks) };
+            let runtime = RuntimeSpec::Container(Box::new(container));
+            TaskTemplate { runtime, ..TaskTemplate::default() }
+        };
+        let (unnamed, host) = (template(None, &[]), template(Some(Network::Host), &[]));
+        let shares = |new: &TaskTemplate, before: Option<&TaskTemplate>, default| {
+            let mut new = new.clone();
+            new.choose_network(before, default);
+            new.shares_node_network()
+        };
+        assert!(shares(&unnamed, None, Host) && !shares(&unnamed, None, Isolated));
+        assert!(shares(&unnamed, Some(&unnamed), Isolated), "an existing service stays");
+        assert!(shares(&unnamed, Some(&host), Host) && !shares(&unnamed, Some(&host), Isolated));
+        let none = template(Some(Network::None), &[]);
+        for before in [template(None, &[INGRESS]), template(None, &["shop"]), none] {
+            assert!(!shares(&unnamed, Some(&before), Host), "{before:?}");
+            assert!(shares(&host, Some(&before), Isolated), "{before:?}");
+        }
     }
 
     #[test]

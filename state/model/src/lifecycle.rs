@@ -22,6 +22,10 @@ pub const HOOK_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 pub const PRE_RUNS: &str = "its pre hook runs";
 /// The prefix of a task's status message while its node downloads the image.
 pub const PULLS: &str = "pulling ";
+/// The message of a task whose node cannot get an image at the moment, and tries again.
+pub const AWAITS_IMAGE: &str = "waiting for its image";
+/// The message of a task that counts as running although it listens on none of its published TCP ports.
+pub const NOT_LISTENING: &str = "started, but does not listen";
 /// The prefix of an ended task's status message if its post hook failed; the details follow.
 pub const POST_FAILED: &str = "its post hook failed: ";
 /// Maximum number of sidecars in one task.

@@ -7,6 +7,7 @@
 use crate::companion::CompanionSpec;
 use crate::id::ObjectId;
 use crate::mount::MountSource;
+use crate::port::Port;
 use crate::probe::Check;
 use crate::reference::Reference;
 use crate::runtime::RuntimeSpec;
@@ -29,9 +30,24 @@ impl ServiceSpec {
         texts(&mut self.task_template).for_each(|text| *text = template::stored(text));
         self.task_template.runtime.program_mut().references_mut().for_each(complete);
         self.task_template.settle_ingress();
+        self.prune_ipv4_only_ports();
         self.validate()?;
         self.check_empty_values()?;
         Ok(self)
+    }
+
+    /// Whether the published `port` stays closed over IPv6. The port's mode is ignored, so that another mode does
+    /// not open the port.
+    pub fn is_ipv4_only(&self, port: &Port) -> bool {
+        self.ipv4_only_ports.iter().any(|it| Port { mode: port.mode, ..*it } == *port)
+    }
+
+    /// Sorts the IPv4-only ports, and removes those that are no longer published.
+    fn prune_ipv4_only_ports(&mut self) {
+        let ports = self.task_template.ports.iter().filter(|port| self.is_ipv4_only(port));
+        let mut ports: Vec<Port> = ports.copied().collect();
+        ports.sort_by_key(|port| (port.host(), port.target));
+        self.ipv4_only_ports = ports;
     }
 
     /// Refuses a global job that has an empty value in a constraint. Every replica computes the nodes for a global

@@ -57,6 +57,10 @@ pub enum Change {
         version: Version,
         /// Its node.
         node: NodeId,
+        /// The task of the same slot whose room on that node counts as free. The assigned task is only prepared
+        /// until that task has ended.
+        #[serde(default)]
+        replaces: Option<TaskId>,
     },
     /// Records why a task waits.
     Explain {

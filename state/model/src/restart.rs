@@ -1,4 +1,4 @@
-//! When an ended task is replaced, and after which delay.
+//! When an ended task is restarted, and after which delay. The leader and the nodes use the same rules.
 //!
 //! Each task passes the record of past restarts on to its replacement, so that a new leader can continue the
 //! back-off.
@@ -20,6 +20,8 @@ pub const DELAY_MAX: Duration = Duration::from_secs(30);
 /// The restart delay is reset once a task has been healthy for this long. Without a health probe, a task is
 /// healthy while it runs.
 pub const HEALTHY_AFTER: Duration = Duration::from_secs(60);
+/// Jitter in thousandths: a delay is between 80 % and 120 % of its nominal length.
+const JITTER_PERMILLE: u64 = 200;
 
 /// Which ended tasks are restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -99,6 +101,89 @@ pub struct RestartPolicy {
     pub window_ms: Option<u64>,
     /// What happens to tasks on lost nodes.
     pub reschedule: Reschedule,
+}
+
+/// The end of one run of a program, as far as it matters for a restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RunEnd {
+    /// When the run ended.
+    pub at: Timestamp,
+    /// Whether the run failed.
+    pub has_failed: bool,
+    /// How long the program was healthy before it ended.
+    pub healthy_for: Duration,
+}
+
+impl RestartPolicy {
+    /// The policy for the tasks of a job. A task that has succeeded is never restarted.
+    #[must_use]
+    pub fn for_job(self) -> Self {
+        let condition = match self.condition {
+            RestartCondition::Any | RestartCondition::OnFailure => RestartCondition::OnFailure,
+            RestartCondition::None => RestartCondition::None,
+        };
+        Self { condition, ..self }
+    }
+
+    /// The slot's record after the restart that follows `end`, and the delay of that restart. `None` if the policy
+    /// allows no restart. `seed` determines the jitter.
+    pub fn after(
+        &self,
+        mut record: RestartRecord,
+        end: RunEnd,
+        seed: u128,
+    ) -> Option<(RestartRecord, Duration)> {
+        let is_wanted = match self.condition {
+            RestartCondition::Any => true,
+            RestartCondition::OnFailure => end.has_failed,
+            RestartCondition::None => false,
+        };
+        if end.healthy_for >= HEALTHY_AFTER {
+            record.streak = 0;
+        }
+        let window = self.window_ms.map(Duration::from_millis);
+        if let (Some(window), Some(opened)) = (window, record.window_start)
+            && end.at.since(opened) > window
+        {
+            record.attempts = 0;
+            record.window_start = None;
+        }
+        if !is_wanted || self.max_attempts.is_some_and(|most| record.attempts >= most) {
+            return None;
+        }
+        let next = RestartRecord {
+            streak: record.streak.saturating_add(1),
+            attempts: record.attempts.saturating_add(1),
+            window_start: record.window_start.or(Some(end.at)),
+            displaced: false,
+            failed_update: record.failed_update,
+        };
+        Some((next, self.delay(record.streak, seed)))
+    }
+
+    /// The delay before the next restart, after `streak` consecutive restarts.
+    fn delay(&self, streak: u32, seed: u128) -> Duration {
+        if let Some(fixed) = self.delay_ms {
+            return Duration::from_millis(fixed);
+        }
+        if streak == 0 {
+            return Duration::ZERO;
+        }
+        let doubled = DELAY_FIRST.saturating_mul(1 << (streak - 1).min(16)).min(DELAY_MAX);
+        let permille = 1000 - JITTER_PERMILLE + spread_bits(seed) % (2 * JITTER_PERMILLE + 1);
+        doubled.mul_f64(f64::from(u32::try_from(permille).unwrap_or(1000)) / 1000.0)
+    }
+}
+
+/// Mixes the bits of an id to a uniformly distributed number (the finaliser of splitmix64).
+fn spread_bits(seed: u128) -> u64 {
+    let bytes = seed.to_le_bytes();
+    let (low, high) = bytes.split_at(8);
+    let word = |half: &[u8]| half.iter().rfold(0u64, |word, byte| word << 8 | u64::from(*byte));
+    let mut mixed = word(low) ^ word(high).rotate_left(32);
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
 }
 
 /// The restart record of a slot, which each task passes on to its replacement.

@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 use crate::actor::Actor;
 use crate::autoscale::{Autoscale, ScaleState};
 use crate::endpoint::EndpointSpec;
+use crate::failover::FailoverSpec;
 use crate::id::ServiceId;
 use crate::job::JobPolicy;
 use crate::labels::{validate_labels, weight};
 use crate::meta::{Meta, Version};
 use crate::name::Name;
 use crate::placement::Preference;
+use crate::port::Port;
 use crate::restart::{RestartCondition, RestartPolicy};
 use crate::schedule::{ScheduleSpec, ScheduleState};
 use crate::share::Share;
@@ -129,6 +131,12 @@ pub struct ServiceSpec {
     /// How clients reach the tasks.
     #[serde(default, rename = "EndpointSpec")]
     pub endpoint: EndpointSpec,
+    /// What keeps the slots on their nodes, besides their volumes.
+    #[serde(default, skip_serializing_if = "FailoverSpec::is_default")]
+    pub failover: FailoverSpec,
+    /// The published ports that stay closed on the nodes' IPv6 addresses, even in a network with IPv6.
+    #[serde(default, rename = "IPv4OnlyPorts", skip_serializing_if = "Vec::is_empty")]
+    pub ipv4_only_ports: Vec<Port>,
 }
 
 impl ServiceSpec {
@@ -148,6 +156,8 @@ impl ServiceSpec {
             depends_on: Vec::new(),
             autoscale: None,
             endpoint: EndpointSpec::default(),
+            failover: FailoverSpec::default(),
+            ipv4_only_ports: Vec::new(),
         }
     }
 
@@ -296,7 +306,9 @@ impl ServiceSpec {
     /// Total size of the spec's strings, in bytes.
     pub fn weight(&self) -> usize {
         let dependencies = self.depends_on.iter().map(|name| name.as_str().len() + 1);
-        weight(&self.labels) + self.task_template.weight() + dependencies.sum::<usize>()
+        let folders = self.failover.folders.iter().flatten().map(|target| target.len() + 1);
+        let lists = dependencies.chain(folders).sum::<usize>();
+        weight(&self.labels) + self.task_template.weight() + lists
     }
 }
 
@@ -340,11 +352,7 @@ impl Service {
     pub fn restart_policy(&self) -> RestartPolicy {
         let given = self.template.restart_policy;
         let ends = self.spec.mode.is_job() && self.template.standalone().is_none();
-        let condition = match given.condition {
-            RestartCondition::Any if ends => RestartCondition::OnFailure,
-            as_said => as_said,
-        };
-        RestartPolicy { condition, ..given }
+        if ends { given.for_job() } else { given }
     }
 
     /// The rules of the service's current update. During a rollback, these are the rollback rules.
@@ -360,6 +368,9 @@ impl Service {
     /// Whether an update first stops a slot's old task, or first starts the new task. `None` means that the order
     /// depends on the free resources.
     pub fn update_order(&self) -> Option<Order> {
+        if self.spec.has_identity() {
+            return Some(Order::StopFirst);
+        }
         self.update_policy().order.or_else(|| self.template.default_order())
     }
 

@@ -1,4 +1,4 @@
-//! Tasks: a task is one run of a service's program on one node.
+//! Tasks: a task is one instance of a service's program on one node.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -44,6 +44,25 @@ impl ExitStatus {
     }
 }
 
+/// The restarts in place of a task: its node has started the program again, under the same task id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct Restarts {
+    /// Number of restarts, including a pending one. A start after a reboot does not count.
+    pub count: u32,
+    /// Whether the newest restart is incomplete: the program does not count as running yet.
+    pub pending: bool,
+    /// The restart record of the slot, including these restarts.
+    pub record: RestartRecord,
+    /// How the previous run ended; `None` if its program did not start.
+    pub last_exit: Option<ExitStatus>,
+    /// When the previous run ended, by the clock of the task's node.
+    pub ended_at: Timestamp,
+    /// When the delay of the newest restart ends, by the clock of the task's node.
+    pub not_before: Timestamp,
+}
+
 /// The observed status of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -68,6 +87,10 @@ pub struct TaskStatus {
     /// All published ports of the task, if the node chose the number of at least one port. Empty otherwise.
     #[serde(default)]
     pub ports: Vec<Port>,
+    /// The restarts in place; `None` if there were none. The state never goes back, so a task that has been
+    /// Running keeps that state during a restart.
+    #[serde(default)]
+    pub restarts: Option<Restarts>,
 }
 
 /// The longest message or error of a task's status, in bytes.
@@ -103,9 +126,24 @@ impl TaskStatus {
         self
     }
 
-    /// Whether the task is in the state Running and its program has not exited.
+    /// Whether the task is in the state Running, and its program has not exited and is not being restarted.
     pub fn runs(&self) -> bool {
-        self.state == ObservedState::Running && self.exit.is_none()
+        self.state == ObservedState::Running && self.exit.is_none() && !self.is_restarting()
+    }
+
+    /// Whether the task's node is starting the program again.
+    pub fn is_restarting(&self) -> bool {
+        self.restarts.is_some_and(|it| it.pending)
+    }
+
+    /// The same status for members that do not know [`Restarts`]. During a restart, they see a program that has
+    /// exited.
+    #[must_use]
+    pub fn without_restarts(self) -> Self {
+        let is_down = self.state == ObservedState::Running;
+        let pending = self.restarts.filter(|it| it.pending && is_down);
+        let exit = pending.map(|it| it.last_exit.unwrap_or_default()).or(self.exit);
+        Self { exit, restarts: None, ..self }
     }
 
     /// Whether the task's program has exited, and only the post hook still runs.
@@ -113,10 +151,10 @@ impl TaskStatus {
         self.exit.is_some() && !self.state.is_terminal()
     }
 
-    /// Whether the task failed because its program exited or was killed.
+    /// Whether the task failed, or is being restarted, because its program exited or was killed.
     pub fn failed_by_program(&self) -> bool {
         let by_program = ["exit code ", "ended by "];
-        self.state == ObservedState::Failed
+        (self.state == ObservedState::Failed || self.is_restarting())
             && by_program.iter().any(|start| self.error.starts_with(start))
     }
 
@@ -199,6 +237,15 @@ pub struct Task {
 }
 
 impl Task {
+    /// Takes a status from the task's node. Restarts in place count as restarts of the task's slot.
+    pub fn observe(&mut self, status: TaskStatus) {
+        if let Some(Restarts { record, .. }) = status.restarts.filter(|it| it.count > 0) {
+            let RestartRecord { streak, attempts, window_start, .. } = record;
+            self.restart = RestartRecord { streak, attempts, window_start, ..self.restart };
+        }
+        self.status = status;
+    }
+
     /// The task that this preempted task is making room for; `None` once this task no longer occupies its node.
     pub fn makes_room_for(&self) -> Option<TaskId> {
         match self.eviction {

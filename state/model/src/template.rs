@@ -27,6 +27,9 @@ const ADDRESS_FIELD: &str = ".Service.Labels. Address";
 const CONFIGS_FIELD: &str = ".Service.Labels. Configs";
 const SECRETS_FIELD: &str = ".Service.Labels. Secrets";
 
+/// Maximum size of an expanded text, in bytes. A label that a template repeats would otherwise multiply its size.
+const EXPANDED_MAX: usize = 256 * 1024;
+
 /// The values for the fields of a template.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Context {
@@ -70,6 +73,9 @@ pub enum Error {
         braces = BRACES
     )]
     UnknownField(String),
+    /// The result has more than this number of bytes.
+    #[error("the expanded template exceeds {0} bytes")]
+    TooLong(usize),
 }
 
 impl Context {
@@ -156,12 +162,12 @@ pub fn pieces<'t>(
 /// the configs is `/`, then `{{.Configs}}/app.conf` expands to `/app.conf`.
 ///
 /// # Errors
-/// For an unclosed or unknown field.
+/// For an unclosed or unknown field, and for a result of more than 256 KiB.
 pub fn expand(text: &str, context: &Context) -> Result<String, Error> {
-    expand_up_to(text, context, usize::MAX)
+    expand_up_to(text, context, EXPANDED_MAX)
 }
 
-/// Like [`expand`], but stops as soon as the result has more than `limit` bytes.
+/// Like [`expand`], but the result may have `limit` bytes.
 pub(crate) fn expand_up_to(text: &str, context: &Context, limit: usize) -> Result<String, Error> {
     let mut out = String::with_capacity(text.len());
     let mut is_behind_slash = false;
@@ -180,7 +186,7 @@ pub(crate) fn expand_up_to(text: &str, context: &Context, limit: usize) -> Resul
             }
         }
         if out.len() > limit {
-            break;
+            return Err(Error::TooLong(limit));
         }
     }
     Ok(out)
@@ -234,12 +240,24 @@ pub fn plain(text: &str) -> String {
 /// # Errors
 /// For an unclosed or unknown field.
 pub fn check(text: &str) -> Result<(), Error> {
-    if text.contains("{{") { expand(text, &Context::default()).map(drop) } else { Ok(()) }
+    if !text.contains("{{") {
+        return Ok(());
+    }
+    // Replicas of all versions must agree, so the check has no limit. Empty fields make no text longer.
+    expand_up_to(text, &Context::default(), usize::MAX).map(drop)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repeated_label_cannot_grow_without_limit() {
+        let node_labels = [("a".to_owned(), "x".repeat(4096))].into();
+        let context = Context { node_labels, ..Context::default() };
+        let expanded = |count| expand(&"{{.Node.Labels.a}}".repeat(count), &context).map(drop);
+        assert_eq!((expanded(64), expanded(65)), (Ok(()), Err(Error::TooLong(EXPANDED_MAX))));
+    }
 
     #[test]
     fn fields_are_replaced() {

@@ -1,7 +1,7 @@
 //! Views: the whole state of the cluster at one revision. Immutable and cheap to clone.
 
 use core::net::Ipv4Addr;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -37,6 +37,10 @@ pub struct NodeUsage {
     pub tasks: u32,
 }
 
+/// For each digest, the nodes that have a complete copy. An image has an entry if it is in no registry. The entry
+/// outlives its last holder, so that the loss can be reported.
+pub type ImageCopies = BTreeMap<String, BTreeSet<NodeId>>;
+
 /// The whole state of the cluster at one revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
@@ -55,7 +59,10 @@ pub struct View {
     /// Earlier specs of objects, by version, if services still refer to them.
     pub former_objects: OrdMap<(ObjectId, Version), Arc<ObjectSpec>>,
     /// The nodes that hold data for each volume. A removed volume stays in this map until all its data is deleted.
+    /// A node that is no longer a member stands for lost data.
     pub volume_data: OrdMap<ObjectId, Arc<VolumeData>>,
+    /// The holders of the images that are in no registry.
+    pub image_copies: Arc<ImageCopies>,
     /// The earlier specs of services, from their first update on.
     pub histories: OrdMap<ServiceId, Arc<History>>,
     /// The revision of the last change that makes a client's view outdated, such as a change of a spec, node or

@@ -7,6 +7,18 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::object::Object;
 
+/// The attribute of the event that reports the end of a wait for lost data. Its value is the node that had the
+/// data.
+pub const LOST_ON: &str = "lost_on";
+
+/// The two commands that end the wait of `service` for the lost data of `volume`.
+pub fn remedy(volume: &str, service: &str) -> String {
+    format!(
+        "restore the data with `swarm volume import --replace {volume} FILE`, or start empty with `swarm service \
+         accept-loss {service}`"
+    )
+}
+
 /// The nodes that hold data for a volume. Each node has a separate directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VolumeData {

@@ -19,11 +19,14 @@ pub enum Format {
     Sixth,
     /// Version byte: 7 in commands, 8 in snapshots, 7 in messages.
     Seventh,
+    /// Version byte: 8 in commands, 9 in snapshots, 8 in messages.
+    Eighth,
 }
 
 /// The formats from the third onwards, newest first. Each format is paired with the first release that can read
 /// it.
-const SINCE: [(Release, Format); 5] = [
+const SINCE: [(Release, Format); 6] = [
+    (Release(0, 7), Format::Eighth),
     (Release(0, 6), Format::Seventh),
     (Release(0, 5), Format::Sixth),
     (Release(0, 4), Format::Fifth),
@@ -33,7 +36,7 @@ const SINCE: [(Release, Format); 5] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::First,
         Self::Second,
         Self::Third,
@@ -41,9 +44,10 @@ impl Format {
         Self::Fifth,
         Self::Sixth,
         Self::Seventh,
+        Self::Eighth,
     ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Seventh;
+    pub const NEWEST: Self = Self::Eighth;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -78,7 +82,8 @@ mod tests {
 
         assert_eq!(Format::of_program("0.4.2"), Format::Fifth);
         assert_eq!(Format::of_program("0.5.2"), Format::Sixth);
-        for new in ["0.6.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.6.0"), Format::Seventh);
+        for new in ["0.7.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

@@ -67,6 +67,7 @@ mod tests {
         assert_eq!(since(("TaskTemplate", ""), "OnChange"), Some(Format::Fourth));
         assert_eq!(since(("TaskTemplate", ""), "ReloadSignal"), Some(Format::Fifth));
         assert_eq!(since(("ServiceSpec", ""), "EndpointSpec"), Some(Format::Sixth));
+        assert_eq!(since(("TaskTemplate", ""), "WaitForReady"), Some(Format::Seventh));
         // Types with the same name share a line. The fields below belong to the type `Head` in gossip and to the
         // type `Hello` in the code for networks.
         assert_eq!(since(("Head", ""), "life"), Some(Format::Sixth));
@@ -81,6 +82,7 @@ mod tests {
         assert_eq!(variant_since("Op", "EditAll"), Format::Fourth);
         assert_eq!(variant_since("Op", "ReplaceCa"), Format::Fifth);
         assert_eq!(variant_since("ObjectSpec", "Balancer"), Format::Sixth);
+        assert_eq!(variant_since("Op", "ForgetVolumeData"), Format::Seventh);
         assert_eq!(variant_since("Op", "Paint"), Format::NEWEST);
         assert_eq!(variant_since("Result", "Ok"), Format::First);
     }

@@ -92,7 +92,12 @@ impl<'de> Reader<'de> {
     ) -> Result<V::Value, Error> {
         let known = match self.format {
             Format::First | Format::Second => Known::Listed(known::fields(owner)),
-            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth | Format::Seventh => {
+            Format::Third
+            | Format::Fourth
+            | Format::Fifth
+            | Format::Sixth
+            | Format::Seventh
+            | Format::Eighth => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {

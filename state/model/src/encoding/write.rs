@@ -79,7 +79,12 @@ impl Writer {
         let outer = self.named;
         let layout = match self.format {
             Format::First | Format::Second => Layout::Positions,
-            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth | Format::Seventh => {
+            Format::Third
+            | Format::Fourth
+            | Format::Fifth
+            | Format::Sixth
+            | Format::Seventh
+            | Format::Eighth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named

@@ -247,6 +247,7 @@ pub fn status(state: ObservedState) -> TaskStatus {
             message: "exit code 7".to_owned(),
         }),
         ports: Vec::new(),
+        restarts: None,
     }
 }
 
@@ -322,7 +323,7 @@ fn changes() -> Vec<Change> {
     vec![
         Change::CreateTask(Box::new(new(TASK, Slot::Replica(1), Some(NODE)))),
         Change::CreateTask(Box::new(new(TaskId::from_raw(8), Slot::Node(NODE), None))),
-        Change::Assign { task: TaskId::from_raw(8), version, node: NODE },
+        Change::Assign { task: TaskId::from_raw(8), version, node: NODE, replaces: None },
         Change::Explain { task: TaskId::from_raw(8), version, reason: reason.clone() },
         Change::SetDesired { task, version, desired: DesiredState::Shutdown },
         Change::Orphan { task, version, reason },

@@ -126,8 +126,10 @@ impl ConfigSpec {
         let text =
             str::from_utf8(self.data.as_slice()).map_err(|_at| invalid("it is not UTF-8"))?;
         match template::expand_up_to(&template::stored(text), context, CONFIG_BYTES_MAX) {
-            Ok(text) if text.len() <= CONFIG_BYTES_MAX => Ok(text.into_bytes().into()),
-            Ok(_) => Err(invalid(&format!("the result exceeds {CONFIG_BYTES_MAX} bytes"))),
+            Ok(text) => Ok(text.into_bytes().into()),
+            Err(template::Error::TooLong(limit)) => {
+                Err(invalid(&format!("the result exceeds {limit} bytes")))
+            }
             // Use a fixed message, because the original error would quote the whole content.
             Err(template::Error::Unclosed(_)) => Err(invalid("it has \"{{\" without \"}}\"")),
             Err(error @ template::Error::UnknownField(_)) => Err(invalid(&error.to_string())),
