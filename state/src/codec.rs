@@ -507,7 +507,10 @@ mod tests {
         let big = sample::service(ServiceMode::Replicated { replicas: 3 });
         assert_eq!(
             (bytes(&plain), bytes(&big)),
-            ([97, 144, 138, 138, 138, 138, 138], [411, 411, 1327, 1327, 1327, 1327, 1327])
+            (
+                [97, 144, 138, 138, 138, 138, 138, 138],
+                [411, 411, 1327, 1327, 1327, 1327, 1327, 1327]
+            )
         );
     }
 
@@ -517,7 +520,7 @@ mod tests {
         assert!(matches!(decode_command(&[]), Err(CodecError::Empty)));
         assert!(matches!(
             decode_command(&[9, 1]),
-            Err(CodecError::UnknownFormat { found: 9, known: 7 })
+            Err(CodecError::UnknownFormat { found: 9, known: 8 })
         ));
         assert!(matches!(decode_command(&good[..5]), Err(CodecError::Malformed(_))));
         let long = [good, vec![0]].concat();

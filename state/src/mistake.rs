@@ -61,11 +61,19 @@ pub enum Mistake {
     ForgetAssignments,
     /// An agent does not stop tasks that the leader no longer assigns to it.
     KeepUnnamed,
+    /// A slot with state or identity gets a new task as soon as its node is silent.
+    IgnoreAnchor,
+    /// A slot's task is placed without regard to the node that has its data.
+    IgnoreData,
+    /// A task is told to stop as soon as its node is silent, even if nothing can replace it.
+    StopSilent,
+    /// A node without a leader does not restart its tasks.
+    WaitForLeader,
 }
 
 impl Mistake {
     /// All mistakes, each with the name that selects it in the environment variable `SWARM_MISTAKE`.
-    pub const ALL: [(&'static str, Self); 25] = [
+    pub const ALL: [(&'static str, Self); 29] = [
         ("skip-sync", Self::SkipSync),
         ("cut-agreed", Self::CutAgreed),
         ("trust-numbers", Self::TrustNumbers),
@@ -91,6 +99,10 @@ impl Mistake {
         ("forget-generation", Self::ForgetGeneration),
         ("forget-assignments", Self::ForgetAssignments),
         ("keep-unnamed", Self::KeepUnnamed),
+        ("ignore-anchor", Self::IgnoreAnchor),
+        ("ignore-data", Self::IgnoreData),
+        ("stop-silent", Self::StopSilent),
+        ("wait-for-leader", Self::WaitForLeader),
     ];
 }
 

@@ -1,11 +1,13 @@
 //! Checks that every member of a cluster can read a command before it is proposed.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use serde::Serialize;
+use swarm_model::command::Op;
 use swarm_model::encoding::{Format, beyond};
 use swarm_model::id::NodeId;
-use swarm_model::node::Node;
+use swarm_model::node::{Node, Reachability};
 use swarm_model::view::View;
 
 /// Before the leader writes a new kind of record on its own initiative, all members must have been able to read
@@ -36,6 +38,17 @@ pub fn unreadable<T: Serialize>(
     ))
 }
 
+/// `view` with the members that have to read `op`. A node that is down need not read its own removal.
+pub fn audience<'v>(view: &'v View, op: &Op) -> Cow<'v, View> {
+    let mut view = Cow::Borrowed(view);
+    if let Op::AbandonNode { id } = op
+        && view.nodes.get(id).is_some_and(|it| it.status.reachability == Reachability::Down)
+    {
+        view.to_mut().nodes.remove(id);
+    }
+    view
+}
+
 /// Whether all members except this node, `own`, can read `value`, including members that are down.
 pub fn all_read<T: Serialize>(view: &View, own: NodeId, value: &T) -> bool {
     let reads = |node: &Node| Format::of_program(&node.description.version);
@@ -48,7 +61,7 @@ pub fn all_read<T: Serialize>(view: &View, own: NodeId, value: &T) -> bool {
 mod tests {
     use super::*;
     use swarm_model::cluster::{ClusterSpec, WorkerChanges};
-    use swarm_model::command::{Command, Op};
+    use swarm_model::command::Command;
     use swarm_model::container::ContainerSpec;
     use swarm_model::edit::Edit;
     use swarm_model::fuzz::sample;
@@ -95,6 +108,21 @@ mod tests {
             "upgrade {id} first: it runs version 0.1.0, which cannot read ClusterSpec.WorkerChanges"
         );
         assert!(reason.starts_with(&start), "{reason}");
+    }
+
+    #[test]
+    fn older_member_that_is_down_need_not_read_its_own_removal() {
+        let (own, id) = (NodeId::from_raw(1), NodeId::from_raw(2));
+        let op = Op::AbandonNode { id };
+        let is_read = |third, reachability| {
+            let mut view = View::clone(cluster(&["0.7.0", "0.6.0", third]).view());
+            let mut node = Node::clone(&view.nodes[&id]);
+            node.status.reachability = reachability;
+            view.nodes.insert(id, node.into());
+            all_read(&audience(&view, &op), own, &op)
+        };
+        assert!(is_read("0.7.0", Reachability::Down));
+        assert!(!is_read("0.7.0", Reachability::Ready) && !is_read("0.6.0", Reachability::Down));
     }
 
     #[test]

@@ -5,34 +5,37 @@
 
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::port::Port;
+use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
 
 use super::Change;
 use crate::mistake::{Mistake, plant};
 
 impl Change<'_> {
-    /// Whether `node` is a member that has room for one more task of `service` made from `template`.
+    /// Whether `node` is a member that has room for one more task of `service` made from `template`. The room of
+    /// the task `without` counts as free.
     pub(super) fn has_room(
         &self,
         node: NodeId,
         service: ServiceId,
         template: &TaskTemplate,
+        without: Option<&Task>,
     ) -> bool {
         let Some(found) = self.view.nodes.get(&node) else { return false };
         let mut free = found.description.resources.clone();
-        let usage = self.view.usage.get(&node);
-        if let Some(usage) = usage {
-            free.subtract(&usage.reserved);
+        let mut used = self.view.usage.get(&node).map(|it| it.reserved.clone()).unwrap_or_default();
+        if let Some(task) = without {
+            used.subtract(&task.needs());
         }
-        let taken = |port: &Port| {
-            usage.is_some_and(|usage| usage.reserved.generic(&port.host().kind()) > 0)
-        };
+        free.subtract(&used);
+        let taken = |port: &Port| used.generic(&port.host().kind()) > 0;
         let reservation = &template.resources.reservations;
         let fits = free.covers(reservation) && !template.ports.iter().any(taken);
         let most = template.placement.max_replicas_per_node;
         let most = usize::try_from(most).unwrap_or(usize::MAX);
         let beside = || {
-            let tasks = self.view.tasks_on(node);
+            let tasks =
+                self.view.tasks_on(node).filter(|it| without.is_none_or(|old| old.id != it.id));
             tasks.filter(|task| task.service == service && task.holds_node()).count()
         };
         let mut has_room = fits && (most == 0 || beside() < most);

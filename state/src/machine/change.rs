@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::event::{Action, Subject};
-use swarm_model::id::{ServiceId, TaskId};
+use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::meta::{Meta, Revision, Version};
 use swarm_model::outcome::Done;
 use swarm_model::plan::{Change as Decision, NewTask};
@@ -35,15 +35,8 @@ impl Change<'_> {
     fn decide(&mut self, plan: &mut PlanState, decision: &Decision) -> Option<()> {
         match decision {
             Decision::CreateTask(new) => self.fill(plan, new),
-            Decision::Assign { task, version, node } => {
-                let mut task = self.task_at(*task, *version)?;
-                if task.node.is_some() || !self.has_room(*node, task.service, &task.template) {
-                    return None;
-                }
-                task.node = Some(*node);
-                task.status = assigned(self.now);
-                self.put_task(task, Action::Update);
-                Some(())
+            Decision::Assign { task, version, node, replaces } => {
+                self.assign(self.task_at(*task, *version)?, *node, *replaces)
             }
             Decision::Explain { task, version, reason } => {
                 let mut task = self.task_at(*task, *version)?;
@@ -107,6 +100,21 @@ impl Change<'_> {
                 self.end_run(plan.base, *service, *run, phase)
             }
         }
+    }
+
+    fn assign(&mut self, mut task: Task, node: NodeId, replaces: Option<TaskId>) -> Option<()> {
+        let old = replaces.and_then(|id| self.view.tasks.get(&id)).map(AsRef::as_ref);
+        let old = old.filter(|old: &&Task| {
+            let is_before = (old.service, old.slot) == (task.service, task.slot);
+            is_before && old.node == Some(node) && old.holds_node()
+        });
+        if task.node.is_some() || !self.has_room(node, task.service, &task.template, old) {
+            return None;
+        }
+        task.node = Some(node);
+        task.status = assigned(self.now);
+        self.put_task(task, Action::Update);
+        Some(())
     }
 
     /// Deletes a service that is being removed, once its last task is gone.
@@ -230,7 +238,7 @@ impl Change<'_> {
             former.filter(|former| former.template_version == new.template_version)?.template
         };
         let known = self.view.tasks.contains_key(&new.id);
-        let lost = new.node.is_some_and(|node| !self.has_room(node, new.service, &template));
+        let lost = new.node.is_some_and(|node| !self.has_room(node, new.service, &template, None));
         // If the leader wrongly assumes that a plan was lost, it may propose a second plan based on the same view.
         // Without this check, the two plans would fill the slot twice.
         let mut moved_on =

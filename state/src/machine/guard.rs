@@ -54,6 +54,7 @@ impl Change<'_> {
             | Op::DescribeNode { .. }
             | Op::SetReachability { .. }
             | Op::RemoveNode { .. }
+            | Op::AbandonNode { .. }
             | Op::CreateService { .. }
             | Op::UpdateService { .. }
             | Op::RemoveService { .. }
@@ -83,6 +84,8 @@ impl Change<'_> {
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            | Op::SettleLoss { .. }
+            | Op::ReportImages { .. }
             | Op::Evict { .. } => false,
         }
     }

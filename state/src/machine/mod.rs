@@ -15,6 +15,7 @@ mod dependencies;
 mod due;
 mod edit;
 mod guard;
+mod image_copies;
 mod network;
 mod node;
 mod object;
@@ -114,6 +115,13 @@ impl Machine {
     }
 }
 
+/// Refuses a plan that the leader of another term has made.
+fn check_term(have: Term, given: Term) -> Result<(), Rejection> {
+    let mut is_stale = given != have;
+    plant(Mistake::TakeStalePlan, &mut is_stale, false);
+    if is_stale { Err(Rejection::StaleTerm { have, given }) } else { Ok(()) }
+}
+
 impl Change<'_> {
     fn apply(&mut self, term: Term, op: &Op) -> Outcome {
         match op {
@@ -134,6 +142,11 @@ impl Change<'_> {
                 self.set_reachability(*id, *incarnation, *reachability, message)
             }
             Op::RemoveNode { id, force } => self.remove_node(*id, *force),
+            Op::AbandonNode { id } => self.abandon_node(*id),
+            Op::SettleLoss { data, node, slot, heir } => {
+                self.settle_loss(*data, *node, *slot, *heir)
+            }
+            Op::ReportImages { node, digests } => Ok(self.report_images(*node, digests)),
             Op::CreateService { id, spec } => self.create_service(*id, spec),
             Op::UpdateService { id, version, spec, steered } => {
                 self.update_service(*id, *version, spec, *steered)
@@ -169,11 +182,7 @@ impl Change<'_> {
             Op::EditAll { edits } => self.edit_all(edits),
             Op::ReportStatus { node, reports } => self.report_status(*node, reports),
             Op::ApplyPlan { term: given, base, changes } => {
-                let mut is_stale = *given != term;
-                plant(Mistake::TakeStalePlan, &mut is_stale, false);
-                if is_stale {
-                    return Err(Rejection::StaleTerm { have: term, given: *given });
-                }
+                check_term(term, *given)?;
                 Ok(self.apply_plan(*base, changes))
             }
             Op::RollbackService { id, version, to } => self.rollback_service(*id, *version, *to),

@@ -212,6 +212,16 @@ impl Change<'_> {
         Ok(self.put_node(node, Action::Update))
     }
 
+    /// Removes a node by force. The records of its data stay, except for volumes that were removed.
+    pub(super) fn abandon_node(&mut self, id: NodeId) -> Outcome {
+        let kept = self.view.volume_data.clone();
+        let done = self.remove_node(id, true)?;
+        for (volume, data) in kept.into_iter().filter(|(_, data)| data.removed.is_none()) {
+            self.view.volume_data.insert(volume, data);
+        }
+        Ok(done)
+    }
+
     pub(super) fn remove_node(&mut self, id: NodeId, force: bool) -> Outcome {
         let node = self.node(id)?;
         if node.spec.role == Role::Manager && self.is_last_manager(id) {

@@ -60,7 +60,7 @@ impl Change<'_> {
         let mut gone = Vec::new();
         for id in &recovery.lost {
             let Some(node) = self.view.nodes.get(id).cloned() else { continue };
-            self.remove_node(*id, true)?;
+            self.abandon_node(*id)?;
             gone.push((*id, node.status.addr.clone()));
         }
         self.with_cluster(|cluster| {

@@ -11,6 +11,7 @@ use swarm_model::config::{Config, ConfigSpec};
 use swarm_model::encoding::Format;
 use swarm_model::history::History;
 use swarm_model::id::{NodeId, ObjectId, ServiceId, TaskId};
+use swarm_model::image_copies::ImageCopies;
 use swarm_model::job::Run;
 use swarm_model::kind::Kind;
 use swarm_model::lineage::Lineage;
@@ -72,6 +73,8 @@ struct Stored {
     lineage: Lineage,
     #[serde(default)]
     addresses: Vec<((ObjectId, Holder), Ipv4Addr)>,
+    #[serde(default)]
+    image_copies: Arc<ImageCopies>,
 }
 
 /// Converts `object` to a config; `None` for other kinds of objects.
@@ -174,6 +177,7 @@ impl Machine {
             volume_data: view.volume_data.iter().map(|(k, v)| (*k, v.clone())).collect(),
             lineage: view.lineage.clone(),
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
+            image_copies: view.image_copies.clone(),
         };
         // Choose the oldest format that knows all fields in use. `encode_snapshot` would find that format too, but
         // only after a costly failed attempt in each older format.
@@ -211,6 +215,7 @@ impl Machine {
             histories: stored.histories.into_iter().collect(),
             intent: stored.intent,
             lineage: stored.lineage,
+            image_copies: stored.image_copies,
             former_objects: stored.former_objects.into_iter().collect(),
             volume_data: stored.volume_data.into_iter().collect(),
             runs: stored.runs.into_iter().map(|run| ((run.service, run.number), run)).collect(),

@@ -34,7 +34,13 @@ impl Change<'_> {
             plant(Mistake::StatusGoesBack, &mut newer, true);
             if own && newer && report.status != task.status {
                 let mut task = Task::clone(task);
-                task.status = report.status.clone();
+                // After a restart in place, the task has to prove itself again.
+                if report.status.restarts.is_some_and(|it| it.count > 0)
+                    && report.status.restarts != task.status.restarts
+                {
+                    task.ran_at = task.ran_at.map(|_earlier| self.now);
+                }
+                task.observe(report.status.clone());
                 // Older releases cannot read a snapshot in which `ran_at` is set. The field is therefore set only
                 // for tasks that belong to an update or have a health probe.
                 let is_timed = task.update.is_some() || task.template.health.is_some();

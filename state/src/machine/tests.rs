@@ -254,6 +254,7 @@ fn a_stale_plan_is_refused_change_by_change() {
     assert_eq!(log.plan(new_task(50, 7, Version(2), None)), REFUSED, "known task");
     let version = log.task(50).meta.version;
     let assign = |version| Decision::Assign {
+        replaces: None,
         task: TaskId::from_raw(50),
         version,
         node: NodeId::from_raw(1),

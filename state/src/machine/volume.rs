@@ -14,12 +14,12 @@ use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::mount::MountSource;
 use swarm_model::object::Object;
-use swarm_model::outcome::{Done, Outcome, TASK};
+use swarm_model::outcome::{Done, Outcome, Rejection, TASK};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::volume::VolumeSpec;
-use swarm_model::volume_data::VolumeData;
+use swarm_model::volume_data::{LOST_ON, VolumeData};
 
 use super::Change;
 
@@ -133,6 +133,42 @@ impl Change<'_> {
         {
             slots.remove(&slot);
         }
+        Ok(Done::Nothing)
+    }
+
+    /// Gives the slots whose data were lost on `node` to `heir`, or lets them start anywhere. Does nothing if the
+    /// loss is already settled.
+    pub(super) fn settle_loss(
+        &mut self,
+        id: ObjectId,
+        node: NodeId,
+        slot: Option<u32>,
+        heir: Option<NodeId>,
+    ) -> Outcome {
+        if let Some(heir) = heir.filter(|heir| !self.view.nodes.contains_key(heir)) {
+            return Err(Rejection::NotFound { kind: Kind::Node, reference: heir.to_string() });
+        }
+        let known = self.view.volume_data.get(&id).filter(|data| data.removed.is_none());
+        let mut data = known.map(|data| VolumeData::clone(data)).unwrap_or_default();
+        let Some(slots) = data.nodes.remove(&node) else { return Ok(Done::Nothing) };
+        let (settled, waiting): (BTreeSet<u32>, BTreeSet<u32>) =
+            slots.into_iter().partition(|number| slot.is_none_or(|slot| slot == *number));
+        if !waiting.is_empty() {
+            data.nodes.insert(node, waiting);
+        }
+        if let Some(heir) = heir {
+            data.nodes.entry(heir).or_default().extend(settled);
+        }
+        if data.nodes.is_empty() {
+            self.view.volume_data.remove(&id);
+        } else {
+            self.view.volume_data.insert(id, Arc::new(data));
+        }
+        let name = self.view.objects.get(&id).map(|it| it.spec.name().to_string());
+        let heir = heir.map(|heir| heir.to_string()).unwrap_or_default();
+        let more = [(LOST_ON, node.to_string()), ("restored_on", heir)];
+        let subject = Subject::Object(Kind::Volume, id);
+        self.emit(subject, Action::Update, &name.unwrap_or_default(), &more);
         Ok(Done::Nothing)
     }
 

@@ -58,6 +58,7 @@ fn waiting_task_is_not_assigned_to_a_node_that_is_full_by_now() {
     assert_eq!(log.plan(new_task(50, 7, version, None)), APPLIED);
     assert_eq!(place(&mut log, 51, 2), APPLIED);
     let assign = |log: &Log| Decision::Assign {
+        replaces: None,
         task: TaskId::from_raw(50),
         version: log.task(50).meta.version,
         node: NodeId::from_raw(1),

@@ -157,6 +157,7 @@ fn any_task_op() -> impl Strategy<Value = Op> {
             base: Revision(0),
             changes: vec![
                 Decision::Assign {
+                    replaces: None,
                     task: TaskId::from_raw(task),
                     version,
                     node: NodeId::from_raw(node),
