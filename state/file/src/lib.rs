@@ -11,19 +11,24 @@
 pub mod blocking;
 mod disk_reserve;
 pub mod encoding;
+mod spare;
 pub mod system_text;
 
 use std::fs::{self, File, OpenOptions};
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
 pub use disk_reserve::{DiskReserve, FILES_SHARE, RESERVE_BYTES};
+pub use spare::keep_spare;
 
 /// The size limit for a file. The limit is larger than any file that this crate writes.
 const BYTES_MAX: u64 = 4 << 20;
+/// Maximum number of attempts to read a file that is replaced at the same time.
+const READS_MAX: u32 = 100;
 /// Number of bits in the checksum. The checksum line has one white-space character per bit.
 const BITS: usize = 32;
 /// Length of the checksum line with its two line feeds.
@@ -160,21 +165,40 @@ fn beside(path: &Path) -> PathBuf {
 }
 
 fn load(path: &Path) -> io::Result<Bytes> {
-    let mut bytes = Zeroizing::new(Vec::new());
-    File::open(path)?.take(BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    for _attempt in 0..READS_MAX {
+        if let Some(bytes) = load_current(File::open(path)?, path)? {
+            return Ok(bytes);
+        }
+    }
+    Err(io::Error::other("it changes all the time"))
+}
+
+/// The content of `file`; `None` if `path` was replaced since the file was opened. On a full disk, a replaced file
+/// becomes the spare and is overwritten. It returns to `path` with the next replacement, but with another time.
+fn load_current(file: File, path: &Path) -> io::Result<Option<Bytes>> {
+    let version = |it: &fs::Metadata| (it.ino(), it.ctime(), it.ctime_nsec());
+    let (before, mut bytes) = (file.metadata()?, Zeroizing::new(Vec::new()));
+    file.take(BYTES_MAX).read_to_end(&mut bytes)?;
+    // A pipe cannot be read again.
+    let is_current = !before.is_file() || version(&before) == version(&fs::metadata(path)?);
+    Ok(is_current.then_some(bytes))
 }
 
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut fresh = path.as_os_str().to_owned();
     fresh.push(".new");
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
+    let file = options.write(true).create(true).truncate(true).mode(0o600).open(&fresh);
+    match file.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all())) {
+        Err(full) if [StorageFull, QuotaExceeded].contains(&full.kind()) => {
+            fs::remove_file(&fresh).ok();
+            return spare::replace(dir, path, bytes).or(Err(full));
+        }
+        written => written?,
+    }
     fs::rename(&fresh, path)?;
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
+    File::open(dir)?.sync_all()
 }
 
 /// The error for a damaged text file.
@@ -369,5 +393,15 @@ mod tests {
         fs::write(&bytes, &old).expect("written without a checksum");
         renew_bytes(&bytes).expect("written");
         assert!(beside(&bytes).exists());
+    }
+
+    #[test]
+    fn a_reader_does_not_accept_a_file_that_has_become_the_spare() {
+        let (dir, text, _bytes) = written();
+        keep_spare(dir.path()).expect("written");
+        let opened = File::open(&text).expect("readable");
+        spare::replace(dir.path(), &text, b"1").expect("replaced");
+        assert!(load_current(opened, &text).expect("readable").is_none());
+        assert_eq!(**read(&text).expect("intact"), *b"1");
     }
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use crc32c::{crc32c, crc32c_append};
 
-use super::disk::{Disk, DiskFile};
+use super::disk::{Disk, DiskFile, Room};
 use super::{DiskFault, Error, Table};
 
 /// The newest format of a snapshot file.
@@ -21,6 +21,8 @@ const HEAD: usize = 32;
 const MAX_META: usize = 1 << 20;
 /// Bytes per read while checking.
 const CHUNK: usize = 256 << 10;
+/// The space for the next snapshot is that of the last one, plus a half, plus this many bytes.
+const GROWTH: u64 = 2 << 20;
 
 /// The snapshots of a node. Clones of this table share the same snapshots.
 #[derive(Debug, Clone)]
@@ -36,7 +38,7 @@ impl SnapshotTable {
     /// Opens the folder, and removes unfinished files and all snapshots except the newest.
     pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, fault: DiskFault) -> Result<Self, Error> {
         disk.create_dir(dir).map_err(Error::io("make", dir))?;
-        let mut numbers = Vec::new();
+        let (mut numbers, mut unfinished) = (Vec::new(), Vec::new());
         for name in disk.list(dir).map_err(Error::io("list", dir))? {
             if let Some(digits) = name.strip_suffix(".snap") {
                 numbers.push(u64::from_str_radix(digits, 16).map_err(|_digits| {
@@ -48,13 +50,16 @@ impl SnapshotTable {
                     )
                 })?);
             } else {
-                let path = dir.join(name);
-                disk.remove(&path).map_err(Error::io("remove", &path))?;
+                unfinished.push(dir.join(name));
             }
         }
         let newest = numbers.iter().copied().max().unwrap_or(0);
         let newest_kept = Arc::new(Mutex::new(newest));
         let table = Self { disk, dir: dir.to_owned(), newest: newest_kept, fault };
+        table.reserve(table.disk.open(&table.path(newest)).ok().and_then(|it| body_length(&*it)));
+        for path in unfinished {
+            table.disk.remove(&path).map_err(Error::io("remove", &path))?;
+        }
         // The name of the newest snapshot must be durable before the older snapshots are removed.
         table.disk.sync_dir(dir).map_err(Error::io("sync", dir))?;
         for number in numbers.into_iter().filter(|&number| number != newest) {
@@ -70,6 +75,15 @@ impl SnapshotTable {
 
     fn path(&self, number: u64) -> PathBuf {
         self.dir.join(format!("{number:016x}.snap"))
+    }
+
+    /// Reserves the space for the next snapshot. `last` is the length of the newest one, if there is one.
+    fn reserve(&self, last: Option<u64>) {
+        let length = last.unwrap_or(0);
+        let file_bytes = length + length / 2 + GROWTH;
+        // The first snapshot replaces no file that could become the next spare.
+        let spares = if last.is_some() { 1 } else { 2 };
+        self.disk.reserve(&self.dir, Room { file_bytes, spares });
     }
 
     fn remove(&self, number: u64) {
@@ -189,6 +203,7 @@ impl SnapshotWriter {
         if old > 0 {
             table.remove(old);
         }
+        table.reserve(Some(self.length));
         let (file, meta, length, crc) =
             (self.file.clone(), std::mem::take(&mut self.meta), self.length, self.crc);
         Ok(SnapshotReader { path, file, meta, length, crc })
@@ -269,6 +284,13 @@ impl SnapshotReader {
     }
 }
 
+/// The length of a snapshot's body. The header is not checked, so the result is limited to the file's length.
+fn body_length(file: &dyn DiskFile) -> Option<u64> {
+    let mut length = [0; 8];
+    file.read_at(16, &mut length).ok()?;
+    Some(u64::from_le_bytes(length).min(file.size().ok()?))
+}
+
 /// Reads and checks a whole snapshot.
 fn check(path: PathBuf, file: Arc<dyn DiskFile>) -> Result<SnapshotReader, Error> {
     let mut head = [0; HEAD];
@@ -299,7 +321,8 @@ fn check(path: PathBuf, file: Arc<dyn DiskFile>) -> Result<SnapshotReader, Error
     }
     let body = to_u64(HEAD + meta_length);
     let size = file.size().map_err(Error::io("read", &path))?;
-    if size != body + length {
+    // A reused file may be longer than its snapshot.
+    if size < body.saturating_add(length) {
         return Err(Error::damaged(Table::Snapshots, &path, size, "its length does not match"));
     }
     let reader = SnapshotReader { path, file, meta, length, crc: word(24) };

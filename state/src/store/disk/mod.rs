@@ -5,6 +5,7 @@
 mod mem;
 mod overlay;
 mod real;
+mod reserve;
 
 use std::fmt::Debug;
 use std::io;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 pub use mem::{Fault, FaultKind, MemDisk};
 pub use overlay::Overlay;
 pub use real::RealDisk;
+pub use reserve::Room;
 
 /// The part of a file system that the tables need.
 pub trait Disk: Debug + Send + Sync + 'static {
@@ -21,7 +23,8 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// The file names in a folder, sorted; empty if the folder does not exist.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Creates an empty file, or truncates an existing file. The file's name is durable after [`Disk::sync_dir`].
+    /// Creates a file, or replaces an existing file. The file is empty, or contains only zeros. Its name is
+    /// durable after [`Disk::sync_dir`].
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens a file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
@@ -31,6 +34,8 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes the names in a folder durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// Keeps space for the table in `dir` that other programs cannot take, if this disk is able to.
+    fn reserve(&self, _dir: &Path, _room: Room) {}
 }
 
 /// One open file. Callers pass offsets explicitly, so that threads can share the file.

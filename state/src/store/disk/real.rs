@@ -9,6 +9,7 @@ use std::sync::Arc;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
+use super::reserve::{Reserve, Room, options};
 use super::{Disk, DiskFile};
 use crate::store::Error;
 
@@ -22,6 +23,7 @@ const EXIT: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 #[derive(Debug, Default)]
 pub struct RealDisk {
     lock: Option<File>,
+    reserve: Arc<Reserve>,
 }
 
 impl RealDisk {
@@ -65,12 +67,18 @@ impl RealDisk {
         if let Err(error) = file.set_len(0).and_then(|()| write!(file, "{}", std::process::id())) {
             tracing::debug!(%error, "process id not written to the lock file");
         }
-        Ok(Self { lock: Some(file) })
+        Ok(Self { lock: Some(file), reserve: Arc::default() })
     }
 
     /// Whether this disk holds a data directory's lock.
     pub fn is_locked(&self) -> bool {
         self.lock.is_some()
+    }
+
+    /// A handle for `file`. Its shared lock keeps the reserve from using the file again after its removal.
+    fn handle(&self, file: File) -> Arc<dyn DiskFile> {
+        file.try_lock_shared().ok();
+        Arc::new(RealFile(file, self.reserve.clone()))
     }
 }
 
@@ -121,13 +129,11 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true).mode(0o600);
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        Ok(self.handle(self.reserve.create(path)?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(RealFile(OpenOptions::new().read(true).write(true).open(path)?)))
+        Ok(self.handle(options().open(path)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -135,16 +141,22 @@ impl Disk for RealDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        self.reserve.remove(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         File::open(dir)?.sync_all()
     }
+
+    fn reserve(&self, dir: &Path, room: Room) {
+        if self.is_locked() {
+            self.reserve.keep(dir, room);
+        }
+    }
 }
 
 #[derive(Debug)]
-struct RealFile(File);
+struct RealFile(File, Arc<Reserve>);
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
@@ -169,6 +181,8 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.0.sync_data()?;
+        self.1.refill();
+        Ok(())
     }
 }

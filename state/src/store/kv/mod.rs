@@ -20,7 +20,7 @@ pub use batch::Write;
 pub(super) use count::{partner_of, write as count_write};
 pub(super) use read_map::{ReadMap, check_counts};
 
-use super::disk::Disk;
+use super::disk::{Disk, Room};
 use super::record::MAX_PAYLOAD;
 use super::{DiskFault, Error, Table};
 use file::Journal;
@@ -29,6 +29,17 @@ use file::Journal;
 const COMPACT_FLOOR: u64 = 64 << 10;
 /// A journal is rewritten when it has grown to this many times the size of the map's content.
 const COMPACT_FACTOR: u64 = 4;
+/// Space for the batch that takes a journal beyond the length at which it is rewritten.
+const LAST_BATCH: u64 = 256 << 10;
+
+/// The length at which the journal of a map with `live` bytes is rewritten. Reserves the space for that journal
+/// and for the next one.
+fn plan_journal(disk: &dyn Disk, dir: &Path, live: u64) -> u64 {
+    let compact_at = COMPACT_FLOOR.max(live * COMPACT_FACTOR);
+    let file_bytes = compact_at.next_multiple_of(COMPACT_FLOOR) + LAST_BATCH;
+    disk.reserve(dir, Room { file_bytes, spares: 1 });
+    compact_at
+}
 
 /// The map. All clones of this value use the same map. All calls block.
 #[derive(Debug, Clone)]
@@ -205,10 +216,10 @@ impl Kv {
         let (old, epoch) = (inner.journal.path.clone(), inner.journal.epoch + 1);
         let Shared { disk, dir, table, fault, .. } = &*self.0;
         inner.journal = Journal::write(&**disk, (dir, *table), epoch, &inner.map, fault)?;
-        inner.compact_at = COMPACT_FLOOR.max(inner.live * COMPACT_FACTOR);
         if let Err(error) = disk.remove(&old) {
             tracing::debug!(path = %old.display(), %error, "old journal left for the next start");
         }
+        inner.compact_at = plan_journal(&**disk, dir, inner.live);
         Ok(())
     }
 

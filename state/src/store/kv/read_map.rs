@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use super::batch::{self, Map};
 use super::count::{own, partner_of};
 use super::file::{self, FoundJournal, Journal};
-use super::{COMPACT_FACTOR, COMPACT_FLOOR, Inner, Kv, Shared};
+use super::{Inner, Kv, Shared, plan_journal};
 use crate::store::disk::Disk;
 use crate::store::{DiskFault, Error, Table};
 
@@ -25,6 +25,8 @@ impl ReadMap {
     /// Reads the map from the newest journal file in `dir`.
     pub(super) fn read(disk: Arc<dyn Disk>, dir: &Path, table: Table) -> Result<Self, Error> {
         disk.create_dir(dir).map_err(Error::io("make", dir))?;
+        // An unfinished file that is removed now may be the table's only spare.
+        plan_journal(&*disk, dir, 0);
         let found = file::read(&*disk, dir, table)?;
         let mut map = Map::new();
         if let Some(found) = &found {
@@ -37,6 +39,8 @@ impl ReadMap {
     pub(in crate::store) fn open(self, fault: DiskFault) -> Result<Kv, Error> {
         let Self { disk, dir, table, map, found } = self;
         let fresh = found.is_none();
+        let live = map.iter().map(|(key, value)| batch::weight(key, value)).sum();
+        let compact_at = plan_journal(&*disk, &dir, live);
         let epoch = found.as_ref().map_or(1, |found| found.epoch + 1);
         let journal = match found {
             Some(found) => found.secure(&*disk, &dir)?,
@@ -48,8 +52,6 @@ impl ReadMap {
         };
         // Older journals are removed only after the current journal is durable.
         file::remove_others(&*disk, &dir, &journal)?;
-        let live = map.iter().map(|(key, value)| batch::weight(key, value)).sum();
-        let compact_at = COMPACT_FLOOR.max(live * COMPACT_FACTOR);
         let inner = Mutex::new(Inner { map, live, journal, compact_at });
         let (syncing, partner) = (Mutex::new(()), OnceLock::new());
         Ok(Kv(Arc::new(Shared { disk, dir, table, syncing, inner, fault, fresh, partner })))

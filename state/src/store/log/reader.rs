@@ -62,6 +62,13 @@ impl LogReader {
         self.shared.state().start
     }
 
+    /// The last record before the newest segment. Purging up to this record removes all older files. `None` if
+    /// there is no such record.
+    pub fn end_of_old_segments(&self) -> Option<u64> {
+        let state = self.shared.state();
+        state.newest().first.checked_sub(1).filter(|last| *last >= state.start)
+    }
+
     /// The newest record, if the log has any.
     pub fn last(&self) -> Option<Position> {
         self.shared.state().last()

@@ -21,7 +21,7 @@ use super::cache::Cache;
 use super::digest::Digests;
 use super::shared::{self, MAGIC, Mark, Segment, Shared, State};
 use super::{LogOptions, Record, to_u64};
-use crate::store::disk::Disk;
+use crate::store::disk::{Disk, Room};
 use crate::store::meta::MetaTable;
 use crate::store::record::{HEADER, Header};
 use crate::store::segment::{self, End, Found};
@@ -227,6 +227,8 @@ pub(super) fn open(
     options: LogOptions,
 ) -> Result<Shared, Error> {
     disk.create_dir(dir).map_err(Error::io("make", dir))?;
+    // One spare is for the next segment, and one for a truncation or a restart before the old segment is purged.
+    disk.reserve(dir, Room { file_bytes: options.segment_bytes + options.zero_step, spares: 2 });
     let (purged, mark) = (meta.last_purged()?, meta.high_water()?);
     let start = purged.map_or(0, |purged| purged.index + 1);
     let fault = meta.fault().clone();
