@@ -5,6 +5,7 @@
 //! a stream. The node's handlers decide what a message means. The crate exposes no types of quinn, rustls or foca.
 
 mod address_book;
+pub mod allowance;
 pub mod ca;
 mod call_error;
 #[cfg(test)]

@@ -180,7 +180,8 @@ pub(crate) fn deliver(handler: &dyn Handler, lane: Lane, from: Peer, payload: By
     }
 }
 
-/// The connection to the other nodes.
+/// The connection to the other nodes. Each `deadline` is the time that the peer gets on a LAN. The transport adds
+/// the [time for the link](crate::allowance::for_exchange).
 pub trait Transport: Send + Sync + Debug + 'static {
     /// Sends `body` and waits for the answer until `deadline` has passed.
     ///

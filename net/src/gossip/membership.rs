@@ -31,6 +31,7 @@ use super::identity::Identity;
 use super::members::Members;
 use super::probe::{Probe, Suspicion};
 use super::timers::Timers;
+use crate::allowance;
 use announce::Announcer;
 pub(crate) use exchange::Record;
 
@@ -67,6 +68,8 @@ enum Due {
     Spread,
     TellSuspect(NodeId),
     Announce,
+    /// An expected node has had the time that it needs on a LAN.
+    Overdue(NodeId),
     GiveUp(NodeId),
 }
 
@@ -203,6 +206,11 @@ impl Swim {
                 }
                 Due::TellSuspect(node) => self.tell_suspect(now, node),
                 Due::Announce => self.announce(now),
+                Due::Overdue(node) => {
+                    // Each of the two nodes has to dial the other one.
+                    let link = 2 * allowance::for_exchange((self.round_trips)(node));
+                    self.timers.push(now + link, Due::GiveUp(node));
+                }
                 Due::GiveUp(node) => self.members.give_up(node, now),
             }
         }

@@ -109,6 +109,7 @@ impl Link {
     /// Dials, then watches the connection until it is lost or replaced.
     async fn run(self: Arc<Self>, shared: Arc<Shared>) {
         let dialed = loop {
+            let deadline = limits::DIAL_DEADLINE + shared.allowance(self.node);
             tokio::select! {
                 biased;
                 () = shared.closing.cancelled() => return self.down(CallError::Closed),
@@ -117,7 +118,7 @@ impl Link {
                         state.phase = Phase::Dialing { since: Instant::now() };
                     });
                 }
-                dialed = timeout(limits::DIAL_DEADLINE, self.dial(&shared)) => {
+                dialed = timeout(deadline, self.dial(&shared)) => {
                     break dialed
                 }
             }
@@ -183,7 +184,8 @@ impl Link {
                 continue;
             }
             tracing::debug!(peer = %self.node, %addr, "connection silent: dialing again");
-            if let Ok(Ok(successor)) = timeout(limits::DIAL_DEADLINE, self.dial(shared)).await {
+            let deadline = limits::DIAL_DEADLINE + shared.allowance(self.node);
+            if let Ok(Ok(successor)) = timeout(deadline, self.dial(shared)).await {
                 return successor;
             }
             sleep(limits::BACK_OFF.1).await;
@@ -224,6 +226,7 @@ impl Link {
             shared.note_close(self.node, &error);
             self.dial_fault(&error)
         })?;
+        self.state.send_modify(|state| state.round_trip = Some(connection.rtt()));
         let heed = |error: &ConnectionError| {
             epochs::heed(shared, self.node, &connection, error);
             self.dial_fault(error)

@@ -111,7 +111,7 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
         }
         compared
     };
-    match timeout(limits::DIAL_DEADLINE, comparing).await {
+    match timeout(limits::DIAL_DEADLINE + shared.allowance(node), comparing).await {
         Ok(Ok(())) => tracing::debug!(peer = %node, "epochs compared"),
         Ok(Err(reason)) => {
             tracing::debug!(peer = %node, reason, "epochs differ, or the dial failed")
@@ -152,7 +152,7 @@ pub(super) async fn tell_expired(shared: &Shared, node: NodeId, addr: SocketAddr
         }
         Some(is_older)
     };
-    if timeout(limits::DIAL_DEADLINE, telling).await == Ok(Some(true)) {
+    if timeout(limits::DIAL_DEADLINE + shared.allowance(node), telling).await == Ok(Some(true)) {
         tracing::debug!(peer = %node, "a node with an expired certificate was told about this epoch");
     }
 }

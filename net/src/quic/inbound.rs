@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use quinn::Connection;
 use swarm_model::id::NodeId;
@@ -60,6 +61,11 @@ impl Inbound {
         let by_node = self.lock();
         let connections = by_node.get(&node).into_iter().flat_map(|guest| &guest.connections);
         connections.map(Connection::remote_address).collect()
+    }
+
+    /// The shortest round trip of the node's connections.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.lock().get(&node)?.connections.iter().map(Connection::rtt).min()
     }
 
     /// Every connection.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use quinn::{IdleTimeout, TransportConfig, VarInt};
 
+use crate::allowance;
 use crate::rpc::Lane;
 
 /// Maximum number of bytes that a peer can send on one stream before this node reads them.
@@ -59,7 +60,7 @@ pub(crate) const STRANGERS: usize = 32;
 /// Concurrent connections of one member; beyond the limit the oldest is closed.
 pub(crate) const CONNECTIONS_PER_MEMBER: usize = 16;
 
-/// Time limit for dialing; the next call dials again.
+/// Time limit for dialing a near node; the next call dials again.
 pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(3);
 /// Delay between dialing a node's first address and dialing its other addresses.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
@@ -73,12 +74,8 @@ pub(crate) const BACK_OFF: (Duration, Duration) =
 pub(crate) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 /// Time limit for receiving a request, from the start of its stream.
 pub(crate) const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
-/// Time limit for receiving a stream message, measured from its first byte. [`SLOWEST`] adds time for long
-/// messages.
+/// Time limit for receiving a stream message, measured from its first byte. Long messages get more time.
 pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(20);
-/// The lowest allowed transfer rate for a long message, in bytes per second. It is half the rate that is expected
-/// of a bad link.
-pub(crate) const SLOWEST: u32 = 32 << 10;
 /// Interval at which the certificates of live connections are checked.
 pub(crate) const EXPIRY_CHECK: Duration = Duration::from_secs(10);
 /// Maximum number of beacons that wait for a reply. Further beacons are dropped. A *beacon* is a packet that
@@ -129,8 +126,7 @@ pub(crate) fn acknowledgement_deadline(round_trip: Duration) -> Duration {
 
 /// Time limit for a message of `length` bytes, from its first byte.
 pub(crate) fn message_deadline(length: usize) -> Duration {
-    let length = u32::try_from(length).unwrap_or(u32::MAX);
-    MESSAGE_DEADLINE + Duration::from_secs(1) * length / SLOWEST
+    MESSAGE_DEADLINE + allowance::for_bytes(length)
 }
 
 /// The number of concurrent streams of an admitted member on `lane`.

@@ -35,6 +35,9 @@ pub(super) struct State {
     /// A counter of dials. A waiting caller uses the counter to tell whether the awaited dial has failed.
     pub(super) attempt: u64,
     pub(super) failures: u32,
+    /// The round trip of the last handshake. It gives a distant peer more time for the next dial, even if the last
+    /// dial ran out of time after its handshake.
+    pub(super) round_trip: Option<Duration>,
 }
 
 pub(super) enum Phase {
@@ -61,7 +64,7 @@ pub(super) enum Step {
 impl Link {
     pub(crate) fn new(node: NodeId, lane: Lane) -> Self {
         let phase = Phase::Down { retry_at: Instant::now(), fault: None };
-        let (state, _) = watch::channel(State { phase, attempt: 0, failures: 0 });
+        let (state, _) = watch::channel(State { phase, attempt: 0, failures: 0, round_trip: None });
         Self {
             node,
             lane,

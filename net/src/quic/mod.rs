@@ -178,6 +178,7 @@ impl Transport for Mesh {
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
+        let deadline = deadline + self.shared.allowance(to);
         Call::new(to, method, body, deadline).unary(self.shared.clone()).boxed()
     }
 
@@ -187,6 +188,7 @@ impl Transport for Mesh {
         method: Method,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<(), CallError>> {
+        let deadline = deadline + self.shared.allowance(to);
         Call::new(to, method, Bytes::new(), deadline).connect(self.shared.clone()).boxed()
     }
 
@@ -197,6 +199,7 @@ impl Transport for Mesh {
         hello: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<MessageStream, CallError>> {
+        let deadline = deadline + self.shared.allowance(to);
         Call::new(to, method, hello, deadline).stream(self.shared.clone()).boxed()
     }
 
@@ -252,14 +255,12 @@ impl Transport for Mesh {
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, Error>> {
+        let deadline = deadline + self.shared.allowance(to);
         join::ask_member(self.shared.clone(), to, method, body, deadline).boxed()
     }
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        [Lane::Raft, Lane::Gossip, Lane::Rpc]
-            .into_iter()
-            .find_map(|lane| self.shared.pool.known(node, lane)?.live())
-            .map(|connection| connection.rtt())
+        self.shared.round_trip(node)
     }
 }
 

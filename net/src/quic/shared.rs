@@ -17,6 +17,7 @@ use super::pool::Pool;
 use super::tls::{Credentials, WallClock};
 use super::{codes, limits};
 use crate::address_book::AddressBook;
+use crate::allowance;
 use crate::rpc::Lane;
 use crate::task::TaskGroup;
 use crate::transport::{Handler, Members};
@@ -82,6 +83,17 @@ impl Shared {
     /// dialing it fails.
     pub(crate) fn seen(&self, node: NodeId, addr: SocketAddr) {
         let is_new = self.addresses.met(node, addr);
-        self.pool.seen(node, if is_new { Duration::ZERO } else { limits::STALE_DIAL });
+        let stale = limits::STALE_DIAL + self.allowance(node);
+        self.pool.seen(node, if is_new { Duration::ZERO } else { stale });
+    }
+
+    /// The round trip to `node`, while there is a connection in either direction.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.pool.round_trip(node).or_else(|| self.inbound.round_trip(node))
+    }
+
+    /// The time that the link to `node` adds to a dial or a call.
+    pub(crate) fn allowance(&self, node: NodeId) -> Duration {
+        allowance::for_exchange(self.round_trip(node).or_else(|| self.pool.last_round_trip(node)))
     }
 }

@@ -20,6 +20,7 @@ use super::pump::{WINDOW, pump};
 use super::state::{Slot, State};
 use crate::Error;
 use crate::address_book::{AddressBook, NodeAddresses};
+use crate::allowance;
 use crate::rpc::admission::{CallerStatus, admit, authorise};
 use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::transport::{
@@ -76,6 +77,16 @@ impl Port {
 impl Inner {
     fn address(&self, node: NodeId) -> Option<SocketAddr> {
         self.addresses.of(node).map(|known| known.first)
+    }
+
+    fn round_trip(&self, node: NodeId) -> Duration {
+        let state = self.fabric.state();
+        state.link(self.me, node).mean() + state.link(node, self.me).mean()
+    }
+
+    /// Adds the share of the link to `node` to a caller's `deadline`.
+    fn extend(&self, deadline: Duration, node: NodeId) -> Duration {
+        deadline + allowance::for_exchange(Some(self.round_trip(node)))
     }
 
     /// Returns the peer, and this node's identity and rights as the peer sees them. The peer must be running at a
@@ -347,6 +358,7 @@ impl Transport for Port {
         async move {
             within(body.len(), method.longest_request())?;
             inner.address(to).ok_or(CallError::UnknownAddress { node: to })?;
+            let deadline = inner.extend(deadline, to);
             let call = inner.call(Ask { to, method, body, deadline });
             inner.life.run_until_cancelled(call).await.unwrap_or(Err(CallError::Closed))
         }
@@ -364,6 +376,7 @@ impl Transport for Port {
         async move {
             within(hello.len(), method.longest_request())?;
             inner.address(to).ok_or(CallError::UnknownAddress { node: to })?;
+            let deadline = inner.extend(deadline, to);
             let open = inner.open(Ask { to, method, body: hello, deadline });
             inner.life.run_until_cancelled(open).await.unwrap_or(Err(CallError::Closed))
         }
@@ -401,7 +414,7 @@ impl Transport for Port {
             let closed = CancellationToken::new();
             let path = Path { fabric, from, to: node, lane: Lane::Rpc, closed };
             let reached = async { path.carry().await.and(path.back().carry().await) };
-            let reached = timeout(DIAL_DEADLINE, reached);
+            let reached = timeout(inner.extend(DIAL_DEADLINE, node), reached);
             if !matches!(inner.life.run_until_cancelled(reached).await, Some(Ok(Ok(_)))) {
                 return;
             }
@@ -425,6 +438,7 @@ impl Transport for Port {
     ) -> BoxFuture<'static, Result<Bytes, Error>> {
         let inner = self.inner.clone();
         async move {
+            let deadline = inner.extend(deadline, to);
             let called = timeout(deadline, inner.call_uncertified(to, method, body));
             match inner.life.run_until_cancelled(called).await {
                 Some(Ok(Ok(answer))) => Ok(answer),
@@ -442,7 +456,8 @@ impl Transport for Port {
         let me = self.inner.me;
         let connected =
             Lane::ALL.into_iter().any(|lane| state.connection((me, node, lane)).is_some());
-        connected.then(|| state.link(me, node).mean() + state.link(node, me).mean())
+        drop(state);
+        connected.then(|| self.inner.round_trip(node))
     }
 }
 

@@ -57,7 +57,7 @@ impl Swim {
         let patience = self.config.probe_interval + 2 * self.config.suspicion;
         for (node, addr) in self.announcer.seeds.clone() {
             if self.members.expect(node, addr, now) {
-                self.timers.push(now + patience, Due::GiveUp(node));
+                self.timers.push(now + patience, Due::Overdue(node));
                 self.announcer.restart();
                 if self.announcer.armed {
                     self.timers.retain(|due| !matches!(due, Due::Announce));

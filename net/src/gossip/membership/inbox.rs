@@ -83,7 +83,11 @@ impl Swim {
         let asks_helpers = |due: &Due| matches!(due, Due::Foca(Timer::SendIndirectProbe { .. }));
         match self.timers.take_first(asks_helpers)? {
             Due::Foca(timer) => Some(timer),
-            Due::Spread | Due::TellSuspect(_) | Due::Announce | Due::GiveUp(_) => None,
+            Due::Spread
+            | Due::TellSuspect(_)
+            | Due::Announce
+            | Due::Overdue(_)
+            | Due::GiveUp(_) => None,
         }
     }
 

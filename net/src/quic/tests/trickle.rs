@@ -130,8 +130,8 @@ async fn silent_stream_stays_open_and_a_slow_message_arrives() {
     // Between messages, a stream may be silent for any time.
     sleep(Duration::from_secs(3600)).await;
     slow.to.write_all(&LARGE).await.expect("open");
-    for _ in 0..ANNOUNCED / limits::SLOWEST as usize {
-        slow.to.write_all(&vec![3; limits::SLOWEST as usize]).await.expect("keeps up");
+    for _ in 0..ANNOUNCED / crate::allowance::SLOWEST as usize {
+        slow.to.write_all(&vec![3; crate::allowance::SLOWEST as usize]).await.expect("keeps up");
         sleep(BEAT).await;
     }
     slow.to.finish().expect("open");
