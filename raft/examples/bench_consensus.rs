@@ -32,7 +32,7 @@ use swarm_net::task::TaskGroup;
 use swarm_net::transport::{
     Caller, Handler, LateHandler, Members, Membership, MessageStream, Peer, Transport,
 };
-use swarm_raft::{Consensus, DEFAULT_MAX_LEARNERS, Gate, Options, Sources, Tables, Timing};
+use swarm_raft::{Consensus, DEFAULT_MAX_LEARNERS, Gate, Options, Sources, Tables};
 use swarm_state::store::Store;
 use tokio::runtime::Runtime;
 
@@ -122,7 +122,6 @@ fn start(number: u128, root: &Root, dir: &Path) -> Node {
         let store = Store::open(&dir.join(number.to_string())).expect("an empty folder");
         let consensus = Consensus::start(Options {
             node_id: id,
-            timing: Timing::LAN,
             snapshot_interval: 100_000,
             tables: Tables {
                 log: store.log,

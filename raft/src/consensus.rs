@@ -14,6 +14,7 @@ use swarm_file::blocking::Blocking;
 use swarm_model::event::Event;
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
+use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::rpc::{Method, Refusal};
@@ -29,6 +30,7 @@ use crate::change_feed::{self, News, Published};
 use crate::contact::Contact;
 use crate::error::{Error, stopped};
 use crate::gate::Gate;
+use crate::lease::Lease;
 use crate::log_store::LogStore;
 use crate::log_summary::{Outline, OutlineAnswer, Records};
 use crate::machine::{Raft, StateMachine};
@@ -43,8 +45,8 @@ use crate::status::Status;
 use crate::table_access::users;
 use crate::table_check::Held;
 use crate::tail::{Archive, Tail, TailServer};
-use crate::timing::Timing;
-use crate::types::Id;
+use crate::timing::Tuner;
+use crate::types::{Id, LogId};
 
 /// Consensus on this node. Clones are handles to the same instance.
 #[derive(Clone)]
@@ -55,13 +57,15 @@ pub struct Consensus {
 pub(crate) struct Inner {
     pub(crate) node_id: NodeId,
     pub(crate) raft: Raft,
-    pub(crate) timing: Timing,
+    pub(crate) tuner: Tuner,
+    pub(crate) lease: Lease,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) max_learners: usize,
     published: Published,
     status: watch::Receiver<Status>,
     service: Service,
     pub(crate) records: Records,
+    archive: Archive,
     guard: Guard,
     contact: Contact,
     gate: Gate,
@@ -94,7 +98,8 @@ async fn restore(
     let (user, store_closed) = users();
     let held = Held::look(&tables.log, &tables.vote, &tables.snapshots);
     let log = LogStore::open(tables.log, tables.vote, tables.meta, work, user.clone());
-    let log = log.map_err(Error::Start)?;
+    let mut log = log.map_err(Error::Start)?;
+    log.save_time = peers.tuner.save_time.clone();
     let archive = Archive::new(log.reader());
     let (publisher, published) = change_feed::channel();
     let snapshots = Snapshots::new(tables.snapshots, work, user);
@@ -114,12 +119,14 @@ async fn restore(
 /// Starts the tasks that publish the group's status and take snapshots when they are due.
 fn follow(
     raft: &Raft,
-    timing: Timing,
+    views: watch::Receiver<Arc<View>>,
+    tuner: Tuner,
     schedule: SnapshotSchedule,
     tasks: &TaskGroup,
 ) -> watch::Receiver<Status> {
+    tuner.follow(raft.server_metrics(), views);
     let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
-    tasks.spawn("raft steward", maintenance::run(raft.clone(), timing, status, tasks.token()));
+    tasks.spawn("raft steward", maintenance::run(raft.clone(), tuner, status, tasks.token()));
     tasks.spawn(
         "raft snapshots",
         maintenance::take_snapshots(raft.clone(), schedule, tasks.token()),
@@ -146,14 +153,17 @@ impl Consensus {
         let config = options.config().validate().map_err(start_error)?;
         let work = if options.inline_io { Blocking::Inline } else { Blocking::Threads };
         let due = SnapshotSchedule::new(options.snapshot_interval.max(1));
-        let peers = Peers::new(options.transport.clone());
+        let tuner = Tuner::new(options.transport.clone());
+        let peers = Peers::new(options.transport.clone(), tuner.clone());
         let restoring = restore(Id(options.node_id), config, peers, options.tables, &due, work);
         let Restored { raft, published, archive, store_closed } = restoring.await?;
-        let (timing, contact) = (options.timing, Contact::new());
-        let status = follow(&raft, timing, due, &options.tasks);
+        let contact = Contact::new();
+        let lease = Lease::new(raft.clone(), contact.clone(), tuner.clone());
+        let status = follow(&raft, published.views(), tuner.clone(), due, &options.tasks);
         let pacemaker = Pacemaker {
             raft: raft.clone(),
-            timing,
+            tuner: tuner.clone(),
+            lease: lease.clone(),
             contact: contact.clone(),
             gate: options.gate.clone(),
             random: Random::new(options.seed),
@@ -165,7 +175,7 @@ impl Consensus {
         let tail = Tail {
             node_id: options.node_id,
             raft: raft.clone(),
-            timing,
+            tuner: tuner.clone(),
             transport: options.transport.clone(),
             contact: contact.clone(),
             gate: options.gate.clone(),
@@ -176,39 +186,57 @@ impl Consensus {
             cancel: options.tasks.token(),
         };
         options.tasks.spawn("raft tail", tail.run());
-        let tail_server = TailServer::new(
-            raft.clone(),
-            contact.clone(),
-            options.gate.clone(),
-            archive,
-            published.views(),
-            timing.election_max,
-        );
-        let service = Service::new(
-            raft.clone(),
-            contact.clone(),
-            options.gate.clone(),
+        let (gate, views) = (options.gate, published.views());
+        let tail_server =
+            TailServer::new(raft.clone(), contact.clone(), gate.clone(), archive.clone(), views);
+        let service = Service {
+            raft: raft.clone(),
+            contact: contact.clone(),
+            lease: lease.clone(),
+            gate: gate.clone(),
             work,
             tail_server,
-            records.clone(),
-            guard.clone(),
-        );
+            records: records.clone(),
+            guard: guard.clone(),
+            calls: Arc::default(),
+        };
         let inner = Inner {
             node_id: options.node_id,
-            timing,
+            tuner,
+            lease,
             transport: options.transport,
             max_learners: options.max_learners,
             published,
             status,
             service,
             records,
+            archive,
             guard,
             contact,
-            gate: options.gate,
+            gate,
             store_closed,
             raft,
         };
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Takes the next step towards a log of one file: a snapshot, or the purge after it. A node with a full disk
+    /// calls this repeatedly, so that the log can use its old files again.
+    pub async fn shrink_log(&self) {
+        let Inner { raft, archive, .. } = &*self.inner;
+        let Some(last) = archive.end_of_old_segments() else { return };
+        let covers = |at: Option<LogId>| at.is_some_and(|at| at.index >= last);
+        let (is_saved, is_applied) = {
+            let metrics = raft.metrics();
+            let now = metrics.borrow_watched();
+            (covers(now.snapshot), covers(now.last_applied))
+        };
+        // An error means that consensus has stopped, which the status reports.
+        if is_saved {
+            raft.trigger().purge_log(last).await.ok();
+        } else if is_applied {
+            raft.trigger().snapshot().await.ok();
+        }
     }
 
     /// This node.
@@ -256,6 +284,12 @@ impl Consensus {
     /// Time since this node last heard from a leader. Meaningless on the leader itself.
     pub fn leader_silent(&self) -> Option<Duration> {
         Some(self.inner.contact.last().elapsed())
+    }
+
+    /// This node's current step of the timing. It follows the round trips to the voters, unless the cluster's
+    /// settings pin it.
+    pub fn timing(&self) -> Timing {
+        self.inner.tuner.timing()
     }
 
     /// The gate that decides whether this node's replica takes part in the group.

@@ -122,7 +122,7 @@ impl Consensus {
     /// Use this set instead of the reachability in the replicated state, which lags by seconds. Also, a node
     /// cannot be recorded as down at all if the group has no majority without that node.
     pub fn answering(&self) -> BTreeSet<NodeId> {
-        leader_transfer::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
+        leader_transfer::answering(&self.inner.raft.metrics().borrow_watched(), &self.inner.tuner)
     }
 
     /// Transfers the leadership to another voter, and waits until this node no longer leads. The successor is the
@@ -138,11 +138,11 @@ impl Consensus {
             return Err(Error::NotLeader { leader: status.leader });
         }
         let metrics = self.inner.raft.metrics().borrow_watched().clone();
-        let successor = leader_transfer::successor(&metrics, self.inner.timing, fit);
+        let successor = leader_transfer::successor(&metrics, &self.inner.tuner, fit);
         let successor = successor.ok_or(Error::NoSuccessor)?;
         let asked = self.inner.raft.trigger().transfer_leader(Id(successor)).await;
         asked.map_err(|fatal| stopped(&fatal))?;
-        let wait = 2 * self.inner.timing.election_max;
+        let wait = 2 * self.timing().lease();
         self.wait_status("handing over the leadership", wait, |status| !status.is_leader()).await
     }
 
@@ -177,15 +177,19 @@ impl Consensus {
     /// Waits for any membership change that is under way, then makes `change`. Returns the id of the record that
     /// committed `change`.
     pub(crate) async fn change(&self, change: ChangeMembers<Id, ()>) -> Result<LogId, Error> {
-        let deadline = Instant::now() + CHANGE_DEADLINE;
+        let waited = self.timing().stretch(CHANGE_DEADLINE);
+        let deadline = Instant::now() + waited;
         loop {
+            if self.inner.lease.has_lapsed() {
+                return Err(Error::NotLeader { leader: None });
+            }
             let changing = self.inner.raft.change_membership(change.clone(), true);
             let error = match timeout_at(deadline, changing).await {
                 Ok(Ok(done)) => return Ok(done.log_id),
                 Ok(Err(RaftError::Fatal(fatal))) => return Err(stopped(&fatal)),
                 Ok(Err(RaftError::APIError(error))) => change_error(error),
                 Err(_elapsed) => {
-                    let reason = format!("no majority within {} ms", CHANGE_DEADLINE.as_millis());
+                    let reason = format!("no majority within {} ms", waited.as_millis());
                     return Err(Error::Unknown { reason });
                 }
             };

@@ -15,7 +15,7 @@ use crate::leader_transfer::successor;
 use crate::machine::Raft;
 use crate::snapshot_policy::SnapshotSchedule;
 use crate::status::{Part, Status};
-use crate::timing::Timing;
+use crate::timing::{HEARTBEAT, Tuner};
 use crate::types::{Id, Types};
 
 /// How long a change of the voters may stay unfinished before this node completes the change. Normally, the leader
@@ -25,7 +25,7 @@ const SETTLE_AFTER: Duration = Duration::from_secs(1);
 /// Publishes the status until cancelled, or until openraft has stopped.
 pub(crate) async fn run(
     raft: Raft,
-    timing: Timing,
+    tuner: Tuner,
     status: watch::Sender<Status>,
     cancel: CancellationToken,
 ) {
@@ -35,6 +35,7 @@ pub(crate) async fn run(
         let now = whole(&server.borrow_watched(), &all.borrow_watched());
         let half_done = now.as_ref().is_some_and(|now| now.is_leader() && now.joint);
         let resigns = leads_without_a_vote(&server.borrow_watched());
+        let settle_after = tuner.timing().stretch(SETTLE_AFTER);
         let torn = now.is_none();
         if let Some(now) = now {
             status.send_replace(now);
@@ -43,8 +44,8 @@ pub(crate) async fn run(
             () = cancel.cancelled() => return,
             changed = server.changed() => if changed.is_err() { break },
             changed = all.changed(), if torn => if changed.is_err() { break },
-            () = tokio::time::sleep(SETTLE_AFTER), if half_done => settle(&raft).await,
-            () = tokio::time::sleep(timing.heartbeat), if resigns => resign(&raft, timing).await,
+            () = tokio::time::sleep(settle_after), if half_done => settle(&raft, settle_after).await,
+            () = tokio::time::sleep(HEARTBEAT), if resigns => resign(&raft, &tuner).await,
         }
     }
     let last = Status::read(&raft.metrics().borrow_watched());
@@ -79,11 +80,11 @@ pub(crate) async fn take_snapshots(
 }
 
 /// Completes a joint membership by proposing a membership change that adds no node.
-async fn settle(raft: &Raft) {
+async fn settle(raft: &Raft, deadline: Duration) {
     tracing::info!("finishing a change of the voters that an earlier leader began");
     let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
     let change = raft.change_membership(nobody, true);
-    match tokio::time::timeout(SETTLE_AFTER, change).await {
+    match tokio::time::timeout(deadline, change).await {
         Ok(Ok(_)) => {}
         Ok(Err(error)) => tracing::debug!(%error, "the change is not finished yet"),
         Err(_elapsed) => tracing::debug!("the change cannot be finished yet: there is no majority"),
@@ -100,8 +101,8 @@ fn leads_without_a_vote(server: &RaftServerMetrics<Types>) -> bool {
 
 /// Hands over the leadership, if a voter answers. This is necessary because openraft lets a node without a vote
 /// lead indefinitely.
-async fn resign(raft: &Raft, timing: Timing) {
-    let next = successor(&raft.metrics().borrow_watched(), timing, |_| true);
+async fn resign(raft: &Raft, tuner: &Tuner) {
+    let next = successor(&raft.metrics().borrow_watched(), tuner, |_| true);
     let Some(next) = next else { return };
     tracing::debug!(peer = %next, "handing over the leadership: this node has no vote");
     if let Err(error) = raft.trigger().transfer_leader(Id(next)).await {

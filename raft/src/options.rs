@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use openraft::{Config, SnapshotPolicy};
 use swarm_model::id::NodeId;
+use swarm_model::timing::Timing;
 use swarm_model::units::millis;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::Transport;
@@ -11,7 +12,6 @@ use swarm_state::store::{LogTable, MetaTable, SnapshotTable, VoteTable};
 
 use crate::gate::Gate;
 use crate::tail::Sources;
-use crate::timing::Timing;
 
 /// Default number of records between two snapshots.
 pub const DEFAULT_SNAPSHOT_INTERVAL: u64 = 10_000;
@@ -31,8 +31,6 @@ const TAIL_PART: u64 = 4;
 pub struct Options {
     /// This node.
     pub node_id: NodeId,
-    /// The timeouts of elections.
-    pub timing: Timing,
     /// Number of records between two snapshots. This value applies only until the replicated state contains the
     /// cluster's settings. Each snapshot allows older records to be purged, but the log keeps a quarter of this
     /// number.
@@ -73,21 +71,20 @@ impl Options {
     /// These options as openraft's settings.
     pub(crate) fn config(&self) -> Config {
         let interval = self.snapshot_interval.max(1);
-        let election_max = millis(self.timing.election_max);
+        let longest = millis(Timing::Satellite.lease());
         Config {
             cluster_name: "swarm".into(),
-            heartbeat_interval: millis(self.timing.heartbeat),
-            election_timeout_min: millis(self.timing.election_min),
-            election_timeout_max: election_max,
+            // openraft cannot change these times while it runs, so they are only upper bounds: for the answer to
+            // a heartbeat, for the answer to a vote, and for the lease. `network` and `lease` apply the real ones.
+            heartbeat_interval: longest - 2,
+            election_timeout_min: longest - 1,
+            election_timeout_max: longest,
             // The timers in `pacemaker.rs` replace openraft's ticker.
             enable_tick: false,
             enable_pre_vote: Some(true),
             // A restarted leader must be elected again, because records that it committed before the restart may
             // not have reached its own disk.
             enable_leader_restore: Some(false),
-            // A leader that receives no responses, for example on a one-way link, stops its heartbeats, so that
-            // another node can be elected.
-            quorum_loss_probe_interval: Some(3 * election_max),
             // If a follower's disk has lost acknowledged records, the leader sends those records again. By
             // default, openraft panics on the leader instead. One bad disk would then crash each new leader in
             // turn.

@@ -1,5 +1,5 @@
 //! Raft's timers. The timers send heartbeats while this node leads, and start a campaign when the leader has been
-//! silent for the duration of its lease (`election_max`). openraft's own ticker is disabled, because that ticker
+//! silent for the duration of its lease. openraft's own ticker is disabled, because that ticker
 //! wakes up five times per heartbeat and adds a random wait after the lease.
 //!
 //! Campaigns begin with a pre-vote, so a campaign against a leader that is still alive does no harm. Voters take
@@ -16,8 +16,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
 use crate::gate::Gate;
+use crate::lease::Lease;
 use crate::machine::Raft;
-use crate::timing::Timing;
+use crate::timing::{HEARTBEAT, Tuner};
 use crate::types::Id;
 
 /// A margin for the fact that two nodes' leases expire at slightly different times, because of message and wake-up
@@ -29,7 +30,8 @@ const MAX_DOUBLINGS: u32 = 6;
 /// Drives one node's part in elections.
 pub(crate) struct Pacemaker {
     pub(crate) raft: Raft,
-    pub(crate) timing: Timing,
+    pub(crate) tuner: Tuner,
+    pub(crate) lease: Lease,
     pub(crate) contact: Contact,
     pub(crate) gate: Gate,
     pub(crate) random: Random,
@@ -71,8 +73,8 @@ impl Pacemaker {
             let duty = duty(&server.borrow_watched());
             if duty != was {
                 if was == Duty::Lead {
-                    // A deposed leader waits for a whole lease before it campaigns, like every other node.
-                    self.contact.touch();
+                    // A deposed leader gives the node that deposed it time to win.
+                    self.contact.expect_leader(self.tuner.election_time());
                 }
                 was = duty;
                 failures = 0;
@@ -107,9 +109,9 @@ impl Pacemaker {
     /// When this node may campaign, based on its own last contact with a leader. Contacts that other nodes report
     /// do not count. Otherwise a leader that reaches only a few nodes could prevent an election.
     fn lease_end(&mut self, rank: u32) -> Instant {
-        let jitter = self.random.up_to(self.timing.stagger / 4);
-        let lease = self.timing.election_max + LEASE_SLACK;
-        self.contact.direct() + lease + self.timing.stagger * rank + jitter
+        let timing = self.tuner.timing();
+        let jitter = self.random.up_to(timing.stagger() / 4);
+        self.contact.patient_until(timing.lease()) + LEASE_SLACK + timing.stagger() * rank + jitter
     }
 
     /// Does what is due and returns the time of the next wake-up; `None` when openraft has stopped.
@@ -117,24 +119,28 @@ impl Pacemaker {
         match duty {
             Duty::Rest => Some(due),
             Duty::Lead => {
-                self.raft.trigger().heartbeat().await.ok()?;
+                if self.lease.allows_heartbeats() {
+                    self.raft.trigger().heartbeat().await.ok()?;
+                }
                 // Missed heartbeats are not sent later.
-                Some((due + self.timing.heartbeat).max(Instant::now()))
+                Some((due + HEARTBEAT).max(Instant::now()))
             }
             Duty::Rule => {
+                self.lease.release().await.ok()?;
                 self.raft.trigger().elect(true).await.ok()?;
                 Some(Instant::now() + self.retry(failures))
             }
             Duty::Watch { rank } => {
                 let lease_end = self.lease_end(rank);
                 // A contact in the meantime has extended the lease.
-                if self.contact.direct() + self.timing.election_max > Instant::now() {
+                if self.contact.patient_until(self.tuner.timing().lease()) > Instant::now() {
                     *failures = 0;
                     return Some(lease_end);
                 }
                 tracing::debug!(failures, "no heartbeat from the leader: starting an election");
                 let mut pre_vote = true;
                 plant(Mistake::NoPreVote, &mut pre_vote, false);
+                self.lease.release().await.ok()?;
                 self.raft.trigger().elect(pre_vote).await.ok()?;
                 Some(Instant::now() + self.retry(failures))
             }
@@ -144,9 +150,12 @@ impl Pacemaker {
     /// The wait after a failed campaign. The wait doubles with each failure, so that nodes without a majority do
     /// not drain their batteries.
     fn retry(&mut self, failures: &mut u32) -> Duration {
-        let doubled = self.timing.stagger * 2u32.pow((*failures).min(MAX_DOUBLINGS));
+        let timing = self.tuner.timing();
+        let doubled = timing.stagger() * 2u32.pow((*failures).min(MAX_DOUBLINGS));
         *failures = failures.saturating_add(1);
-        doubled.min(2 * self.timing.election_max) + self.random.up_to(self.timing.stagger)
+        // An earlier retry would compete with the campaign that is still under way.
+        doubled.clamp(self.tuner.campaign_time().min(timing.lease()), 2 * timing.lease())
+            + self.random.up_to(timing.stagger())
     }
 }
 

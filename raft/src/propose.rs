@@ -19,7 +19,7 @@ use crate::consensus::Consensus;
 use crate::error::{Error, stopped};
 use crate::types::{Encoded, Types};
 
-/// Time limit of a proposal, chosen so that a client learns of a lost majority within ten seconds.
+/// Time limit of a proposal on a LAN, chosen so that a client learns of a lost majority within ten seconds.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(8);
 /// The initial retry delay of a new leader that has not heard from a majority yet. The delay doubles with each
 /// retry.
@@ -47,7 +47,7 @@ impl Consensus {
     /// # Cancel safety
     /// Dropping the future abandons the answer; the command may still be applied.
     pub async fn propose(&self, command: &Command) -> Result<Applied, Error> {
-        self.propose_within(command, PROPOSE_DEADLINE).await
+        self.propose_within(command, self.timing().stretch(PROPOSE_DEADLINE)).await
     }
 
     /// The same as [`Consensus::propose`], with the caller's time limit.
@@ -62,13 +62,23 @@ impl Consensus {
         let bytes = codec::encode_command(command).map_err(|error| too_large(&error))?;
         let format = codec::format_of_command(&bytes).unwrap_or(Format::NEWEST);
         let own = self.node_id();
-        if let Some(reason) = readers::unreadable(&self.view(), own, format, command) {
+        let refusal = readers::unreadable(
+            &readers::audience(&self.view(), &command.op),
+            own,
+            format,
+            command,
+        );
+        if let Some(reason) = refusal {
             return Err(Error::Unreadable { reason });
         }
         let encoded = Encoded::new(&bytes);
         let deadline = Instant::now() + waited;
         let mut retry = FIRST_RETRY;
         loop {
+            if self.inner.lease.has_lapsed() {
+                wait_for_majority(deadline, waited, &mut retry).await?;
+                continue;
+            }
             let write = self.inner.raft.client_write(encoded.clone());
             let result = match timeout_at(deadline, write).await {
                 Ok(result) => result,
@@ -83,9 +93,14 @@ impl Consensus {
                 Err(RaftError::APIError(error)) => error,
             };
             match error {
-                ClientWriteError::ForwardToLeader(forward) => {
-                    self.wait_for_majority(&forward, deadline, waited, &mut retry).await?;
-                }
+                ClientWriteError::ForwardToLeader(forward) => match forward.reason {
+                    ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
+                        return Err(not_leader(&forward));
+                    }
+                    ForwardReason::LeaseExpired => {
+                        wait_for_majority(deadline, waited, &mut retry).await?;
+                    }
+                },
                 ClientWriteError::LogEntryDiscarded(_) => {
                     let reason = "the leader changed before a majority had the command".into();
                     return Err(Error::Unknown { reason });
@@ -111,7 +126,9 @@ impl Consensus {
             return Ok(self.view().revision);
         }
         let deadline = Instant::now() + waited;
-        let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(waited);
+        let heartbeat = self.inner.lease.allows_heartbeats();
+        let option =
+            LinearizerOption::new(Some(Duration::ZERO), heartbeat).with_wait_timeout(waited);
         let no_quorum = Error::NoQuorum { waited };
         let read = self.inner.raft.get_read_linearizer(option);
         let Ok(read) = timeout_at(deadline, read).await else { return Err(no_quorum) };
@@ -161,29 +178,20 @@ impl Consensus {
             Err(_elapsed) => Err(Error::Deadline { what: "applying the revision", waited }),
         }
     }
+}
 
-    /// Handles a refused write. If this leader's lease has expired, the leader is not sure that a majority still
-    /// follows it. The function then waits briefly, so that the caller can try again. Any other refusal means that
-    /// this node does not lead.
-    async fn wait_for_majority(
-        &self,
-        forward: &ForwardToLeader<Types>,
-        deadline: Instant,
-        waited: Duration,
-        retry: &mut Duration,
-    ) -> Result<(), Error> {
-        match forward.reason {
-            ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
-                Err(not_leader(forward))
-            }
-            ForwardReason::LeaseExpired if Instant::now() + *retry < deadline => {
-                sleep(*retry).await;
-                *retry = (2 * *retry).min(MAX_RETRY);
-                Ok(())
-            }
-            ForwardReason::LeaseExpired => Err(Error::NoQuorum { waited }),
-        }
+/// Waits briefly before the next attempt of a leader that is not sure that a majority still follows it.
+async fn wait_for_majority(
+    deadline: Instant,
+    waited: Duration,
+    retry: &mut Duration,
+) -> Result<(), Error> {
+    if Instant::now() + *retry >= deadline {
+        return Err(Error::NoQuorum { waited });
     }
+    sleep(*retry).await;
+    *retry = (2 * *retry).min(MAX_RETRY);
+    Ok(())
 }
 
 pub(crate) fn not_leader(forward: &ForwardToLeader<Types>) -> Error {

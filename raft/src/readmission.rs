@@ -49,7 +49,7 @@ impl Consensus {
     pub async fn expel(&self, node: NodeId) -> Result<Readmission, Error> {
         // Check for a majority first, because a membership change that can never be committed would block all
         // later changes.
-        self.read_index(MAJORITY).await?;
+        self.read_index(self.timing().stretch(MAJORITY)).await?;
         let term = self.leading()?;
         self.remove(node).await?;
         // The removal itself may have been committed earlier, with the help of acknowledgements from the lost

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::payload;
 use crate::table_access::{User, is_full, wait_for_room};
+use crate::timing::SaveTime;
 use crate::types::{self, Entry, LogId, Types, Vote};
 use crate::wire::{Ballot, LogAt};
 use openraft::entry::RaftEntry;
@@ -21,6 +22,7 @@ use swarm_state::mistake::{Mistake, plant};
 use swarm_state::store::{
     Digest, Error, LogReader, LogTable, MetaTable, Position, Record, SyncHandle, VoteTable,
 };
+use tokio::time::Instant;
 
 use writer::Writer;
 
@@ -36,6 +38,8 @@ pub(crate) struct LogStore {
     reader: Reader,
     /// Records below this index are committed, as far as openraft has reported.
     agreed: u64,
+    /// Receives the duration of each save of a vote.
+    pub(crate) save_time: SaveTime,
 }
 
 /// Reads the log. Each async task that reads has its own clone.
@@ -64,7 +68,8 @@ impl LogStore {
         let (records, sync) = (log.reader(), log.sync_handle());
         let reader = Reader { log: records, sync, vote: vote_known, _user: user.clone() };
         let writer = Writer::start(log.sync_handle(), vote, work, user)?;
-        Ok(Self { table: Arc::new(Mutex::new(log)), meta, writer, work, reader, agreed: 0 })
+        let (table, save_time) = (Arc::new(Mutex::new(log)), SaveTime::default());
+        Ok(Self { table, meta, writer, work, reader, agreed: 0, save_time })
     }
 
     /// The last vote. At startup, it is used to check that the stored tables agree with each other.
@@ -105,6 +110,11 @@ impl Reader {
     /// The lowest index that may still be in this log.
     pub(crate) fn first_index(&self) -> u64 {
         self.log.first_index()
+    }
+
+    /// See [`LogReader::end_of_old_segments`].
+    pub(crate) fn end_of_old_segments(&self) -> Option<u64> {
+        self.log.end_of_old_segments()
     }
 
     /// The log id at `index`, if that record is in this log or is the most recently purged record.
@@ -214,12 +224,15 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = frame::encode(&Ballot::from(vote));
+        let mut began = Instant::now();
         while let Err(error) = self.writer.save_vote(bytes.clone()).await {
             if !is_full(&error) {
                 return Err(error);
             }
             wait_for_room(&error).await;
+            began = Instant::now();
         }
+        self.save_time.note(began.elapsed());
         self.reader.set_vote(*vote);
         Ok(())
     }

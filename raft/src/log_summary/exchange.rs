@@ -13,9 +13,9 @@ use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
-use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{CallError, Transport};
+use swarm_net::{allowance, frame};
 use swarm_state::codec;
 use tokio::sync::watch;
 
@@ -125,7 +125,8 @@ impl Records {
         let heard = metrics.heartbeat.unwrap_or_default();
         let answers = |voter: &&NodeId| {
             let last = heard.get(&Id(**voter)).and_then(Option::as_ref);
-            **voter == metrics.id.0 || last.is_some_and(|at| at.elapsed() < PROVEN)
+            let lately = PROVEN + allowance::for_exchange(self.transport.round_trip(**voter));
+            **voter == metrics.id.0 || last.is_some_and(|at| at.elapsed() < lately)
         };
         let others = status.voters.iter().filter(|voter| **voter != node);
         status.is_leader() && others.filter(answers).count() > status.voters.len() / 2

@@ -28,30 +28,40 @@ use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::Transport;
 
+use crate::timing::Tuner;
 use crate::types::{AppendRequest, AppendResult, Id, RpcError, Snapshot, Types, Vote};
 use crate::wire::{Append, AppendAnswer, TransferAnswer, TransferAsk, VoteAnswer, VoteAsk};
 
 use call::unreachable;
 pub(crate) use call::{OPEN_DEADLINE, within};
-pub(crate) use snapshot::{INSTALL_DEADLINE, pour};
+pub(crate) use snapshot::{IN_TRANSIT, INSTALL_DEADLINE, pour};
 
 /// The delays before retrying a peer that did not answer. The delays are short, so that a returning peer catches
 /// up at once.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(200)];
+/// Time limit for a vote in every step. A candidate does not know how slow the voter's disk is, and a late vote
+/// still elects it.
+const VOTE_DEADLINE: Duration = Duration::from_secs(8);
 
 /// Makes clients for members.
 #[derive(Debug, Clone)]
 pub(crate) struct Peers {
     transport: Arc<dyn Transport>,
+    pub(crate) tuner: Tuner,
 }
 
 impl Peers {
-    pub(crate) fn new(transport: Arc<dyn Transport>) -> Self {
-        Self { transport }
+    pub(crate) fn new(transport: Arc<dyn Transport>, tuner: Tuner) -> Self {
+        Self { transport, tuner }
     }
 
     fn client(&self, to: Id, heartbeats: bool) -> Client {
-        Client { transport: self.transport.clone(), to: to.0, heartbeats }
+        Client {
+            transport: self.transport.clone(),
+            tuner: self.tuner.clone(),
+            to: to.0,
+            heartbeats,
+        }
     }
 }
 
@@ -71,6 +81,7 @@ impl RaftNetworkFactory<Types> for Peers {
 #[derive(Debug)]
 pub(crate) struct Client {
     transport: Arc<dyn Transport>,
+    tuner: Tuner,
     to: NodeId,
     /// Whether this client is for heartbeats. They are separate calls, so they never wait behind records, syncs or
     /// snapshots.
@@ -78,6 +89,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Time limit for a pre-vote or a transfer of the leadership, which may wait for a sync of the disk.
+    fn vote_time(&self) -> Duration {
+        self.tuner.timing().lease() / 2
+    }
+
     async fn ask<Q: Serialize, A: DeserializeOwned>(
         &self,
         method: Method,
@@ -97,11 +113,11 @@ impl RaftNetworkV2<Types> for Client {
     async fn append_entries(
         &mut self,
         request: AppendRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RpcError> {
         let append = Append::from(&request);
         let answer: AppendAnswer =
-            self.ask(Method::RaftHeartbeat, &append, option.hard_ttl()).await?;
+            self.ask(Method::RaftHeartbeat, &append, self.tuner.timing().answer_time()).await?;
         Ok(match AppendResult::from(answer) {
             Ok(_matched) => AppendEntriesResponse::Success,
             Err(StreamAppendError::Conflict(_at)) => AppendEntriesResponse::Conflict,
@@ -129,27 +145,27 @@ impl RaftNetworkV2<Types> for Client {
             let stream =
                 self.transport.open(self.to, Method::RaftAppend, Bytes::new(), OPEN_DEADLINE);
             let stream = stream.await.map_err(|error| unreachable(&error))?;
-            Ok(pipeline::run(stream, first, requests))
+            Ok(pipeline::run(stream, first, requests, self.tuner.allowance(self.to)))
         })
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
         let ask = VoteAsk::from(&request);
-        let answer: VoteAnswer = self.ask(Method::RaftVote, &ask, option.hard_ttl()).await?;
+        let answer: VoteAnswer = self.ask(Method::RaftVote, &ask, VOTE_DEADLINE).await?;
         Ok(answer.into())
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
         let ask = VoteAsk::from(&request);
-        let answer: VoteAnswer = self.ask(Method::RaftPreVote, &ask, option.hard_ttl()).await?;
+        let answer: VoteAnswer = self.ask(Method::RaftPreVote, &ask, self.vote_time()).await?;
         Ok(answer.into())
     }
 
@@ -171,11 +187,11 @@ impl RaftNetworkV2<Types> for Client {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
         let ask = TransferAsk::from(&request);
         let answer: TransferAnswer =
-            self.ask(Method::RaftTransferLeader, &ask, option.hard_ttl()).await?;
+            self.ask(Method::RaftTransferLeader, &ask, self.vote_time()).await?;
         Ok(answer.into())
     }
 

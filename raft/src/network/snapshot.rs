@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::raft::SnapshotResponse;
 use swarm_model::id::NodeId;
-use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream, Transport};
+use swarm_net::{allowance, frame};
 
 use super::{OPEN_DEADLINE, within};
 use crate::types::{Snapshot, Types, Vote};
@@ -16,10 +16,12 @@ use crate::wire::{SnapshotAnswer, SnapshotHello};
 
 /// The size of one chunk in bytes. Chunks are small enough not to delay the records on the same connection.
 pub(crate) const CHUNK: usize = 256 * 1024;
-/// How long one chunk may wait for a slow link.
-const CHUNK_DEADLINE: Duration = Duration::from_secs(10);
+/// The time that a slow link needs for a chunk and for the one that is still under way before it.
+pub(crate) const IN_TRANSIT: Duration = allowance::for_bytes(2 * CHUNK);
+/// How long one chunk may wait for the follower.
+const CHUNK_DEADLINE: Duration = Duration::from_secs(10).saturating_add(IN_TRANSIT);
 /// How long the follower may take to store and install the snapshot.
-pub(crate) const INSTALL_DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const INSTALL_DEADLINE: Duration = Duration::from_secs(60).saturating_add(IN_TRANSIT);
 
 /// Why a snapshot was not delivered.
 #[derive(Debug, thiserror::Error)]

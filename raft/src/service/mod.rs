@@ -25,6 +25,7 @@ use tokio::sync::RwLock;
 
 use crate::contact::Contact;
 use crate::gate::Gate;
+use crate::lease::Lease;
 use crate::log_summary::Records;
 use crate::machine::Raft;
 use crate::tail::TailServer;
@@ -39,30 +40,19 @@ pub(crate) use snapshot::install;
 /// Answers the members of the consensus group.
 #[derive(Clone)]
 pub(crate) struct Service {
-    raft: Raft,
-    contact: Contact,
-    gate: Gate,
-    work: Blocking,
-    tail_server: TailServer,
-    records: Records,
-    guard: Guard,
+    pub(crate) raft: Raft,
+    pub(crate) contact: Contact,
+    pub(crate) lease: Lease,
+    pub(crate) gate: Gate,
+    pub(crate) work: Blocking,
+    pub(crate) tail_server: TailServer,
+    pub(crate) records: Records,
+    pub(crate) guard: Guard,
     /// Each call holds a read guard of this lock while openraft works on the call.
-    calls: Arc<RwLock<()>>,
+    pub(crate) calls: Arc<RwLock<()>>,
 }
 
 impl Service {
-    pub(crate) fn new(
-        raft: Raft,
-        contact: Contact,
-        gate: Gate,
-        work: Blocking,
-        tail_server: TailServer,
-        records: Records,
-        guard: Guard,
-    ) -> Self {
-        Self { raft, contact, gate, work, tail_server, records, guard, calls: Arc::default() }
-    }
-
     /// Waits until openraft has answered all calls. No new calls reach openraft once the gate is shut.
     pub(crate) async fn idle(&self) {
         drop(self.calls.write().await);
@@ -160,6 +150,7 @@ impl Service {
             let message = "this leader lacks records that are committed here";
             return Err(Refusal::new(RefusalCode::Conflict, message));
         }
+        self.lease.renew(&request.vote);
         let prev = log_at(request.prev_log_id.as_ref());
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
         let answer = match (response, prev) {
@@ -182,18 +173,14 @@ impl Service {
     async fn vote(&self, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
         let ask: VoteAsk = decode(body)?;
         speaks_for_itself(from, ask.vote)?;
-        let response = self.raft.vote(VoteRequest::from(ask)).await.map_err(stopped)?;
-        if response.vote_granted {
-            // Gives the candidate time to win before this node campaigns.
-            self.contact.touch();
-        }
+        let response = self.lease.vote(VoteRequest::from(ask)).await.map_err(stopped)?;
         Ok(frame::encode(&VoteAnswer::from(&response)))
     }
 
     async fn pre_vote(&self, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
         let ask: VoteAsk = decode(body)?;
         speaks_for_itself(from, ask.vote)?;
-        let response = self.raft.pre_vote(VoteRequest::from(ask)).await.map_err(stopped)?;
+        let response = self.lease.pre_vote(VoteRequest::from(ask)).await.map_err(stopped)?;
         Ok(frame::encode(&VoteAnswer::from(&response)))
     }
 
@@ -217,6 +204,8 @@ impl Service {
                 })
             }
         });
+        let lease = self.lease.clone();
+        let requests = requests.inspect(move |request: &AppendRequest| lease.renew(&request.vote));
         let mut results = std::pin::pin!(self.raft.stream_append(requests));
         while let Some(result) = results.next().await {
             match result {
@@ -237,7 +226,7 @@ impl Service {
 
     fn note_leader(&self, answer: &AppendAnswer) {
         match answer {
-            AppendAnswer::Matched(_) | AppendAnswer::Conflict(_) => self.contact.touch(),
+            AppendAnswer::Matched(_) | AppendAnswer::Conflict(_) => self.contact.hear_leader(),
             AppendAnswer::HigherVote(_) => {}
         }
     }

@@ -14,7 +14,7 @@ use swarm_state::codec::SNAPSHOT_BYTES_MAX;
 use swarm_state::machine::Machine;
 
 use super::{Guard, Raft, speaks_for_itself};
-use crate::network::within;
+use crate::network::{IN_TRANSIT, within};
 use crate::types::{AppendRequest, Snapshot, SnapshotMeta, Types, Vote};
 use crate::wire::{SnapshotAnswer, SnapshotHello};
 
@@ -138,7 +138,7 @@ async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, Raf
 /// arrive.
 async fn collect(stream: &mut MessageStream, length: usize) -> Result<Option<Bytes>, CallError> {
     let mut bytes = BytesMut::new();
-    while let Some(chunk) = within(CHUNK_DEADLINE, stream.recv()).await? {
+    while let Some(chunk) = within(CHUNK_DEADLINE + IN_TRANSIT, stream.recv()).await? {
         if bytes.len() + chunk.len() > length {
             return Ok(None);
         }

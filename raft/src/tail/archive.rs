@@ -48,6 +48,11 @@ impl Archive {
         self.reader()?.save_position()
     }
 
+    /// See [`Reader::end_of_old_segments`].
+    pub(crate) fn end_of_old_segments(&self) -> Option<u64> {
+        self.reader().ok()?.end_of_old_segments()
+    }
+
     /// Digests of the log up to each of `ends`.
     pub(crate) fn digests(&self, ends: &[u64]) -> io::Result<Vec<Digest>> {
         Ok(self.reader()?.digests(ends))

@@ -30,16 +30,15 @@ pub use sources::Sources;
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;
-use crate::network::{OPEN_DEADLINE, within};
+use crate::network::{IN_TRANSIT, OPEN_DEADLINE, within};
 use crate::pacemaker::Random;
 use crate::service::{Guard, install};
 use crate::status::Status;
-use crate::timing::Timing;
+use crate::timing::{HEARTBEAT, Tuner};
 use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
 
-/// If the leader is silent for this many leases, a node assumes that the leader is not replicating to it. A lease
-/// is the time `Timing::election_max`.
+/// If the leader is silent for this many leases, a node assumes that the leader is not replicating to it.
 const UNFED: u32 = 2;
 /// Replaces [`UNFED`] for a node that is a member of the group according to its own log. This limit is higher
 /// because the leader may be slow, or an election may be under way.
@@ -56,7 +55,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 pub(crate) struct Tail {
     pub(crate) node_id: NodeId,
     pub(crate) raft: Raft,
-    pub(crate) timing: Timing,
+    pub(crate) tuner: Tuner,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) contact: Contact,
     pub(crate) gate: Gate,
@@ -130,7 +129,7 @@ impl Tail {
                 }
                 // Check whether the leader is still active. Latency alone causes small shifts in the reported time
                 // of the last contact with the leader, so that time must advance by more than a lease.
-                if self.contact.last() > heard + self.timing.election_max {
+                if self.contact.last() > heard + self.tuner.timing().lease() {
                     failures = 0;
                     tried.clear();
                 }
@@ -147,7 +146,7 @@ impl Tail {
     async fn unfed(&self) -> Result<(), Error> {
         if !self.gate.lets_records_in() {
             self.gate.records_let_in().await;
-            sleep(UNFED * self.timing.election_max).await;
+            sleep(UNFED * self.tuner.timing().lease()).await;
         }
         let mut news = self.raft.server_metrics();
         loop {
@@ -166,7 +165,7 @@ impl Tail {
                 news.changed().await.map_err(|_closed| Error::Stopped)?;
                 continue;
             };
-            let due = self.contact.direct() + leases * self.timing.election_max;
+            let due = self.contact.direct() + leases * self.tuner.timing().lease();
             if due <= Instant::now() {
                 return Ok(());
             }
@@ -176,7 +175,15 @@ impl Tail {
 
     /// Whether the leader contacted this node recently.
     fn is_fed(&self) -> bool {
-        self.contact.direct().elapsed() < self.timing.election_max
+        self.contact.direct().elapsed() < self.tuner.timing().lease()
+    }
+
+    /// How long to wait for the next message from `source`. A far source may need long for a batch of records;
+    /// the transport notices earlier if that source is gone.
+    fn patience(&self, source: NodeId) -> Duration {
+        let link = self.tuner.allowance(source);
+        let batch = if link > HEARTBEAT { 2 * IN_TRANSIT } else { Duration::ZERO };
+        SILENCE * self.tuner.timing().lease() + link + batch
     }
 
     async fn tail(&self, source: NodeId) -> Result<Ended, Error> {
@@ -187,7 +194,7 @@ impl Tail {
         tracing::debug!(peer = %source, "tailing a replica: the leader sends no records to this node");
         let mut is_new = true;
         loop {
-            let message = within(SILENCE * self.timing.election_max, stream.recv()).await?;
+            let message = within(self.patience(source), stream.recv()).await?;
             let message = message.ok_or(CallError::Closed)?;
             if self.is_fed() || !self.gate.lets_records_in() {
                 return Ok(Ended::Fed);
@@ -196,7 +203,7 @@ impl Tail {
                 TailNews::Heard(ago) => {
                     let ago = ago.map(Duration::from_millis);
                     ago.into_iter().for_each(|ago| self.contact.relayed(ago));
-                    let stale = ago.is_none_or(|ago| ago > STALE * self.timing.election_max);
+                    let stale = ago.is_none_or(|ago| ago > STALE * self.tuner.timing().lease());
                     if stale && !is_new {
                         return Ok(Ended::Stale);
                     }

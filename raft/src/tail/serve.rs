@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
+use swarm_model::timing::Timing;
 use swarm_model::units;
 use swarm_model::view::View;
 use swarm_net::frame;
@@ -21,7 +22,7 @@ use super::archive::{Archive, Stretch};
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;
-use crate::network::{INSTALL_DEADLINE, pour, within};
+use crate::network::{IN_TRANSIT, INSTALL_DEADLINE, pour, within};
 use crate::status::Status;
 use crate::types::{AppendRequest, Vote};
 use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
@@ -33,7 +34,9 @@ const SNAPSHOTS: usize = 2;
 /// If this replica lags by more than this many records, it reports the lag. The tailing replicas then switch to a
 /// better source.
 const BEHIND: u64 = 4096;
-/// How long one message may wait for a slow link.
+/// Interval of the reports on an idle stream. The tailing replica may have the shortest lease.
+const BEAT: Duration = Timing::Lan.lease();
+/// How long one message may wait for the tailing replica, without the time for the link.
 const SEND_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Sends committed records to other replicas. Clones share the limit on tailing replicas.
@@ -44,7 +47,6 @@ pub(crate) struct TailServer {
     gate: Gate,
     archive: Archive,
     views: watch::Receiver<Arc<View>>,
-    beat: Duration,
     seats: Arc<Semaphore>,
     snapshots: Arc<Semaphore>,
 }
@@ -74,18 +76,17 @@ enum Ended {
 
 impl TailServer {
     /// Serves the records of the replica whose applied state appears in `views`. Each stream also reports, once
-    /// per `beat`, when this replica last heard from the leader.
+    /// per [`BEAT`], when this replica last heard from the leader.
     pub(crate) fn new(
         raft: Raft,
         contact: Contact,
         gate: Gate,
         archive: Archive,
         views: watch::Receiver<Arc<View>>,
-        beat: Duration,
     ) -> Self {
         let (seats, snapshots) = (Semaphore::new(SEATS), Semaphore::new(SNAPSHOTS));
         let (seats, snapshots) = (Arc::new(seats), Arc::new(snapshots));
-        Self { raft, contact, gate, archive, views, beat, seats, snapshots }
+        Self { raft, contact, gate, archive, views, seats, snapshots }
     }
 
     /// Releases the log. The tailing replicas then find another source.
@@ -111,7 +112,7 @@ impl TailServer {
         while self.gate.lets_records_in() {
             if beat <= Instant::now() {
                 send(stream, frame::encode(&TailNews::Heard(self.heard()))).await?;
-                beat = Instant::now() + self.beat;
+                beat = Instant::now() + BEAT;
             }
             // Read the applied position before the leader's vote. This order guarantees that the log of that
             // leader contains all the applied records.
@@ -188,7 +189,7 @@ impl TailServer {
 }
 
 async fn send(stream: &mut MessageStream, news: Bytes) -> Result<(), CallError> {
-    within(SEND_DEADLINE, stream.send(news)).await
+    within(SEND_DEADLINE + 3 * IN_TRANSIT, stream.send(news)).await
 }
 
 #[cfg(test)]
@@ -243,12 +244,12 @@ mod tests {
         let (id, handler) = (Id::from(1), Arc::new(LateHandler::default()));
         let transport = Network::new(1).node(id.0, Role::Manager, Arc::new(Nobody), handler);
         let config = Arc::new(Config { enable_tick: false, ..Config::default() });
-        let raft = Raft::new(id, config, Peers::new(transport), log, machine).await;
+        let peers = Peers::new(transport.clone(), crate::timing::Tuner::new(transport));
+        let raft = Raft::new(id, config, peers, log, machine).await;
         let raft = raft.expect("an empty replica");
         let (shown, views) = watch::channel(Arc::new(View::default()));
         let (contact, gate) = (Contact::new(), Gate::open_from_the_start());
-        let beat = Duration::from_secs(1);
-        (raft.clone(), TailServer::new(raft, contact, gate, archive, views, beat), shown)
+        (raft.clone(), TailServer::new(raft, contact, gate, archive, views), shown)
     }
 
     fn led(term: u64, entries: Vec<Entry>, agreed: Option<u64>) -> AppendRequest {

@@ -18,9 +18,7 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::sim::Network;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{Caller, Handler, Members, Membership, MessageStream, Peer, Transport};
-use swarm_raft::{
-    Applied, Consensus, DEFAULT_MAX_LEARNERS, Error, Gate, Options, Sources, Tables, Timing,
-};
+use swarm_raft::{Applied, Consensus, DEFAULT_MAX_LEARNERS, Error, Gate, Options, Sources, Tables};
 use swarm_state::store::disk::MemDisk;
 use swarm_state::store::{LogOptions, Store};
 
@@ -35,9 +33,10 @@ impl Members for Everybody {
     }
 }
 
-/// Passes incoming calls to the node's [`Consensus`] while the node is running.
+/// Passes incoming calls to the node's [`Consensus`] while the node is running. The second field delays the
+/// answers to requests for a vote.
 #[derive(Default)]
-struct Inbox(Mutex<Option<Consensus>>);
+struct Inbox(Mutex<Option<Consensus>>, Mutex<Duration>);
 
 impl Inbox {
     fn set(&self, consensus: Option<Consensus>) {
@@ -56,7 +55,14 @@ impl Handler for Inbox {
         method: Method,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
+        let delay = *self.1.lock().unwrap_or_else(PoisonError::into_inner);
         match (self.consensus(), from) {
+            (Some(consensus), Caller::Node(peer))
+                if method == Method::RaftVote && !delay.is_zero() =>
+            {
+                let answer = consensus.handle_call(peer, method, body);
+                answer.then(move |answer| tokio::time::sleep(delay).map(|()| answer)).boxed()
+            }
             (Some(consensus), Caller::Node(peer)) => consensus.handle_call(peer, method, body),
             _ => async { Err(Refusal::new(RefusalCode::Unavailable, "not running")) }.boxed(),
         }
@@ -140,7 +146,6 @@ pub(crate) async fn alone(store: Store) -> (Consensus, TaskGroup) {
     let inbox = Arc::new(Inbox::default());
     let options = Options {
         node_id: id(1),
-        timing: Timing::LAN,
         snapshot_interval: 10_000,
         tables: tables(store),
         transport: network.node(id(1), Role::Manager, Arc::new(Everybody), inbox),
@@ -221,7 +226,6 @@ impl Cluster {
         let tasks = TaskGroup::new();
         let options = Options {
             node_id,
-            timing: Timing::LAN,
             snapshot_interval: self.snapshot_interval,
             tables: tables(store),
             transport: transport.clone(),
@@ -247,6 +251,12 @@ impl Cluster {
             }
         }
         consensus
+    }
+
+    /// Makes node `number` answer each request for its vote `delay` later.
+    pub(crate) fn delay_votes(&self, number: u128, delay: Duration) {
+        let running = self.nodes[&id(number)].running.as_ref().expect("a running node");
+        *running.inbox.1.lock().unwrap_or_else(PoisonError::into_inner) = delay;
     }
 
     /// Kills node `number`. With `power_cut`, its unsynced data is lost.

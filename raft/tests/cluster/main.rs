@@ -10,5 +10,6 @@ mod readmission;
 mod reads;
 mod recovery;
 mod replication;
+mod slow_links;
 mod snapshots;
 mod tailing;
