@@ -27,6 +27,7 @@ use swarm_model::task_template::{OnChange, TaskTemplate};
 use swarm_model::view::View;
 
 use crate::declare_order::{after_port_owners, in_order};
+use crate::list_order::keep_order;
 
 /// The fixed part of the note about an object that stays because a service uses it.
 pub const STILL_USED: &str = "is not removed: service";
@@ -227,6 +228,9 @@ impl Planner<'_> {
         let old = there.map(|service| service.spec.task_template.runtime.program());
         let old: BTreeMap<_, _> =
             old.into_iter().flat_map(Program::uses).map(|it| (it.id, it.version)).collect();
+        let named = spec.task_template.runtime.program().uses();
+        let named = named.filter(|it| old.get(&it.id) == Some(&it.version));
+        let pinned: BTreeSet<_> = named.map(|it| it.id).collect();
         for reference in spec.task_template.runtime.program_mut().references_mut() {
             let list = list_of(reference.kind);
             self.resolve(reference, &old).map_err(|reason| refuse(list, reason))?;
@@ -262,6 +266,8 @@ impl Planner<'_> {
             }
             Some(service) => {
                 keep_progress(service, &mut spec);
+                keep_order(self.view, &service.spec, &mut spec);
+                keep_run(service, &mut spec, &(&self.renewed - &pinned));
                 let (id, version) = (service.id, service.meta.version);
                 let differs = *service.spec != spec;
                 let spec = Box::new(spec.clone());
@@ -441,6 +447,22 @@ fn keep_set(
     SET_LABELS.into_iter().for_each(|label| drop(labels.remove(label)));
     labels.extend(owner.map(|(label, name)| (label.to_owned(), name)));
     Ok(())
+}
+
+/// Keeps the template of a job if only the versions of its configs and secrets differ, because a new template
+/// runs the job again. `changed` has the objects whose new content is part of the job's declaration.
+fn keep_run(service: &Service, spec: &mut ServiceSpec, changed: &BTreeSet<ObjectId>) {
+    if !spec.mode.is_job() || spec.schedule.is_some() {
+        return;
+    }
+    let (old, mut kept) = (&service.spec.task_template, spec.task_template.clone());
+    for (id, version) in kept.runtime.program_mut().versions_mut() {
+        let before = old.runtime.program().uses().find(|it| it.id == id && !changed.contains(&id));
+        *version = before.map_or(*version, |it| it.version);
+    }
+    if kept == *old {
+        spec.task_template = kept;
+    }
 }
 
 /// Preserves the two values that can change outside the declaration: the count of forced updates, and an

@@ -1,7 +1,7 @@
 //! `--depends-on`: whether the dependencies of a service are up.
 //!
 //! Dependencies are checked when a task is placed. A placed task starts and keeps running, even if its
-//! dependencies stop.
+//! dependencies stop. Once a template has run in a slot, the slot's further tasks do not wait either.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

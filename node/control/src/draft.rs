@@ -84,9 +84,9 @@ impl Draft {
         }
     }
 
-    /// Assigns `task` to a node.
-    pub(crate) fn assign(&mut self, task: &Task, node: NodeId) {
-        let change = Change::Assign { task: task.id, version: task.meta.version, node };
+    /// Assigns `task` to a node, on which it may count on the room of the task that it `replaces`.
+    pub(crate) fn assign(&mut self, task: &Task, node: NodeId, replaces: Option<TaskId>) {
+        let change = Change::Assign { task: task.id, version: task.meta.version, node, replaces };
         let _once = self.change_task(task, change);
     }
 
@@ -209,13 +209,23 @@ impl Draft {
         task: &Task,
         others: &[&Task],
     ) -> bool {
-        let among = |task: &Task| others.iter().any(|other| other.id == task.id);
-        let ends = |task: &Task| self.ending.contains(&task.id) || among(task);
-        let allowed = budget::allows(facts, service, task, &ends);
+        let allowed = self.may_stop(facts, service, task, others);
         if allowed {
             self.end_in_turn(service, task);
         }
         allowed
+    }
+
+    /// Whether the budget of `service` allows stopping `task`, if the tasks in `others` stop too.
+    pub(crate) fn may_stop(
+        &self,
+        facts: RoundContext<'_>,
+        service: &Service,
+        task: &Task,
+        others: &[&Task],
+    ) -> bool {
+        let among = |task: &Task| others.iter().any(|other| other.id == task.id);
+        budget::allows(facts, service, task, &|task| self.ending.contains(&task.id) || among(task))
     }
 
     /// Stops as many of `tasks` as the budget of `service` allows. Each task must be the only task in its slot.

@@ -4,17 +4,16 @@
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Availability, Node};
-use swarm_model::restart::Reschedule;
 use swarm_model::service::Service;
-use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, REBALANCED_WITHIN, Task};
+use swarm_model::task_state::DesiredState;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateState;
 
+use crate::anchoring::{self, is_at_home};
 use crate::round_context::{Host, RoundContext, is_current};
 use crate::taints::{self, Effect};
-use crate::volume_affinity::is_at_home;
 
 /// The relation of an active task to its node and its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,9 +39,10 @@ pub(crate) enum Stance {
         /// The other node.
         to: NodeId,
     },
-    /// The node is lost: the task is replaced at once.
+    /// The node is lost: the task is replaced at once. If the node is only down, a running task is stopped once
+    /// its replacement runs.
     Lost,
-    /// The node is unreachable, but the task waits for it and is not replaced: see `waits_for_its_node`.
+    /// The node is unreachable, but the task waits for it and is not replaced: see [`anchoring::wait`].
     Held,
 }
 
@@ -52,18 +52,30 @@ pub(crate) fn stance(facts: RoundContext<'_>, service: &Service, task: &Task) ->
         Host::Unplaced if is_current(task, service) => return Stance::Good,
         Host::Unplaced => return Stance::Outdated,
         Host::Gone => return Stance::Lost,
-        Host::Down(_) if waits_for_its_node(facts, service, task) => return Stance::Held,
+        Host::Down(_) if is_staged(task) => return Stance::Lost,
+        Host::Down(_) if anchoring::wait(facts, service, task).is_some() => return Stance::Held,
         Host::Down(_) => return Stance::Lost,
         Host::Alive(node) => node,
     };
     let excluded = !meets_constraints(service, node)
         && !is_left_behind(service, task, node)
         && !awaits_its_turn(facts, service, node);
-    match node.spec.availability {
+    let deadline = node.drain.and_then(|drain| drain.deadline);
+    let over = deadline.is_some_and(|at| at <= facts.now);
+    let availability = match node.spec.availability {
+        // No other node can take the task, so only the drain's deadline stops it.
+        Availability::Drain if !over && is_at_home(facts.view, service, task) => {
+            Availability::Pause
+        }
+        other @ (Availability::Active | Availability::Pause | Availability::Drain) => other,
+    };
+    match availability {
         Availability::Drain => {
-            let deadline = node.drain.and_then(|drain| drain.deadline);
-            let over = deadline.is_some_and(|at| at <= facts.now);
-            if excluded && !over { Stance::Forbidden } else { Stance::Drained { deadline } }
+            if excluded && !over {
+                Stance::Forbidden
+            } else {
+                Stance::Drained { deadline }
+            }
         }
         Availability::Active | Availability::Pause if excluded => Stance::Forbidden,
         Availability::Active | Availability::Pause if is_current(task, service) => {
@@ -118,22 +130,7 @@ fn allows(service: &Service, template: &TaskTemplate, node: &Node) -> bool {
         && taints::effect(service, template, node) != Some(Effect::NoExecute)
 }
 
-/// Whether `task` waits for its unreachable node instead of being replaced. The task waits if its data is on that
-/// node, or if its slot belongs to that node. The task also waits if both the task's template and the service's
-/// template have `reschedule: never`.
-fn waits_for_its_node(facts: RoundContext<'_>, service: &Service, task: &Task) -> bool {
-    if is_at_home(facts.view, service, task) {
-        return true;
-    }
-    match task.slot {
-        Slot::Node(_) | Slot::JobNode { .. } => true,
-        Slot::Replica(_) | Slot::Job { .. } => {
-            [&service.template, &task.template].iter().all(|template| {
-                match template.restart_policy.reschedule {
-                    Reschedule::Always => false,
-                    Reschedule::Never => true,
-                }
-            })
-        }
-    }
+/// Whether `task` is only prepared until its predecessor has ended: see `orchestrator::handover`.
+pub(crate) fn is_staged(task: &Task) -> bool {
+    task.desired == DesiredState::Ready && task.not_before.is_none()
 }

@@ -10,13 +10,13 @@ use swarm_model::task::{Eviction, Task};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
+use crate::anchoring;
 use crate::dependencies;
 use crate::node_names::NodeNames;
 use crate::outlook::{Outlook, outlook};
 use crate::platforms::Platforms;
 use crate::round_context::{RoundContext, recency};
 use crate::scheduler::explain::{OneMore, one_more};
-use crate::volume_affinity;
 
 /// Explains the tasks of `service`; `None` if it does not exist.
 pub fn explain(view: &View, service: ServiceId, now: Timestamp) -> Option<Explanation> {
@@ -67,11 +67,7 @@ fn usurper(facts: RoundContext<'_>, task: &Task) -> Option<String> {
 
 /// The reason why a task is tied to its current node, if that node holds the task's volume data.
 fn bound(view: &View, service: &Service, task: &Task) -> Option<Waiting> {
-    if !task.is_active() || !volume_affinity::is_at_home(view, service, task) {
-        return None;
-    }
-    let home = volume_affinity::home(view, &service.template, task.slot);
-    let reason = volume_affinity::tell(view, home);
+    let reason = anchoring::data_on_node(view, service, task).filter(|_| task.is_active())?;
     Some(Waiting { slot: task.slot, since: task.status.since, reason, until: None })
 }
 

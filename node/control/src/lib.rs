@@ -5,6 +5,7 @@
 //! new leader continues where the old one stopped. This crate proposes nothing and calls no node.
 //! docs/design/control.md explains how the parts work together.
 
+mod anchoring;
 pub mod autoscale;
 pub mod bench;
 mod budget;
@@ -18,6 +19,7 @@ mod explain;
 pub mod forecast;
 pub mod holds;
 mod lifecycle;
+mod list_order;
 pub mod node_names;
 mod orchestrator;
 mod outlook;
@@ -45,18 +47,20 @@ mod tests;
 mod volume_affinity;
 mod wait_reasons;
 
+pub use anchoring::bound_to;
 pub use counts::{Counts, counts};
 pub use draft::CHANGES_MAX;
 pub use explain::{explain, explain_with};
 pub use lifecycle::ORPHAN_AFTER;
+pub use list_order::keep_order;
 pub use orchestrator::job::waits_for;
-pub use outlook::{Outlook, outlook};
+pub use outlook::{Outlook, moves_if_rejected, outlook};
 pub use platforms::{Lacks, Platforms};
 pub use rebalance::rebalance;
 pub use reconcile::reconcile;
 pub use scope::Scope;
 pub use summary::{Summaries, TaskSummary, task_name};
-pub use volume_affinity::bound_to;
+pub use volume_affinity::loss_remedy;
 #[cfg(test)]
 use wait_reasons::held_back;
 pub use wait_reasons::why_stranded;

@@ -9,6 +9,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 
+use crate::anchoring::blocks_its_slot;
 use crate::draft::Draft;
 use crate::reaper;
 use crate::round_context::{Host, RoundContext};
@@ -41,7 +42,7 @@ pub(crate) fn remove_task(facts: RoundContext<'_>, task: &Task, draft: &mut Draf
 }
 
 /// Marks a task as orphaned if its node was removed. A task that should stop is also marked if its node has been
-/// unreachable for [`ORPHAN_AFTER`].
+/// unreachable for [`ORPHAN_AFTER`], unless its slot waits for that node.
 pub(crate) fn give_up_lost(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
     if task.status.state.is_terminal() {
         return;
@@ -49,7 +50,7 @@ pub(crate) fn give_up_lost(facts: RoundContext<'_>, task: &Task, draft: &mut Dra
     match facts.host(task.node) {
         Host::Gone => draft.orphan(task, "its node was removed from the cluster"),
         Host::Down(node) if task.desired >= DesiredState::Shutdown => {
-            if gives_up_at(node.status.since) <= facts.now {
+            if gives_up_at(node.status.since) <= facts.now && !blocks_its_slot(facts, task) {
                 draft.orphan(task, "its node has been down for 24 hours");
             }
         }

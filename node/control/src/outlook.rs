@@ -2,8 +2,10 @@
 //!
 //! This module uses the rules of the orchestrator, but decides nothing and ignores placement.
 
+use swarm_model::id::TaskId;
 use swarm_model::restart::{RestartCondition, RestartPolicy};
 use swarm_model::service::Service;
+use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
@@ -71,6 +73,21 @@ pub fn outlook(view: &View, task: &Task, now: Timestamp) -> Outlook {
         }
         Verdict::Finished { .. } => Outlook::Done,
     }
+}
+
+/// Whether a rejection by its node would move the task `id` to a node that has not been tried yet. Such a move
+/// does not count as a restart.
+pub fn moves_if_rejected(view: &View, id: TaskId, now: Timestamp) -> bool {
+    let Some(task) = view.tasks.get(&id) else { return false };
+    let Some(service) = view.services.get(&task.service) else { return false };
+    let is_free = match task.slot {
+        Slot::Replica(_) | Slot::Job { .. } => true,
+        Slot::Node(_) | Slot::JobNode { .. } => false,
+    };
+    let (mut view, mut task) = (view.clone(), Task::clone(task));
+    task.status.state = ObservedState::Rejected;
+    view.put_task(task.clone());
+    is_free && is_rejection(&task, service) && moves_on(&view, service, &task, now)
 }
 
 /// Whether the rejected `task` can be tried on another node.

@@ -8,18 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use swarm_model::id::{IdSource, ServiceId};
+use swarm_model::id::{IdSource, NodeId, ServiceId};
 use swarm_model::port::Port;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 
+use crate::anchoring::has_run;
+use crate::budget;
 use crate::draft::Draft;
-use crate::enforcer::Stance;
+use crate::enforcer::{Stance, is_staged};
+use crate::orchestrator::handover::{can_stage, stages};
 use crate::orchestrator::{Old, PlacementRequest, PlacementRequests, Seed, Trial};
 use crate::reasons;
 use crate::restart::delayed_until;
-use crate::scheduler::{Fate, PreemptionResult, Scheduler};
+use crate::scheduler::{Fate, PreemptionResult, Scheduler, Wish};
 use crate::volume_affinity;
 
 /// A round examines only a limited number of nodes for preemption. If other tasks have used up that limit, a task
@@ -59,6 +63,11 @@ enum Wait {
     NoRoom,
     /// The task has to wait, regardless of free resources.
     HeldUp,
+}
+
+/// Whether `need` replaces a running task of an older template.
+fn is_outdated(need: &PlacementRequest<'_>) -> bool {
+    need.old.is_some_and(|old| old.stance == Stance::Outdated)
 }
 
 /// The sort key for placement: services with a higher priority come first.
@@ -136,18 +145,26 @@ impl<'a> Placer<'a> {
     }
 
     /// Why a task is not placed, regardless of free resources. The task may wait for other services, for a volume
-    /// or for an update permit. A task with dependencies also waits until its restart `delay` is over, because the
-    /// dependencies may be down again by then.
+    /// or for an update permit. If its template has not run in the slot yet, a task with dependencies also waits
+    /// until its restart `delay` is over, because the dependencies may be down again by then.
     fn held_up(&self, need: &PlacementRequest<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
         let PlacementRequest { service, trial, .. } = need;
-        if let Some(why) = self.scheduler.facts().shut(service) {
-            return Some(Rc::clone(why));
+        let facts = self.scheduler.facts();
+        if !service.spec.depends_on.is_empty() && !has_run(facts.view, service, need.slot) {
+            if let Some(why) = facts.shut(service) {
+                return Some(Rc::clone(why));
+            }
+            if delay.is_some() {
+                return Some("waits for its restart delay to end".into());
+            }
         }
-        if delay.is_some() && !service.spec.depends_on.is_empty() {
-            return Some("waits for its restart delay to end".into());
-        }
-        if let Some(why) = volume_affinity::in_use(self.scheduler.facts().view, service, need.slot)
+        let is_staged = |old| stages(facts.view, service, old, true) && can_stage(facts.view);
+        if !need.old.is_some_and(is_staged)
+            && let Some(why) = volume_affinity::in_use(facts.view, service, need.slot)
         {
+            return Some(why);
+        }
+        if let Some(why) = volume_affinity::namesake(facts.view, service, need.slot) {
             return Some(why);
         }
         let full = trial.is_late() && self.permits.get(&service.id).is_none_or(|left| *left == 0);
@@ -178,16 +195,52 @@ impl<'a> Placer<'a> {
         match self.scheduler.place_waiting(task, need.service, &need.wish) {
             Ok(node) => {
                 self.start(need);
-                self.draft.assign(task, node);
+                self.draft.assign(task, node, None);
                 true
             }
             Err(_reason) => {
-                if !self.yield_place(need, Wait::NoRoom) && !need.trial.is_late() {
+                let facts = self.scheduler.facts();
+                let is_staged = is_staged(task) && is_outdated(need) && can_stage(facts.view);
+                let gets_room = match need.old.filter(|old| is_staged && self.may_follow(need, old))
+                {
+                    Some(_) if self.has_port_coming(need) => true,
+                    Some(old) => return self.place_in_place(task, need, old.task),
+                    None => !is_staged && self.yield_place(need, Wait::NoRoom),
+                };
+                if !gets_room && !need.trial.is_late() {
                     self.preempt(task, need);
                 }
                 false
             }
         }
+    }
+
+    /// Whether the staged task of `need` may take the room of `old`. A version that has run and failed may not.
+    fn may_follow(&self, need: &PlacementRequest<'a>, old: &Old<'_>) -> bool {
+        let facts = self.scheduler.facts();
+        need.wish.allows(old.task.node)
+            && !(need.trial == Trial::Retry && has_run(facts.view, need.service, need.slot))
+            && self.draft.fate(old.task) == Fate::Open
+            && old.yields(need.service, &self.scheduler)
+            && self.draft.may_stop(facts, need.service, old.task, &[])
+    }
+
+    /// Assigns the staged `task` to the node of `old`, where it fits once `old` has ended. Returns whether it did.
+    fn place_in_place(&mut self, task: &Task, need: &PlacementRequest<'a>, old: &Task) -> bool {
+        let Some(node) = self.scheduler.place_in_place(need.service, old) else { return false };
+        self.start(need);
+        self.draft.assign(task, node, Some(old.id));
+        true
+    }
+
+    /// Chooses the node for a new task. An update leaves a task that writes to a node's files on that node, if it
+    /// fits.
+    fn choose(&mut self, need: &PlacementRequest<'a>) -> Result<NodeId, Rc<str>> {
+        let writes = need.service.template.default_order().is_some();
+        let stays = is_outdated(need) && writes && need.wish.is_open();
+        let old = need.old.and_then(|old| old.task.node).filter(|_| stays);
+        let near = old.and_then(|node| self.scheduler.place(need.service, &Wish::on(node)).ok());
+        near.map_or_else(|| self.scheduler.place(need.service, &need.wish), Ok)
     }
 
     /// Finds a task in the slot of `need` that this plan removes while other tasks are being preempted to make
@@ -227,7 +280,7 @@ impl<'a> Placer<'a> {
         }
         let placed = match &held_up {
             Some(why) => Err(Rc::clone(why)),
-            None => self.scheduler.place(need.service, &need.wish),
+            None => self.choose(need),
         };
         if placed.is_err() && need.old.is_some_and(|old| old.moves_to().is_some()) {
             return;
@@ -239,7 +292,12 @@ impl<'a> Placer<'a> {
             let mut tasks = view.tasks_in(need.service.id, need.slot);
             seed.record.displaced |= tasks.any(|task| self.draft.preempts(task.id));
         }
-        let task = seed.into_task(need, placed.as_ref(), now, ids);
+        let mut task = seed.into_task(need, placed.as_ref(), now, ids);
+        let view = self.scheduler.facts().view;
+        let is_staged = need.old.is_some_and(|old| stages(view, need.service, old, placed.is_ok()));
+        if is_staged {
+            task.desired = DesiredState::Ready;
+        }
         if let Some(until) = task.not_before {
             self.draft.wake(need.service.id, until);
         }
@@ -250,7 +308,7 @@ impl<'a> Placer<'a> {
         let wait = held_up.map_or(Wait::NoRoom, |_why| Wait::HeldUp);
         if placed.is_ok() {
             self.start(need);
-        } else if !self.yield_place(need, wait)
+        } else if (is_staged && is_outdated(need) || !self.yield_place(need, wait))
             && wait == Wait::NoRoom
             && let Some(before) = before
         {
@@ -313,14 +371,17 @@ impl<'a> Placer<'a> {
 
     /// Handles a `task` that waits to replace an old task on a drained node. If the ports of `task` are in use on
     /// all other nodes, `task` cannot start, and the old task would never leave the drained node. In that case,
-    /// this function stops the old task if the service's `--min-available` allows it.
+    /// this function stops the old task if the service runs elsewhere, and its `--min-available` allows it.
     fn vacate(&mut self, task: &Task, need: &PlacementRequest<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);
         let may_come = facts.shut(service).is_some() || self.scheduler.keeps_room(task);
         let draft = &self.draft;
-        let is_home = need.wish.home.node().is_some_and(|node| Some(node) == old.node);
-        if !may_come && (is_home || self.scheduler.lacks_ports(service, &|task| draft.fate(task))) {
+        let ends = |task: &Task| task.id == old.id || draft.fate(task) == Fate::Ending;
+        if !may_come
+            && self.scheduler.lacks_ports(service, &|task| draft.fate(task))
+            && !budget::served(facts, service, &ends).is_empty()
+        {
             self.draft.give_way_within(facts, service, old, &[]);
         }
     }

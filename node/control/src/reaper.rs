@@ -7,12 +7,13 @@ use std::cmp::Reverse;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
+use crate::anchoring::is_witness;
 use crate::draft::Draft;
 use crate::round_context::{RoundContext, ended_by_itself, recency};
 
 /// Removes the unwanted `task` from the state once it has no process left.
 pub(crate) fn forget(facts: RoundContext<'_>, task: &Task, draft: &mut Draft) {
-    if facts.has_vanished(task) {
+    if facts.has_vanished(task) && !is_witness(facts, task) {
         draft.remove(task);
     }
 }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
+use swarm_model::anchor::{Anchor, anchor};
 use swarm_model::forecast::Move;
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::service::{Service, ServiceMode};
@@ -21,7 +22,7 @@ use crate::round_context::RoundContext;
 use crate::scheduler::{Balance, Gain, Pair};
 
 /// Returns up to `most` moves, the best first. Skips global services, jobs, services in an update, and services
-/// that use volumes or the placement preference `binpack`.
+/// with data or identity or with the placement preference `binpack`.
 pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     // The previous templates of services are not needed, because services in an update are skipped.
     let nothing = Default::default();
@@ -39,9 +40,9 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     round.moves
 }
 
-/// Whether tasks of `service` may be moved. The service must be replicated and use no volumes. It must not be in
-/// an update, be waiting for dependencies, or be marked for removal. All of its tasks that have not ended must be
-/// running on permitted nodes.
+/// Whether tasks of `service` may be moved. The service must be replicated, without data or identity. It must not
+/// be in an update, be waiting for dependencies, or be marked for removal. All of its tasks that have not ended
+/// must be running on permitted nodes.
 fn is_at_rest(facts: RoundContext<'_>, service: &Service) -> bool {
     let moves = match service.spec.mode {
         ServiceMode::Replicated { .. } => true,
@@ -53,11 +54,13 @@ fn is_at_rest(facts: RoundContext<'_>, service: &Service) -> bool {
     let settled = |task: &Task| {
         let ended = task.status.state.is_terminal();
         let runs = task.status.runs() && task.is_active();
-        ended || runs && stance(facts, service, task) == Stance::Good
+        let is_free = || match anchor(facts.view, service, task) {
+            Some(Anchor::Data(_) | Anchor::Identity) => false,
+            Some(Anchor::Node | Anchor::Delay(_)) | None => true,
+        };
+        ended || runs && stance(facts, service, task) == Stance::Good && is_free()
     };
-    let has_data = service.template.runtime.program().volumes().next().is_some();
     moves
-        && !has_data
         && !updated
         && !service.removing
         && facts.shut(service).is_none()

@@ -12,6 +12,7 @@ use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
+use crate::anchoring::has_run;
 use crate::draft::{CHANGES_MAX, Draft};
 use crate::lifecycle;
 use crate::orchestrator::{self, PlacementRequests};
@@ -68,8 +69,9 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     // Room that preemption frees is reserved for the task that needs it. The reservation ends in two cases: this
     // plan removes that task, or that task waits for other services.
     let waits = |by: TaskId| {
-        let service = view.tasks.get(&by).and_then(|task| view.services.get(&task.service));
-        service.is_some_and(|service| facts.shut(service).is_some())
+        let Some(task) = view.tasks.get(&by) else { return false };
+        let service = view.services.get(&task.service);
+        service.is_some_and(|it| facts.shut(it).is_some() && !has_run(view, it, task.slot))
     };
     let made_for = view.making_room.iter().map(|(by, _)| *by);
     let gone = made_for.filter(|by| draft.removes(*by) || waits(*by)).collect();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::meta::{Meta, Version};
 use swarm_model::probe::{Check, Probe};
+use swarm_model::restart::{HEALTHY_AFTER, RestartCondition};
 use swarm_model::slot::Slot;
 use swarm_model::task::TaskStatus;
 use swarm_model::task_state::DesiredState;

@@ -14,6 +14,7 @@ use swarm_model::task::{Eviction, REBALANCED_WITHIN, Task};
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
+use crate::anchoring;
 use crate::dependencies;
 use crate::draft::Draft;
 use crate::lifecycle;
@@ -66,6 +67,13 @@ impl<'a> RoundInput<'a> {
         let gates = dependencies::gates(view, services.map(AsRef::as_ref));
         let shut = |id: &ServiceId| matches!(gates.get(id), Some(Gate::Shut { .. }));
         ids.extend(waiting.into_iter().filter(|id| !shut(id)));
+        // The replacement of a task that has run does not wait for dependencies.
+        let gated = view.waiting.iter().filter_map(|task| view.tasks.get(task));
+        let has_run = |task: &Task| {
+            let service = view.services.get(&task.service);
+            service.is_some_and(|service| anchoring::has_run(view, service, task.slot))
+        };
+        ids.extend(gated.filter(|it| shut(&it.service) && has_run(it)).map(|task| task.service));
         let mut survey = Self { services: Vec::new(), strays: Vec::new(), gates };
         for id in ids {
             match view.services.get(&id) {
@@ -102,6 +110,11 @@ pub(crate) fn note_wake(facts: RoundContext<'_>, task: &Task, draft: &mut Draft)
         let ahead = lapses > facts.now && at.since(facts.now) < REBALANCED_WITHIN;
         ahead.then_some(lapses).into_iter().for_each(|at| draft.wake(task.service, at));
     }
+    let service = facts.view.services.get(&task.service);
+    let wait = service.and_then(|service| anchoring::wait(facts, service, task));
+    // A wait without a practical end needs no timer.
+    let ends = wait.and_then(|wait| wait.until).filter(|at| at.as_millis() < u64::MAX);
+    ends.into_iter().for_each(|at| draft.wake(task.service, at));
     let due_at = match facts.host(task.node) {
         Host::Unplaced | Host::Gone => None,
         Host::Down(_) if task.is_active() => None,

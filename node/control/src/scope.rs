@@ -11,6 +11,7 @@ use std::sync::Arc;
 use swarm_model::event::{Event, Subject};
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::units::Timestamp;
+use swarm_model::volume_data::LOST_ON;
 
 use crate::platforms::Platforms;
 
@@ -51,7 +52,8 @@ impl Scope {
             Subject::Service(service) | Subject::Task { service, .. } => {
                 self.services.insert(service);
             }
-            Subject::Object(..) | Subject::Token(_) => {}
+            Subject::Object(..) => self.all |= event.attributes.contains_key(LOST_ON),
+            Subject::Token(_) => {}
         }
     }
 

@@ -222,6 +222,7 @@ impl Cluster {
             hostname: format!("n{number}"),
             resources: offer(),
             arch: arch.to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             ..NodeDescription::default()
         };
         let node = NewNode {
@@ -246,6 +247,16 @@ impl Cluster {
             .expect("the node is known");
         self.nodes.push(id);
         id
+    }
+
+    /// Gives the first node a release that knows no staged tasks.
+    pub(crate) fn keep_an_old_member(&mut self) {
+        let node = self.view().nodes[&self.nodes[0]].clone();
+        let description =
+            NodeDescription { version: "0.6.0".to_owned(), ..node.description.clone() };
+        let (id, incarnation, addr) = (node.id, Incarnation::default(), node.status.addr.clone());
+        self.apply(Op::DescribeNode { id, incarnation, description, addr })
+            .expect("the node is known");
     }
 
     pub(crate) fn reach(&mut self, id: NodeId, reachability: Reachability) {

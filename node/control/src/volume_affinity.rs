@@ -1,17 +1,18 @@
-//! Finds the node that holds the volume data of a slot. The slot's tasks must run on that node.
+//! Finds the node that holds the volumes and folders of a slot. The slot's tasks must run on that node.
 //!
 //! The state machine records the location of data; this module only derives the consequences.
 
 use std::rc::Rc;
 
+use swarm_model::anchor::{StoreName, stores};
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
-use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::Order;
 use swarm_model::view::View;
+use swarm_model::volume_data::remedy;
 
 use crate::node_names::NodeNames;
 use crate::round_context;
@@ -26,7 +27,12 @@ pub(crate) enum Home {
     On {
         /// The node.
         node: NodeId,
-        /// One of the volumes.
+        /// The key of one of the volumes or folders.
+        volume: ObjectId,
+    },
+    /// The data was on a node that has been removed. The slot waits for an import, or for consent to start empty.
+    Lost {
+        /// The volume.
         volume: ObjectId,
     },
     /// The data is on two different nodes, so no task can use both volumes.
@@ -38,26 +44,20 @@ pub(crate) enum Home {
     },
 }
 
-/// The number that identifies the data of `slot` in a volume. Returns `None` if the slot is tied to a node anyway.
-/// That includes a standalone container with `local_volumes`, which uses the volume's directory on its own node,
-/// as in Docker.
-pub(crate) fn slot_number(template: &TaskTemplate, slot: Slot) -> Option<u32> {
-    slot.ordinal().filter(|_| !template.standalone().is_some_and(|it| it.local_volumes))
-}
-
-/// The location of the data for a task of `slot` that is created from `template`.
-pub(crate) fn home(view: &View, template: &TaskTemplate, slot: Slot) -> Home {
-    let Some(number) = slot_number(template, slot) else { return Home::Anywhere };
+/// The location of the data for a task of `slot` that is created from the template of `service`.
+pub(crate) fn home(view: &View, service: &Service, slot: Slot) -> Home {
     let mut found = Home::Anywhere;
-    for volume in template.runtime.program().volumes().filter_map(|volume| volume.volume) {
-        let data = view.volume_data.get(&volume);
-        let Some(node) = data.and_then(|data| data.home(number)) else { continue };
+    for store in stores(&service.spec, &service.template, slot) {
+        let (volume, Some(node)) = (store.id, store.node(view)) else { continue };
+        if !view.nodes.contains_key(&node) {
+            return Home::Lost { volume };
+        }
         match found {
             Home::Anywhere => found = Home::On { node, volume },
             Home::On { node: other, volume: first } if other != node => {
-                return Home::Apart { one: (first, other), other: (volume, node) };
+                found = Home::Apart { one: (first, other), other: (volume, node) };
             }
-            Home::On { .. } | Home::Apart { .. } => {}
+            Home::On { .. } | Home::Lost { .. } | Home::Apart { .. } => {}
         }
     }
     found
@@ -68,7 +68,7 @@ impl Home {
     pub(crate) fn node(self) -> Option<NodeId> {
         match self {
             Self::On { node, .. } => Some(node),
-            Self::Anywhere | Self::Apart { .. } => None,
+            Self::Anywhere | Self::Lost { .. } | Self::Apart { .. } => None,
         }
     }
 }
@@ -76,39 +76,56 @@ impl Home {
 /// Whether tasks of `slot` can run on one node only, because the slot is tied to a node or already has volume
 /// data.
 pub(crate) fn is_bound(view: &View, service: &Service, slot: Slot) -> bool {
-    round_context::is_bound(slot) || home(view, &service.template, slot) != Home::Anywhere
+    round_context::is_bound(slot) || home(view, service, slot) != Home::Anywhere
 }
 
-/// Whether the node of `task` holds the data for both the task and its replacement.
-pub(crate) fn is_at_home(view: &View, service: &Service, task: &Task) -> bool {
-    let templates = [&task.template, &service.template];
-    task.node.is_some()
-        && templates.iter().all(|template| home(view, template, task.slot).node() == task.node)
+/// The name of the volume or folder with the key `id`, in which `slot` has data.
+fn name<'a>(service: &'a Service, slot: Slot, id: ObjectId) -> StoreName<'a> {
+    let found = stores(&service.spec, &service.template, slot).find(|store| store.id == id);
+    found.map_or(StoreName::Volume("?"), |store| store.name)
 }
 
-fn volume_name(view: &View, id: ObjectId) -> &str {
-    view.objects.get(&id).map_or("?", |object| object.spec.name().as_str())
-}
-
-/// The location as text.
-pub(crate) fn tell(view: &View, home: Home) -> String {
+/// The location of the data of `slot` as text.
+pub(crate) fn tell(view: &View, service: &Service, slot: Slot, home: Home) -> String {
     let node_names = NodeNames::of(view);
-    let tell = |volume, node| {
-        format!("volume {} is on {}", volume_name(view, volume), node_names.get(node))
-    };
+    let tell = |id, node| format!("{} is on {}", name(service, slot, id), node_names.get(node));
     match home {
         Home::Anywhere => String::new(),
         Home::On { node, volume } => tell(volume, node),
+        Home::Lost { volume } => format!("{} was on a removed node", name(service, slot, volume)),
         Home::Apart { one, other } => {
             format!("{}, but {}: no node has both", tell(one.0, one.1), tell(other.0, other.1))
         }
     }
 }
 
+/// Why no node can run a task of `slot` whose data is at `home`; `None` if a node may be able to.
+pub(crate) fn obstacle(view: &View, service: &Service, slot: Slot, home: Home) -> Option<String> {
+    match home {
+        Home::Anywhere | Home::On { .. } => None,
+        Home::Apart { .. } => Some(tell(view, service, slot, home)),
+        Home::Lost { volume } => {
+            let remedy = loss_remedy(name(service, slot, volume), service.spec.name.as_str());
+            Some(format!("{}: {remedy}", tell(view, service, slot, home)))
+        }
+    }
+}
+
+/// What ends the wait of `service` for the lost data in `store`.
+pub fn loss_remedy(store: StoreName<'_>, service: &str) -> String {
+    match store {
+        StoreName::Volume(volume) => remedy(volume, service),
+        StoreName::Folder(_) => format!(
+            "restore the folder on a node and run `swarm service accept-loss --node NODE {service}`, or start \
+             empty with `swarm service accept-loss {service}`"
+        ),
+    }
+}
+
 /// Why a new task in `slot` must wait even though its node is suitable: another task is still writing to the same
 /// volume. The writer is either being stopped or is the current task of `slot`.
 pub(crate) fn in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<str>> {
-    let node = home(view, &service.template, slot).node()?;
+    let node = home(view, service, slot).node()?;
     let written: Vec<ObjectId> = service.template.runtime.program().written_volumes().collect();
     let shares = service.update_order() == Some(Order::StartFirst);
     if written.is_empty() || shares || !view.nodes.get(&node)?.takes_tasks() {
@@ -124,18 +141,19 @@ pub(crate) fn in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<st
     let mut others = view.tasks_on(node).filter(|task| in_the_way(task));
     let (other, volume) = others.find_map(|task| Some((task, used(task)?)))?;
     let name = view.services.get(&other.service).map_or("?", |it| it.spec.name.as_str());
-    let volume = volume_name(view, volume);
-    Some(format!("waits for {name}.{} to end: volume {volume} is in use", other.slot).into())
+    let volume = self::name(service, slot, volume);
+    Some(format!("waits for {name}.{} to end: {volume} is in use", other.slot).into())
 }
 
-/// The active tasks that can run only on `node` because their volume data is there. Returns the name of each
-/// task's slot, such as `db.1`, and the reason.
-pub fn bound_to(view: &View, node: NodeId) -> Vec<(String, String)> {
-    let bound = view.tasks_on(node).filter(|task| task.is_active()).filter_map(|task| {
-        let service = view.services.get(&task.service)?;
-        let home = home(view, &service.template, task.slot);
-        home.node()?;
-        Some((format!("{}.{}", service.spec.name, task.slot), tell(view, home)))
-    });
-    bound.collect()
+/// Why a new task in `slot` must wait for a removed service of the same name: the slot has an identity or data,
+/// and the task of the removed service may still run.
+pub(crate) fn namesake(view: &View, service: &Service, slot: Slot) -> Option<Rc<str>> {
+    if !service.spec.has_identity() && home(view, service, slot) == Home::Anywhere {
+        return None;
+    }
+    let name = &service.spec.name;
+    let removed = view.services.values().filter(|it| it.removing && it.spec.name == *name);
+    let task = removed.flat_map(|it| view.tasks_in(it.id, slot)).find(|it| it.holds_node())?;
+    let node = NodeNames::of(view).get(task.node?);
+    Some(format!("waits for {name}.{slot} of the removed service to end on {node}").into())
 }

@@ -7,6 +7,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use swarm_model::anchor::Anchor;
 use swarm_model::id::ServiceId;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -15,14 +16,15 @@ use swarm_model::units::Timestamp;
 use swarm_model::update::{Order, UpdateState};
 use swarm_model::view::View;
 
+use crate::anchoring::{self, data_on_node};
 use crate::budget::{self, Budget, costs_nothing, serves};
 use crate::dependencies;
 use crate::enforcer::{Stance, meets_constraints, stance};
+use crate::node_names::NodeNames;
 use crate::rejected;
 use crate::restart::{Verdict, after_end};
-use crate::round_context::{Host, RoundContext, ended_by_itself, is_current};
+use crate::round_context::{RoundContext, ended_by_itself, is_current};
 use crate::scheduler::{Fate, Scheduler};
-use crate::volume_affinity;
 
 /// Explains why a task that should be replaced is still running. Use one instance for all tasks of a view. Some
 /// intermediate results are the same for all tasks of a service. These results are cached, because computing them
@@ -53,8 +55,8 @@ impl<'v> WaitReasons<'v> {
         Self { view, now, services: BTreeMap::new() }
     }
 
-    /// Why `task` is kept although it should be replaced. There are four possible reasons: the node with the
-    /// task's volume data is down, the replacement waits for other services, the replacement has just failed, or
+    /// Why `task` is kept although it should be replaced. There are four possible reasons: its slot waits for
+    /// a node that is down, the replacement waits for other services, the replacement has just failed, or
     /// `--min-available` does not allow stopping `task`. The last reason is not reported if the service leaves the
     /// update order (start first or stop first) to the orchestrator, because it is then unknown whether `task`
     /// must stop first. In that case, the waiting replacement reports the resources that it lacks.
@@ -80,19 +82,26 @@ pub(crate) fn held_back(view: &View, task: &Task, now: Timestamp) -> Option<Stri
     WaitReasons::new(view, now).why(task)
 }
 
-/// Why `task` is not replaced although its node is down: that node has the task's volume data.
+/// Why `task` is not replaced although its node is down.
 pub fn why_stranded(view: &View, task: &Task, now: Timestamp) -> Option<String> {
-    let service = view.services.get(&task.service).filter(|service| !service.removing)?;
+    let service =
+        view.services.get(&task.service).filter(|it| !it.removing && task.holds_node())?;
     let nothing = Default::default();
-    let facts = RoundContext::for_reading(view, now, &nothing);
-    if matches!(facts.host(task.node), Host::Down(_))
-        && task.is_active()
-        && volume_affinity::is_at_home(view, service, task)
-    {
-        let home = volume_affinity::home(view, &service.template, task.slot);
-        return Some(format!("{}, which is down", volume_affinity::tell(view, home)));
+    let wait = anchoring::wait(RoundContext::for_reading(view, now, &nothing), service, task)?;
+    let node = NodeNames::of(view).get(task.node?);
+    match wait.anchor {
+        Anchor::Data(store) => Some(format!("{store} is on {node}, which is down")),
+        Anchor::Identity => Some(format!(
+            "may still run on {node}, which is down: if it is off for good, run `swarm node rm` or \
+             `kubectl delete pod --force`"
+        )),
+        Anchor::Delay(delay) if delay.as_millis() < u128::from(u64::MAX) => Some(format!(
+            "may still run on {node}, which is down: it is replaced after {} s of silence",
+            delay.as_secs_f32()
+        )),
+        Anchor::Delay(_) => Some(format!("waits for {node}, which is down")),
+        Anchor::Node => None,
     }
-    None
 }
 
 fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Option<String> {
@@ -106,6 +115,11 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
         return None;
     }
     let stance = stance(facts, service, task);
+    if is_drained(view, task)
+        && let Some(why) = data_on_node(view, service, task)
+    {
+        return Some(why);
+    }
     if stance == Stance::Outdated
         && service.is_rolling()
         && let Some(why) = known.shut.get_or_init(|| dependencies::why_shut(view, service))
@@ -139,6 +153,10 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     Some(format!(
         "held back by --min-available {share}: {available} running, at least {least} required"
     ))
+}
+
+fn is_drained(view: &View, task: &Task) -> bool {
+    task.node.and_then(|node| view.nodes.get(&node)).is_some_and(|node| node.drain.is_some())
 }
 
 /// Whether a new task has ended in the slot of `task` while `task` still runs, and another attempt will follow.

@@ -58,6 +58,7 @@ pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) 
         services,
         steps,
         left_out: u64::try_from(left_out).unwrap_or(u64::MAX),
+        warnings: Vec::new(),
     }
 }
 

@@ -88,7 +88,7 @@ impl Trace {
                     | Edit::RemoveObject { .. } => None,
                 }));
             }
-            Op::UpdateNode { id, .. } | Op::RemoveNode { id, .. } => {
+            Op::UpdateNode { id, .. } | Op::RemoveNode { id, .. } | Op::AbandonNode { id } => {
                 self.nodes.insert(*id);
             }
             Op::InitCluster { .. }
@@ -113,6 +113,8 @@ impl Trace {
             | Op::ReportStatus { .. }
             | Op::ReportVolume { .. }
             | Op::ForgetVolumeData { .. }
+            | Op::SettleLoss { .. }
+            | Op::ReportImages { .. }
             | Op::Evict { .. }
             | Op::ApplyPlan { .. } => {}
         }

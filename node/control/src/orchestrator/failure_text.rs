@@ -1,8 +1,10 @@
 //! Describes the failures of an update.
 
+use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{UpdateKind, UpdateState};
+use swarm_model::view::View;
 
 use super::permits::PlannedSlot;
 use super::slot::SlotPlan;
@@ -44,6 +46,19 @@ pub(super) fn with_cause(update: &UpdateState, reason: String) -> String {
         }
         UpdateKind::Rollback | UpdateKind::Update => reason,
     }
+}
+
+/// Completes the `reason` for a rollback with a warning, if the rollback ends the isolation of `service`.
+pub(super) fn with_exposure(view: &View, service: &Service, reason: String) -> String {
+    let back = view.histories.get(&service.id).and_then(|it| it.proven(service.template_version));
+    let is_open = back.is_some_and(|back| back.spec.task_template.shares_node_network());
+    if !is_open || service.template.shares_node_network() {
+        return reason;
+    }
+    format!(
+        "{reason}; the previous version shares the network of its node, so other machines reach \
+         every port that its tasks listen on"
+    )
 }
 
 /// Describes how `task` ended.

@@ -4,10 +4,11 @@
 //! handled.
 
 mod clock;
+pub(crate) mod completed;
 mod failure_text;
 mod global;
+pub(crate) mod handover;
 pub(crate) mod job;
-mod ordinals;
 mod overlap;
 mod permits;
 mod placement_request;

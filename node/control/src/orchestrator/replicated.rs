@@ -16,6 +16,7 @@ use super::slot::{self, SlotPlan};
 use super::surplus::surplus;
 use super::update::{self, Steering};
 use super::{Round, by_slot, template_choice};
+use crate::anchoring::forbids_return;
 use crate::draft::CHANGES_MAX;
 use crate::scheduler::Wish;
 
@@ -72,7 +73,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
 
 /// Requests tasks in the `open` slots. During an update, `former` is the service with its previous template. The
 /// first `turns` slots then get the new template at once, and the remaining slots start with the previous
-/// template.
+/// template, unless a newer one has used their state.
 fn create_missing<'a>(
     round: &mut Round<'a, '_>,
     open: Vec<u32>,
@@ -85,8 +86,11 @@ fn create_missing<'a>(
             break;
         }
         let permitted = former.is_some() && at < turns;
-        let service = former.filter(|_| !permitted).unwrap_or(round.service);
         let slot = Slot::Replica(number);
+        let may_return = |it: &&Service| {
+            !forbids_return(round.facts.view, round.service, slot, it.template_version)
+        };
+        let service = former.filter(|_| !permitted).filter(may_return).unwrap_or(round.service);
         let need = PlacementRequest {
             service,
             slot,

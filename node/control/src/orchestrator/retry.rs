@@ -12,6 +12,7 @@ use swarm_model::update::UpdateState;
 
 use super::Round;
 use super::clock::over_at;
+use super::handover::forbids_retry;
 use super::permits::{PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
 use super::rule::{SlotState, Step, step};
@@ -96,7 +97,7 @@ fn look<'p, 'a>(
             let Next::Create { seed, .. } = plan.next else { return };
             let delayed = seed.not_before.filter(|at| *at > facts.now);
             delayed.into_iter().for_each(|at| round.wake(at));
-            if delayed.is_some() || facts.shut(service).is_some() {
+            if delayed.is_some() || facts.shut(service).is_some() || forbids_retry(service, plan) {
                 plan.next = Next::Nothing;
                 return;
             }

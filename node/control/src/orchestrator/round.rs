@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use swarm_model::anchor::keeps_state;
 use swarm_model::id::TaskId;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -11,14 +12,17 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
+use super::handover::{self, Handover};
 use super::placement_request::{PlacementRequest, PlacementRequests};
 use super::slot::{self, Next, SlotPlan};
 use super::update_monitor::unproven_until;
+use crate::anchoring::last_run;
 use crate::draft::Draft;
+use crate::enforcer::is_staged;
 use crate::lifecycle;
 use crate::reaper;
 use crate::restart;
-use crate::round_context::{RoundContext, ended_by_itself};
+use crate::round_context::{Host, RoundContext, ended_by_itself};
 use crate::scheduler::Wish;
 
 /// The state of the round for one service. It has the input for the decisions, and the `Draft` and
@@ -49,6 +53,10 @@ impl<'a> Round<'a, '_> {
     /// Carries out the decision for one slot.
     pub(super) fn act(&mut self, tasks: &[&'a Task], plan: SlotPlan<'a>, wish: Wish) {
         for task in &plan.stop {
+            // A staged task has never started. If it stayed, its slot would have to wait for the silent node.
+            if is_staged(task) && matches!(self.facts.host(task.node), Host::Down(_)) {
+                self.draft.remove(task);
+            }
             lifecycle::give_up_lost(self.facts, task, self.draft);
             self.draft.stop(task);
         }
@@ -60,7 +68,14 @@ impl<'a> Round<'a, '_> {
         }
         let limit = history_limit(self.facts.view);
         let runs = plan.keep.is_some_and(slot::runs);
-        let needed = |task: &Task| !runs && self.rejections.contains(&task.id);
+        // The last task that ran shows which version wrote the slot's state, and that dependencies were met.
+        let (view, service) = (self.facts.view, self.service);
+        let is_evidence = |task: &Task| {
+            (!service.spec.depends_on.is_empty() || keeps_state(view, service, plan.slot))
+                && last_run(view, service, plan.slot).is_some_and(|last| last.id == task.id)
+        };
+        let needed =
+            |task: &Task| !runs && (self.rejections.contains(&task.id) || is_evidence(task));
         reaper::trim_history(tasks, plan.keep.is_some(), limit, &needed, self.draft);
         let mut need = PlacementRequest {
             service: plan.service,
@@ -80,7 +95,7 @@ impl<'a> Round<'a, '_> {
             if keep.node.is_none() {
                 self.needs.waiting.push((keep, need));
             } else if keep.desired == DesiredState::Ready && !waits {
-                self.draft.desire(keep, DesiredState::Running);
+                self.hand_over(&plan, tasks, keep);
             }
             return;
         }
@@ -93,6 +108,17 @@ impl<'a> Round<'a, '_> {
                 self.needs.new.push((seed, need));
             }
             Next::Nothing | Next::Wait | Next::Finished { .. } => {}
+        }
+    }
+
+    /// Starts `keep`, or stops the task that has to end first.
+    fn hand_over(&mut self, plan: &SlotPlan<'a>, tasks: &[&'a Task], keep: &Task) {
+        match handover::next(self.facts, plan, tasks, keep) {
+            Handover::Wait => {}
+            Handover::Stop(old) => {
+                self.draft.give_way_within(self.facts, self.service, old, &[]);
+            }
+            Handover::Start => self.draft.desire(keep, DesiredState::Running),
         }
     }
 

@@ -4,6 +4,7 @@
 //! Each slot is decided independently; the module `update` limits how many slots may change at the same time.
 //! Here, a version of a service means one of its templates.
 
+use swarm_model::anchor::keeps_state;
 use swarm_model::meta::Revision;
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -15,6 +16,7 @@ use swarm_model::update::Order;
 use super::overlap::{Overlap, overlap};
 use super::placement_request::{Old, Seed, Trial};
 use super::update_monitor::{End, failed_under, given_up_under, is_unhealthy, unproven_until};
+use crate::anchoring::blocks_its_slot;
 use crate::enforcer::{Stance, stance};
 use crate::restart::{self, Verdict};
 use crate::round_context::{Host, RoundContext, ended_by_itself, is_current, recency};
@@ -71,6 +73,8 @@ pub(super) struct SlotPlan<'a> {
     pub(super) held: bool,
     /// Whether a task of the slot is being stopped and has not ended yet.
     pub(super) ending: bool,
+    /// Whether the handover to `keep` waits for the other slots of an update.
+    pub(super) waits_for_others: bool,
     /// Whether `keep` shares its node with the task that it replaces.
     pub(super) overlap: Overlap,
     /// The next step.
@@ -107,13 +111,13 @@ pub(super) fn assess_as<'a>(
     let ending = tasks.iter().any(|task| is_stopping(facts, task));
     let mut plan = SlotPlan { ending, ..SlotPlan::empty(service, slot) };
     let mut replaced = Vec::new();
-    let mut held = Vec::new();
+    let (mut held, mut lost) = (Vec::new(), Vec::new());
     for task in tasks.iter().copied().filter(|task| task.is_active()) {
         let stance = stance(facts, service, task);
         match stance {
             Stance::Good => plan.offer(task),
             Stance::Held => held.push(task),
-            Stance::Lost => plan.stop.push(task),
+            Stance::Lost => lost.push(task),
             Stance::Outdated
             | Stance::Drained { .. }
             | Stance::Forbidden
@@ -127,6 +131,11 @@ pub(super) fn assess_as<'a>(
     // reported as running, because they may have started since the last report.
     let best = held.iter().copied().filter(|task| runs(task));
     let best = best.max_by_key(|task| (is_current(task, service), recency(task)));
+    // A replacement that has not started does not take the slot from a task that may be running.
+    if best.is_some() {
+        let is_idle = |keep: &mut &Task| keep.node.is_none() || keep.desired == DesiredState::Ready;
+        plan.stop.extend(plan.keep.take_if(is_idle));
+    }
     held.retain(|task| {
         let starts = |best: &Task| !runs(task) && !is_current(best, service);
         let beside = best.is_none_or(|best| best.id == task.id || starts(best));
@@ -140,9 +149,15 @@ pub(super) fn assess_as<'a>(
     for old in replaced {
         plan.offer_old(old, facts, service);
     }
+    plan.give_up(facts, lost);
+    let is_live = |task: &&Task| matches!(facts.host(task.node), Host::Alive(_));
+    let is_exclusive = || {
+        service.update_order() != Some(Order::StartFirst) && keeps_state(facts.view, service, slot)
+    };
     match plan.keep {
         Some(keep) => plan.overlap = overlap(facts, tasks, keep),
         None if plan.held => {}
+        None if plan.stop.iter().any(is_live) && is_exclusive() => plan.next = Next::Wait,
         None => plan.next = next(facts, service, tasks, plan.old),
     }
     plan
@@ -162,6 +177,7 @@ impl<'a> SlotPlan<'a> {
             stop: Vec::new(),
             held: false,
             ending: false,
+            waits_for_others: false,
             overlap: Overlap::None,
             next: Next::Nothing,
             trial: Trial::None,
@@ -202,6 +218,18 @@ impl<'a> SlotPlan<'a> {
             self.overdue.extend(expired.then_some(old.task));
             self.old = Some(old);
         }
+    }
+
+    /// Stops the `lost` tasks. One that ran on a silent node is spared until another task runs in the slot, so
+    /// that it keeps running if its node returns first.
+    pub(super) fn give_up(&mut self, facts: RoundContext<'_>, mut lost: Vec<&'a Task>) {
+        let may_return =
+            |task: &&Task| runs(task) && matches!(facts.host(task.node), Host::Down(_));
+        let spared = lost.iter().copied().filter(may_return).max_by_key(|task| recency(task));
+        if let Some(spared) = spared.filter(|_| !self.is_served() && !self.held) {
+            lost.retain(|task| task.id != spared.id);
+        }
+        self.stop.append(&mut lost);
     }
 
     /// Whether the slot has a running task.
@@ -335,13 +363,15 @@ pub(super) fn elsewhere(facts: RoundContext<'_>, service: &Service, last: &Task)
         .then_some(Seed { record: last.restart, not_before: None })
 }
 
-/// Whether `task` is being stopped and may still be running on a reachable node.
+/// Whether `task` is being stopped and may still be running, on a reachable node or on one for which its slot
+/// waits.
 pub(super) fn is_stopping(facts: RoundContext<'_>, task: &Task) -> bool {
     if task.desired < DesiredState::Shutdown || task.status.state.is_terminal() {
         return false;
     }
     match facts.host(task.node) {
         Host::Alive(_) => true,
-        Host::Unplaced | Host::Gone | Host::Down(_) => false,
+        Host::Down(_) => blocks_its_slot(facts, task),
+        Host::Unplaced | Host::Gone => false,
     }
 }

@@ -11,13 +11,13 @@ use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
-use swarm_model::update::{UpdateKind, UpdateState};
+use swarm_model::update::{Order, UpdateKind, UpdateState};
 
 use super::clock::{ahead, heard_at, over_at};
 use super::overlap::{Overlap, time_alone};
 use super::slot::{self, Next, SlotPlan};
 use super::update_monitor::is_unhealthy;
-use crate::enforcer::{Stance, meets_constraints};
+use crate::enforcer::{Stance, is_staged, meets_constraints};
 use crate::holds;
 use crate::round_context::{Gate, RoundContext, is_current};
 
@@ -185,6 +185,11 @@ fn start(
         None => made_at,
     };
     let mut begun = task.not_before.map_or(made_at, |at| at.max(made_at)).max(open_since);
+    // Time spent waiting for the old task to stop does not count either.
+    if is_staged(task) && task.status.state >= ObservedState::Ready {
+        return Stage::Moving { until: None, proven: false };
+    }
+    begun = released_at(service, plan, task).map_or(begun, |at| at.max(begun));
     if holds::waits_for_nodes(service) {
         if task.node.is_none() {
             return Stage::Moving { until: None, proven: false };
@@ -208,6 +213,17 @@ fn start(
         return Stage::Failed;
     }
     Stage::Moving { until: Some(due.min(facts.now.after(timeout))), proven: false }
+}
+
+/// When the prepared `task` was allowed to start, if it may have been staged. That time is not stored, so the
+/// task's last change takes its place.
+fn released_at(service: &Service, plan: &SlotPlan<'_>, task: &Task) -> Option<Timestamp> {
+    if task.status.state == ObservedState::Ready {
+        return Some(task.meta.updated_at);
+    }
+    let has_followed = plan.old.is_none() && service.update_order() != Some(Order::StartFirst);
+    (has_followed && task.status.state == ObservedState::Starting)
+        .then(|| task.meta.updated_at.min(task.status.since))
 }
 
 /// How long an update of `service` waits for `task` to run. A health probe with Docker's timing gets one more

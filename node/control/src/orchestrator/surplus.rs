@@ -12,8 +12,6 @@ use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::view::View;
 
-use super::ordinals::goes_downwards;
-
 /// A node's value for each attribute over which tasks are spread, the outermost first.
 type Path<'v> = Vec<Option<Cow<'v, str>>>;
 
@@ -21,14 +19,15 @@ type Path<'v> = Vec<Option<Cow<'v, str>>>;
 /// running task. Slots without a running task are chosen first. The other slots are chosen one by one, each from
 /// the group of nodes that has the most tasks of the service. For example, if tasks are spread over zones and
 /// racks, the choice goes to the fullest zone, then to the fullest rack in that zone, then to the fullest node in
-/// that rack. In a tie, the slot with the highest number is chosen. A StatefulSet always frees its highest slots.
+/// that rack. In a tie, the slot with the highest number is chosen. Slots with an identity are freed from the
+/// highest down.
 pub(super) fn surplus(
     view: &View,
     service: &Service,
     slots: impl Iterator<Item = (Slot, Option<NodeId>)>,
     count: usize,
 ) -> BTreeSet<Slot> {
-    if goes_downwards(service) {
+    if service.spec.has_identity() {
         let all: Vec<Slot> = slots.map(|(slot, _)| slot).collect();
         return all.into_iter().rev().take(count).collect();
     }

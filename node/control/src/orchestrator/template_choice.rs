@@ -3,7 +3,7 @@
 //!
 //! A slot's *turn* comes when the update creates the first task in that slot. Until then, the slot's tasks have
 //! the previous version. A replacement task also gets the previous version if the new version has failed in the
-//! slot, or if the update is paused.
+//! slot, or if the update is paused. A slot with state never returns to the previous version by itself.
 
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -11,9 +11,11 @@ use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::update::UpdatePhase;
 
+use super::completed::would_repeat;
 use super::rule::{SlotState, Step, step};
 use super::slot::{self, Next, SlotPlan, assess_as, had_its_turn};
 use super::stage::{Stage, is_served_as_before, stage};
+use crate::anchoring::forbids_return;
 use crate::enforcer::meets_constraints;
 use crate::round_context::{Host, RoundContext, is_current};
 
@@ -27,12 +29,16 @@ pub(super) fn assess<'a>(
     let Some(former) = facts.former.get(&service.id) else {
         return assess_as(facts, service, slot, tasks);
     };
+    if forbids_return(facts.view, service, slot, former.template_version) {
+        return assess_as(facts, service, slot, tasks);
+    }
     let mut state = SlotState::Waiting;
     if had_its_turn(service, tasks) {
         let plan = assess_as(facts, service, slot, tasks);
         state = state_of(facts, service, former, tasks, &plan);
         let phase = service.update.as_ref().map_or(UpdatePhase::Completed, |update| update.phase);
         match step(state, phase) {
+            Step::Former if would_repeat(facts.view, service) => return plan,
             Step::Former => {}
             Step::Turn | Step::Stay | Step::New | Step::Retry => return plan,
         }

@@ -18,15 +18,16 @@ use swarm_model::update::{
 };
 
 use super::clock::over_at;
-use super::failure_text::{reason, with_cause};
-use super::ordinals::goes_downwards;
+use super::completed::{REPEATS, would_repeat};
+use super::failure_text::{reason, with_cause, with_exposure};
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
 use super::placement_request::Trial;
 use super::rule::{SlotState, Step, step};
 use super::slot::{Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits, wants_permit};
 use super::unmet_constraints::unmet_constraints;
-use super::{Round, retry};
+use super::{Round, handover, retry};
+use crate::anchoring::{forbids_return, has_run};
 use crate::enforcer::Stance;
 use crate::holds;
 
@@ -34,6 +35,10 @@ use crate::holds;
 /// tasks that remain after an update, and for an update that began under a release of `swarm` without update
 /// policies.
 const PARALLELISM: usize = 1;
+
+/// Why a failed update of a service with state pauses.
+const KEEPS_STATE: &str =
+    "it is not rolled back, because a newer version may have converted its data";
 
 /// Whether this round makes further decisions for the service.
 #[derive(Debug, Clone, Copy)]
@@ -82,6 +87,7 @@ pub(super) fn steer<'a>(
     };
     let Some(turns) = turns else { return Steering::Halt };
     retry::assign(round, update, &mut slots, turns);
+    handover::synchronise(service, &mut slots);
     let former = round.facts.former.get(&service.id).filter(|_| !turns.over);
     Steering::GoOn { former, fresh: turns.fresh }
 }
@@ -120,7 +126,21 @@ fn roll<'a>(
                 allow(service, slots, 0);
                 return Some(Turns::default());
             }
+            FailureAction::Rollback
+                if would_repeat(round.facts.view, service)
+                    || slots.iter().any(|it| {
+                        has_converted(round, update, it) || is_past_return(round, it)
+                    }) =>
+            {
+                let why =
+                    if would_repeat(round.facts.view, service) { REPEATS } else { KEEPS_STATE };
+                let reason = format!("{reason}; {why}");
+                round.draft.step_update(service, UpdateStep::Pause { reason });
+                allow(service, slots, 0);
+                return Some(Turns::default());
+            }
             FailureAction::Rollback => {
+                let reason = with_exposure(round.facts.view, service, reason);
                 round.draft.step_update(service, UpdateStep::RollBack { reason });
                 return None;
             }
@@ -147,6 +167,25 @@ fn roll<'a>(
     Some(assign_permits(round, slots, open, free))
 }
 
+/// Whether the new version has taken over `slot` and has run on the slot's state.
+fn has_converted(round: &Round<'_, '_>, update: &UpdateState, slot: &PlannedSlot<'_, '_>) -> bool {
+    let (view, service, plan) = (round.facts.view, round.service, &*slot.plan);
+    !is_served_as_before(plan)
+        && has_run(view, service, plan.slot)
+        && forbids_return(view, service, plan.slot, update.from)
+}
+
+/// Whether a rollback would start its target on state that another version has used since. That version may also
+/// come from an earlier update, which failed.
+fn is_past_return(round: &Round<'_, '_>, slot: &PlannedSlot<'_, '_>) -> bool {
+    let (view, service, plan) = (round.facts.view, round.service, &*slot.plan);
+    let back = view.histories.get(&service.id).and_then(|it| it.proven(service.template_version));
+    back.map(|it| it.template_version).is_some_and(|version| {
+        plan.old.is_none_or(|old| old.task.template_version != version)
+            && forbids_return(view, service, plan.slot, version)
+    })
+}
+
 /// The time until which the update waits for its failed slots to recover; `None` if the update has to pause now.
 /// The update waits only if every failed slot tries the new version again. A slot does so if its old task still
 /// runs, or if there is no previous version to fall back to. The wait ends one start time-out after the last
@@ -159,7 +198,8 @@ fn retries_until(
 ) -> Option<Timestamp> {
     let mut failed = count.failed.iter().filter_map(|at| slots.get(*at));
     let can_fall_back = round.facts.former.contains_key(&round.service.id);
-    let are_retried = !can_fall_back || failed.all(|it| is_served_as_before(it.plan));
+    let are_retried = !can_fall_back
+        || failed.all(|it| is_served_as_before(it.plan) || has_converted(round, update, it));
     if !holds::waits_for_retries(round.service) || !are_retried {
         return None;
     }
@@ -297,8 +337,8 @@ fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usiz
 }
 
 /// Gives the `free` permits to the slots that wait for a permit. Slots without a running task come first, and the
-/// rest follow in the order of their numbers, which is descending for a StatefulSet. Slots that get no permit keep
-/// the previous version. `missing` is the number of empty slots, which may get permits as well.
+/// rest follow in the order of their numbers, which is descending for slots with an identity. Slots that get no
+/// permit keep the previous version. `missing` is the number of empty slots, which may get permits as well.
 fn assign_permits<'a>(
     round: &mut Round<'a, '_>,
     slots: &mut [PlannedSlot<'_, 'a>],
@@ -310,7 +350,7 @@ fn assign_permits<'a>(
     let (mut free, mut refused) = (free.min(turns), 0);
     let waits = |plan: &SlotPlan<'_>| wants_permit(plan) && !waits(service, plan);
     let mut wanting: Vec<_> = slots.iter_mut().filter(|slot| waits(slot.plan)).collect();
-    if goes_downwards(service) {
+    if service.spec.has_identity() {
         wanting.reverse();
     }
     wanting.sort_by_key(|slot| slot.plan.is_served());
@@ -332,8 +372,11 @@ fn assign_permits<'a>(
         let turn = plan.turn.as_deref().unwrap_or(plan);
         let outdated = turn.old.filter(|old| old.stance == Stance::Outdated);
         let stops = outdated.filter(|_| round.service.update_order() == Some(Order::StopFirst));
-        let held_back = stops.is_some_and(|old| {
-            !round.draft.give_way_within(round.facts, round.service, old.task, &turn.stop)
+        // A staged task stops the old one later, when it is ready.
+        let is_staged = stops.is_some() && handover::can_stage(round.facts.view);
+        let held_back = stops.is_some_and(|old| match is_staged {
+            true => !round.draft.may_stop(round.facts, service, old.task, &turn.stop),
+            false => !round.draft.give_way_within(round.facts, service, old.task, &turn.stop),
         });
         if held_back {
             if plan.turn.is_none() {
@@ -347,8 +390,8 @@ fn assign_permits<'a>(
             **plan = *turn;
         }
         match stops {
-            Some(_) => plan.next = Next::Wait,
-            None => plan.trial = Trial::First,
+            Some(_) if !is_staged => plan.next = Next::Wait,
+            Some(_) | None => plan.trial = Trial::First,
         }
     }
     let fresh = fresh.unwrap_or(missing.min(free));
@@ -398,7 +441,7 @@ fn allow(service: &Service, slots: &mut [PlannedSlot<'_, '_>], most: usize) {
             candidates.push(&mut plan.next);
         }
     }
-    if goes_downwards(service) {
+    if service.spec.has_identity() {
         candidates.reverse();
     }
     for next in candidates.into_iter().skip(most.saturating_sub(in_progress)) {

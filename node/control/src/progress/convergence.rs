@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarm_model::lifecycle::AWAITS_IMAGE;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::slot::Slot;
 use swarm_model::task_state::{DesiredState, ObservedState};
@@ -64,7 +65,9 @@ pub(super) fn judge(
     let (counted, old): (Vec<&TaskSummary>, Vec<_>) =
         tasks.iter().partition(|summary| summary.current || both);
     let wanted: Vec<_> = counted.iter().copied().filter(is_wanted).collect();
-    let runs = |summary: &&&TaskSummary| summary.task.status.state == ObservedState::Running;
+    let runs = |it: &&&TaskSummary| {
+        it.task.status.state == ObservedState::Running && !it.task.status.is_restarting()
+    };
     let running: BTreeSet<_> = wanted.iter().filter(runs).map(|summary| summary.task.id).collect();
     let serves = |summary: &&&TaskSummary| runs(summary) || summary.outlook == Outlook::Done;
     let served = slots(wanted.iter().filter(serves));
@@ -102,9 +105,8 @@ pub(super) fn judge(
     if let Some(reason) = unserved().find_map(|summary| given_up(summary, seen)) {
         return Verdict::Stuck(reason);
     }
-    if let Some(summary) = unserved().find(|summary| summary.rejected_everywhere) {
-        let text = format!("{}: {}", summary.name, summary.note);
-        return Verdict::Rejected(Reason { cause: Cause::Rejected, text, ..end(summary, seen) });
+    if let Some(reason) = unserved().find_map(|summary| rejected(summary, seen)) {
+        return Verdict::Rejected(reason);
     }
     let next = wanted.iter().filter_map(|summary| match summary.outlook {
         Outlook::Waits { until, .. } => Some(until),
@@ -143,6 +145,16 @@ fn slots<'a>(tasks: impl IntoIterator<Item = &'a &'a TaskSummary>) -> BTreeSet<S
 
 fn count(slots: &BTreeSet<Slot>) -> u32 {
     u32::try_from(slots.len()).unwrap_or(u32::MAX)
+}
+
+/// Why no node can start a task at the moment. A node only waits for an image if no other node is left to try.
+fn rejected(summary: &TaskSummary, seen: &Seen) -> Option<Reason> {
+    let text = match summary.rejected_everywhere {
+        true => format!("{}: {}", summary.name, summary.note),
+        false if summary.task.status.message == AWAITS_IMAGE => end(summary, seen).text,
+        false => return None,
+    };
+    Some(Reason { cause: Cause::Rejected, text, ..end(summary, seen) })
 }
 
 /// Why a task is not restarted any more.

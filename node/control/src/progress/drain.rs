@@ -7,6 +7,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use super::report::{Cause, Ending, Phase, Progress, Reason};
+use crate::anchoring::{bound_to, is_at_home};
 use crate::summary::Summaries;
 
 /// Reports the progress of draining `node`. The report counts the tasks that the node still has.
@@ -34,6 +35,9 @@ pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
             );
             return Progress::new(Phase::Ended(Ending::NotDrained), message);
         }
+        _ if stay(view, node, &tasks) => {
+            return Progress::new(Phase::Ended(Ending::NotDrained), staying(view, node, &name));
+        }
         1 => "1 task is left".to_owned(),
         count => format!("{count} tasks are left"),
     };
@@ -43,6 +47,27 @@ pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
         reasons: tasks.iter().filter_map(|task| reason(view, task, &mut summaries)).collect(),
         ..Progress::new(Phase::Draining, message)
     }
+}
+
+/// Whether the drain of `node` will never stop any of `tasks`, because the node has their data.
+fn stay(view: &View, node: &Node, tasks: &[&Task]) -> bool {
+    let stays = |task: &&Task| {
+        let service = view.services.get(&task.service).filter(|it| !it.removing);
+        task.is_active() && service.is_some_and(|service| is_at_home(view, service, task))
+    };
+    node.drain.is_none_or(|drain| drain.deadline.is_none()) && tasks.iter().all(stays)
+}
+
+/// Names the tasks that cannot leave `node`, and says what users can do.
+fn staying(view: &View, node: &Node, name: &str) -> String {
+    let tell = |(task, why)| format!("{task} ({why})");
+    let tasks: Vec<String> = bound_to(view, node.id).into_iter().map(tell).collect();
+    format!(
+        "{name} still runs what cannot move without its data: {}. To stop that until the node is active again, \
+         run `swarm node drain --deadline 0s {name}`; to keep it running, `swarm node update --availability \
+         active {name}`",
+        tasks.join(", ")
+    )
 }
 
 /// Why `task` is still on its node, if the reason is known. If the task has no reason of its own, returns the

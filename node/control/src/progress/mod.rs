@@ -6,16 +6,19 @@
 
 mod authority;
 mod convergence;
+mod crashes;
 mod drain;
 mod reasons;
 mod report;
 mod run;
+mod stopping;
 mod update;
 
 pub use authority::replacement;
 pub use drain::drain;
 pub use report::{Cause, Ended, Ending, Expect, Phase, Progress, Reason, Seen, Unread};
 pub use run::tally;
+pub use stopping::removal;
 
 use swarm_model::node::Reachability;
 use swarm_model::service::{Service, ServiceMode};
@@ -24,7 +27,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use self::convergence::{Verdict, judge, settles_in};
-use self::reasons::{downloads, end, ended, held_back};
+use self::reasons::{downloads, end, ended, held_back, not_listening};
 use self::update::{UpdateProgress, is_replaced, update_progress};
 use crate::counts::{Counts, counts};
 use crate::holds::{is_overdue, waits_for_nodes};
@@ -48,6 +51,13 @@ pub fn progress(
     } else {
         of_service(view, service, &tasks, expect, seen)
     };
+    if progress.phase == Phase::Ended(Ending::Converged) {
+        stopping::await_stops(view, service, &mut progress);
+    }
+    crashes::end_if_lasting(service, &tasks, seen, &mut progress);
+    if !matches!(progress.phase, Phase::Ended(ending) if !ending.is_success()) {
+        progress.reasons.extend(not_listening(&tasks));
+    }
     progress.unread = unread(&progress, &tasks, seen);
     progress
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_model::lifecycle::{PRE_RUNS, PULLS};
+use swarm_model::lifecycle::{NOT_LISTENING, PRE_RUNS, PULLS};
 use swarm_model::restart::RestartCondition;
 use swarm_model::task::ExitStatus;
 use swarm_model::task_state::{DesiredState, ObservedState};
@@ -26,7 +26,8 @@ pub(super) fn reasons<'a>(
             let open = summary.task.desired <= DesiredState::Running;
             (std::cmp::Reverse(open), std::cmp::Reverse(summary.task.meta.created_at))
         });
-        let runs = tasks.first()?.task.status.state == ObservedState::Running;
+        let newest = &tasks.first()?.task.status;
+        let runs = newest.state == ObservedState::Running && !newest.is_restarting();
         if let Some(reason) = predecessor(&tasks) {
             return Some(reason);
         }
@@ -66,6 +67,16 @@ pub(super) fn held_back(tasks: &[TaskSummary]) -> Vec<Reason> {
     said.map(reason).collect()
 }
 
+/// A warning for the first current task that does not listen on its published ports.
+pub(super) fn not_listening(tasks: &[TaskSummary]) -> Option<Reason> {
+    let is_silent = |it: &&TaskSummary| {
+        it.current && it.task.is_active() && it.task.status.message == NOT_LISTENING
+    };
+    let first = tasks.iter().find(is_silent)?;
+    let text = format!("warning: {}{} {}", first.name, on(first), first.task.status.error);
+    Some(of_task(first, Cause::NotListening, text))
+}
+
 /// The images that nodes are downloading for `tasks`.
 pub(super) fn downloads(tasks: &[TaskSummary]) -> Vec<Reason> {
     let pulls = |summary: &&TaskSummary| {
@@ -85,7 +96,10 @@ pub(super) fn downloads(tasks: &[TaskSummary]) -> Vec<Reason> {
 /// How a task ended, on which node, and why.
 pub(super) fn end(summary: &TaskSummary, seen: &Seen) -> Reason {
     let status = &summary.task.status;
-    let state = status.state.to_string().to_lowercase();
+    let state = match status.is_restarting() {
+        true => "restarting".to_owned(),
+        false => status.state.to_string().to_lowercase(),
+    };
     let last_line = ended(summary).and_then(|ended| seen.last_lines.get(&ended)?.clone());
     let text = match status.exit {
         _ if status.failed_by_program() => {
@@ -127,6 +141,10 @@ pub(super) fn ended(summary: &TaskSummary) -> Option<Ended> {
 fn why(summary: &TaskSummary, condition: RestartCondition, seen: &Seen) -> Option<Reason> {
     let status = &summary.task.status;
     match status.state {
+        // The task waits for its node, or for its restart in place.
+        _ if summary.task.is_active() && !status.runs() && !status.error.is_empty() => {
+            Some(end(summary, seen))
+        }
         ObservedState::Starting => {
             let health = status.health.as_ref().filter(|health| !health.message.is_empty())?;
             let (name, on) = (&summary.name, on(summary));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::meta::Version;
+use swarm_model::slot::Slot;
 use swarm_model::units::Timestamp;
 
 /// What a caller waits for.
@@ -32,6 +33,19 @@ pub struct Seen {
     pub(super) to: Option<Version>,
     /// The number of the job's run.
     pub(super) run: Option<u64>,
+    /// The slots that have failed, and have not run for long since.
+    pub(super) failing: BTreeMap<Slot, Failing>,
+}
+
+/// The failures of one slot. Times are on the clock of [`Seen::elapsed`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Failing {
+    /// When the first failure was seen.
+    pub(super) since: Duration,
+    /// When the slot was last seen without a running task.
+    pub(super) last_down: Duration,
+    /// The task that failed last, and its version, which a restart in place changes.
+    pub(super) attempt: (TaskId, Version),
 }
 
 /// How a task ended. Tasks with the same name and error usually write the same lines, so only the output of the
@@ -118,6 +132,10 @@ pub enum Ending {
     GivenUp,
     /// No node can start one of the tasks until the cause is corrected.
     Rejected,
+    /// A task keeps failing, and is restarted without end.
+    Crashing,
+    /// The service is removed.
+    Removed,
     /// The run of the job failed.
     RunFailed,
     /// Another run replaced the run of the job.
@@ -142,6 +160,7 @@ impl Ending {
             | Self::CanaryWaits
             | Self::RunComplete
             | Self::NoRun
+            | Self::Removed
             | Self::Drained
             | Self::CaReplaced => true,
             Self::RolledBack
@@ -149,6 +168,7 @@ impl Ending {
             | Self::Replaced
             | Self::GivenUp
             | Self::Rejected
+            | Self::Crashing
             | Self::RunFailed
             | Self::RunReplaced
             | Self::RunStopped
@@ -169,6 +189,8 @@ impl Ending {
             Self::Replaced => "replaced",
             Self::GivenUp => "given_up",
             Self::Rejected => "rejected",
+            Self::Crashing => "crashing",
+            Self::Removed => "removed",
             Self::RunFailed => "run_failed",
             Self::RunReplaced => "run_replaced",
             Self::RunStopped => "run_stopped",
@@ -208,6 +230,8 @@ pub enum Cause {
     Restarts,
     /// The task runs but is not healthy yet.
     Unhealthy,
+    /// The task counts as running, but listens on none of its published TCP ports.
+    NotListening,
     /// The pre hook of the task runs.
     Hook,
     /// The node downloads the image.
@@ -217,6 +241,8 @@ pub enum Cause {
     /// An earlier update is paused, or the update is on hold, which means that it leaves some slots unchanged on
     /// purpose.
     UpdatePaused,
+    /// A removed task cannot be stopped, because its node is down.
+    NodeDown,
     /// The canary of an update waits for a decision.
     CanaryWaits,
 }
@@ -231,8 +257,10 @@ impl Cause {
             Self::Orphaned => "orphaned",
             Self::Restarts => "restarts",
             Self::Unhealthy => "unhealthy",
+            Self::NotListening => "not_listening",
             Self::Hook => "hook",
             Self::Pulling => "pulling",
+            Self::NodeDown => "node_down",
             Self::HeldBack => "held_back",
             Self::UpdatePaused => "update_paused",
             Self::CanaryWaits => "canary_waits",

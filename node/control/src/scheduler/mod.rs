@@ -8,6 +8,7 @@ mod balance;
 mod class;
 pub(crate) mod explain;
 mod filter;
+mod folder_colocation;
 mod freed_resources;
 mod node_info;
 mod pending_reason;
@@ -20,6 +21,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use swarm_model::anchor::slot_number;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::meta::Version;
 use swarm_model::port::Port;
@@ -36,6 +38,7 @@ pub(crate) use balance::{Balance, Gain, Pair};
 use class::Class;
 pub(crate) use class::{REJECTIONS_MAX, is_rejection};
 use filter::Refusal;
+use folder_colocation::{FolderColocation, shareable};
 pub(crate) use freed_resources::Fate;
 use node_info::NodeSet;
 use preempt::Preemption;
@@ -51,6 +54,10 @@ pub(crate) struct Wish {
     pub(crate) home: Home,
     /// The task's slot number, if the task has volumes and no volume has data for that slot yet.
     without_data: Option<u32>,
+    /// The task's slot number, if the task has a folder that it may share, and the slot has no data yet.
+    without_folder: Option<u32>,
+    /// The task's slot, if the task has data or volumes.
+    slot: Option<Slot>,
 }
 
 impl Wish {
@@ -61,20 +68,38 @@ impl Wish {
 
     /// Only the node with the data of `slot` is acceptable.
     pub(crate) fn at_home(view: &View, service: &Service, slot: Slot) -> Self {
-        let home = volume_affinity::home(view, &service.template, slot);
+        let home = volume_affinity::home(view, service, slot);
         let has_volumes =
             service.template.runtime.program().volumes().any(|it| it.volume.is_some());
-        let without_data = volume_affinity::slot_number(&service.template, slot)
-            .filter(|_| has_volumes && home == Home::Anywhere);
-        Self { only: home.node(), home, without_data }
+        let number = slot_number(&service.template, slot).filter(|_| home == Home::Anywhere);
+        let without_data = number.filter(|_| has_volumes);
+        let without_folder = number.filter(|_| shareable(service).next().is_some());
+        let slot = (has_volumes || home != Home::Anywhere).then_some(slot);
+        Self { only: home.node(), home, without_data, without_folder, slot }
+    }
+
+    /// Whether the task asks for no node, and has neither data nor volumes.
+    pub(crate) fn is_open(self) -> bool {
+        self.only.is_none() && self.slot.is_none()
+    }
+
+    /// Whether `node` is acceptable.
+    pub(crate) fn allows(self, node: Option<NodeId>) -> bool {
+        (self.only.is_none() || self.only == node)
+            && (self.home == Home::Anywhere || self.home.node() == node)
+    }
+
+    /// Why the task's data allow no node at all.
+    fn obstacle(self, view: &View, service: &Service) -> Option<String> {
+        volume_affinity::obstacle(view, service, self.slot?, self.home)
     }
 
     /// Describes why the only acceptable node is not suitable.
-    fn refused(self, view: &View, refusal: &Refusal<'_>) -> String {
-        match self.home {
-            Home::Anywhere => pending_reason::node_does_not_fit(refusal),
-            Home::On { .. } | Home::Apart { .. } => {
-                let home = volume_affinity::tell(view, self.home);
+    fn refused(self, view: &View, service: &Service, refusal: &Refusal<'_>) -> String {
+        match self.slot.filter(|_| self.home != Home::Anywhere) {
+            None => pending_reason::node_does_not_fit(refusal),
+            Some(slot) => {
+                let home = volume_affinity::tell(view, service, slot, self.home);
                 format!("{home}, which does not fit ({refusal})")
             }
         }
@@ -117,6 +142,8 @@ pub(crate) struct Scheduler<'a> {
     /// The nodes on which tasks are about to create the data of volumes. Computed only when a task has a volume
     /// without data.
     first_uses: Option<VolumeColocation>,
+    /// The same for folders.
+    folder_uses: Option<FolderColocation>,
 }
 
 impl<'a> Scheduler<'a> {
@@ -128,8 +155,18 @@ impl<'a> Scheduler<'a> {
         gone: BTreeSet<TaskId>,
     ) -> Self {
         let preemption = Preemption::new(demand.len());
-        let (nodes, classes, node_names) = Default::default();
-        Self { facts, nodes, classes, demand, gone, preemption, node_names, first_uses: None }
+        let (nodes, classes, node_names, first_uses, folder_uses) = Default::default();
+        Self {
+            facts,
+            nodes,
+            classes,
+            demand,
+            gone,
+            preemption,
+            node_names,
+            first_uses,
+            folder_uses,
+        }
     }
 
     /// The inputs of the round, such as the view and the time.
@@ -148,12 +185,14 @@ impl<'a> Scheduler<'a> {
     /// Why no node is suitable.
     pub(crate) fn place(&mut self, service: &'a Service, wish: &Wish) -> Result<NodeId, Rc<str>> {
         let (view, wish) = (self.facts.view, self.with_first_use(service, wish));
-        if let Home::Apart { .. } = wish.home {
-            return Err(volume_affinity::tell(view, wish.home).into());
+        if let Some(why) = wish.obstacle(view, service) {
+            return Err(why.into());
         }
         let (nodes, class) = self.class(service);
         let placed = match wish.only {
-            Some(node) => class.place_on(nodes, node, &|refusal| wish.refused(view, refusal)),
+            Some(node) => {
+                class.place_on(nodes, node, &|refusal| wish.refused(view, service, refusal))
+            }
             None => class.place_anywhere(nodes),
         }?;
         self.tell_of(service, placed);
@@ -163,15 +202,28 @@ impl<'a> Scheduler<'a> {
 
     /// Restricts `wish` to one node if another service is about to create the slot's data on that node.
     fn with_first_use(&mut self, service: &Service, wish: &Wish) -> Wish {
-        let Some(number) = wish.without_data else { return *wish };
-        let uses = self.first_uses.get_or_insert_with(|| VolumeColocation::of(self.facts.view));
-        let home = uses.home(service, number);
-        Wish { only: home.node().or(wish.only), home, ..*wish }
+        let (view, mut wish) = (self.facts.view, *wish);
+        if let Some(number) = wish.without_data {
+            let uses = self.first_uses.get_or_insert_with(|| VolumeColocation::of(view));
+            wish.home = uses.home(service, number);
+        }
+        if let Some(number) = wish.without_folder {
+            let uses = self.folder_uses.get_or_insert_with(|| FolderColocation::of(view));
+            if wish.home == Home::Anywhere {
+                wish.home = uses.home(view, service, number);
+            }
+            // Only the slot's number is needed to name the folder.
+            wish.slot = wish.slot.or(Some(Slot::Replica(number)));
+        }
+        Wish { only: wish.home.node().or(wish.only), ..wish }
     }
 
     fn note_first_use(&mut self, service: &Service, wish: &Wish, node: NodeId) {
         if let Some((uses, number)) = self.first_uses.as_mut().zip(wish.without_data) {
             uses.add(service.id, &service.template, number, node);
+        }
+        if let Some((uses, number)) = self.folder_uses.as_mut().zip(wish.without_folder) {
+            uses.add(service.id, number, node);
         }
     }
 
@@ -271,6 +323,9 @@ impl<'a> Scheduler<'a> {
     /// The reason why `task` has no node after all placements of the round.
     pub(crate) fn refusal(&mut self, task: &Task, service: &Service, wish: &Wish) -> Rc<str> {
         let wish = self.with_first_use(service, wish);
+        if let Some(why) = wish.obstacle(self.facts.view, service) {
+            return why.into();
+        }
         let Some(nodes) = &self.nodes else { return "".into() };
         if let Some((at, ending)) = nodes.held_for(task.id) {
             let node_names = self.node_names.get_or_init(|| NodeNames::of(self.facts.view));
@@ -279,10 +334,7 @@ impl<'a> Scheduler<'a> {
         }
         let class = self.classes.get_mut(&key(service));
         let view = self.facts.view;
-        if let Home::Apart { .. } = wish.home {
-            return volume_affinity::tell(view, wish.home).into();
-        }
-        let say = |refusal: &Refusal<'_>| wish.refused(view, refusal);
+        let say = |refusal: &Refusal<'_>| wish.refused(view, service, refusal);
         class.map_or_else(|| "".into(), |class| class.refusal(nodes, wish.only, &say))
     }
 
@@ -290,6 +342,15 @@ impl<'a> Scheduler<'a> {
     pub(crate) fn fits_in_place(&self, service: &Service, old: &Task) -> bool {
         let class = self.classes.get(&key(service));
         class.zip(self.nodes.as_ref()).is_some_and(|(class, nodes)| class.fits_in_place(nodes, old))
+    }
+
+    /// Reserves the node of `old` for its successor, a task of `service` for which [`Self::fits_in_place`] holds.
+    pub(crate) fn place_in_place(&mut self, service: &'a Service, old: &Task) -> Option<NodeId> {
+        let (nodes, class) = self.class(service);
+        let at = nodes.position(old.node?)?;
+        let placed = class.take_held(nodes, at);
+        self.tell_of(service, placed);
+        Some(placed)
     }
 
     fn class(&mut self, service: &'a Service) -> (&mut NodeSet<'a>, &mut Class<'a>) {

@@ -18,6 +18,7 @@ use super::class::Class;
 use super::filter;
 use super::freed_resources::{self, Fate};
 use super::node_info::NodeSet;
+use crate::anchoring::is_at_home;
 use crate::budget::{Budgets, Spent};
 use crate::round_context::RoundContext;
 
@@ -268,8 +269,9 @@ fn priority_of(facts: RoundContext<'_>, task: &Task) -> Priority {
     facts.view.services.get(&task.service).map_or(Priority::default(), |it| it.spec.priority)
 }
 
-/// The tasks to stop on the node at `at`. Tasks are chosen by lowest priority and then youngest first, and no more
-/// are chosen than needed. Empty if enough room is freed by tasks that are already ending. `None` if stopping all
+/// The tasks to stop on the node at `at`. Tasks are chosen by lowest priority, then those that can move, then
+/// youngest first. No more are chosen than needed.
+/// Empty if enough room is freed by tasks that are already ending. `None` if stopping all
 /// candidates would not be enough.
 fn victims<'a>(
     facts: RoundContext<'a>,
@@ -297,7 +299,11 @@ fn victims<'a>(
     };
     let mut lower: Vec<&Task> =
         facts.view.tasks_on(node).map(AsRef::as_ref).filter(below).collect();
-    lower.sort_by_key(|task| (priority_of(facts, task), Reverse(task.meta.created_at), task.id));
+    lower.sort_by_cached_key(|task| {
+        let service = facts.view.services.get(&task.service);
+        let cannot_move = service.is_some_and(|service| is_at_home(facts.view, service, task));
+        (priority_of(facts, task), cannot_move, Reverse(task.meta.created_at), task.id)
+    });
     let mut freed = Resources::default();
     let (mut chosen, mut spent) = (Vec::new(), Spent::default());
     let ends = |task: &Task| freed_resources::ends(task, asker.fate);

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use swarm_model::anchor::slot_number;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::service::Service;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 
-use crate::volume_affinity::{Home, slot_number};
+use crate::volume_affinity::Home;
 
 /// For each pair of volume and slot number: the first service whose task uses the volume in that slot, and the
 /// node of that task.

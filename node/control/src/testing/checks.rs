@@ -16,6 +16,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::task_template::TaskTemplate;
 
 use super::{Cluster, offer, whole};
+use crate::anchoring::{forbids_return, may_have_run};
 use crate::orchestrator::rule::{SlotState, Step, step};
 
 impl Cluster {
@@ -23,11 +24,11 @@ impl Cluster {
     /// are up.
     pub(super) fn check_places(&self, plan: &Plan) {
         for change in &plan.changes {
-            let (service, template, node) = match change {
-                Change::CreateTask(new) => (new.service, self.template_of(new), new.node),
+            let (service, slot, template, node) = match change {
+                Change::CreateTask(new) => (new.service, new.slot, self.template_of(new), new.node),
                 Change::Assign { task, node, .. } => {
                     let task = &self.view().tasks[task];
-                    (task.service, task.template.clone(), Some(*node))
+                    (task.service, task.slot, task.template.clone(), Some(*node))
                 }
                 Change::Explain { .. }
                 | Change::SetDesired { .. }
@@ -42,7 +43,9 @@ impl Cluster {
                 | Change::DeleteService { .. } => continue,
             };
             let Some(node) = node else { continue };
-            assert!(!self.waits_for_others(service), "{change:?} ignores a dependency");
+            let mut before = self.view().tasks_in(service, slot);
+            let has_run = before.any(|it| it.template == template && may_have_run(it));
+            assert!(has_run || !self.waits_for_others(service), "{change:?} ignores a dependency");
             let node = &self.view().nodes[&node];
             assert!(node.takes_tasks(), "{change:?} on {node:?}");
             let constraints = &template.placement.constraints;
@@ -79,6 +82,11 @@ impl Cluster {
             let service = &self.view().services[&new.service];
             let former = self.view().former(service);
             let (Some(former), Some(update)) = (former, &service.update) else { continue };
+            if crate::orchestrator::completed::would_repeat(self.view(), service)
+                || forbids_return(self.view(), service, new.slot, former.template_version)
+            {
+                continue;
+            }
             if let Slot::Node(node) = new.slot {
                 let rules = &former.template.placement.constraints;
                 let node = &self.view().nodes[&node];
@@ -132,7 +140,16 @@ impl Cluster {
                 slots.entry((task.service, task.slot)).or_default().push(task);
             }
         }
-        for (slot, tasks) in slots {
+        for (slot, mut tasks) in slots {
+            // A task on a silent node stays until its replacement runs.
+            let is_silent = |task: &&Task| {
+                let node = task.node.and_then(|node| self.view().nodes.get(&node));
+                node.is_some_and(|it| it.status.reachability == Reachability::Down)
+                    && task.status.runs()
+            };
+            if let Some(at) = tasks.iter().position(is_silent).filter(|_| tasks.len() > 1) {
+                tasks.remove(at);
+            }
             let starting =
                 tasks.iter().filter(|task| task.status.state != ObservedState::Running).count();
             // During an update, the new task runs beside the old one until the new task has proven to work.
@@ -148,17 +165,32 @@ impl Cluster {
     /// Checks that no node has more tasks than fit, even if plans were based on outdated views.
     pub(crate) fn check_room(&self) {
         let mut used: BTreeMap<NodeId, Resources> = BTreeMap::new();
+        let mut all = used.clone();
         let mut shared: BTreeMap<(NodeId, ServiceId), Vec<&Task>> = BTreeMap::new();
         for task in self.view().tasks.values() {
             if let Some(node) = task.node.filter(|_| task.holds_node()) {
+                all.entry(node).or_default().add(&task.needs());
+                // A task that has not started may count on the room of its predecessor.
+                let is_idle = task.status.state <= ObservedState::Ready
+                    && task.desired != DesiredState::Running;
+                let mut others = self.view().tasks_in(task.service, task.slot);
                 let sum = used.entry(node).or_default();
+                let is_before =
+                    |it: &Arc<Task>| it.id != task.id && it.node == task.node && it.holds_node();
+                if is_idle && others.any(is_before) {
+                    continue;
+                }
                 sum.add(&task.needs());
                 shared.entry((node, task.service)).or_default().push(task);
             }
         }
         for (node, sum) in used {
             assert!(whole(offer()).covers(&sum), "{node} is overcommitted: {sum:?}");
-            assert_eq!(self.view().usage[&node].reserved, sum, "wrong usage index for {node}");
+            assert_eq!(
+                self.view().usage[&node].reserved,
+                all[&node],
+                "wrong usage index for {node}"
+            );
         }
         for (place, tasks) in shared {
             // An update may lower the limit, so existing tasks may exceed the new limit.

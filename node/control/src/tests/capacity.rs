@@ -280,6 +280,8 @@ fn no_task_waits_for_others_with_a_long_grace_period() {
 #[test]
 fn task_that_was_preempted_during_its_update_preempts_no_others() {
     let mut cluster = Cluster::new(2);
+    // The update then stops an old task before its replacement has a node.
+    cluster.keep_an_old_member();
     let only = |mut spec: ServiceSpec, zone: &str| {
         let rule = format!("node.labels.zone=={zone}").parse().expect("the constraint is valid");
         spec.task_template.placement.constraints.push(rule);

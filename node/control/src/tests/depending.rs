@@ -85,7 +85,7 @@ fn tasks_wait_for_a_service_that_is_created_later() {
 }
 
 #[test]
-fn running_tasks_stay_without_their_dependencies_and_ended_ones_wait() {
+fn tasks_stay_and_restart_without_their_dependencies_and_new_slots_wait() {
     let mut cluster = Cluster::new(2);
     cluster.create(spec("db", Some(1), template("ok")));
     let web = cluster.create(waiting("web", 3, &["db"]));
@@ -99,12 +99,13 @@ fn running_tasks_stay_without_their_dependencies_and_ended_ones_wait() {
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 3);
     cluster.report(cluster.running(web)[0].id, ObservedState::Failed);
+    cluster.scale(web, 4);
     cluster.settle();
-    assert_eq!(cluster.running(web).len(), 2);
+    assert_eq!(cluster.running(web).len(), 3);
     assert_eq!(reasons(&cluster, web), ["waits for service db: db does not exist"]);
     cluster.create(spec("db", Some(1), template("ok")));
     cluster.settle();
-    assert_eq!(cluster.running(web).len(), 3);
+    assert_eq!(cluster.running(web).len(), 4);
 }
 
 #[test]
@@ -253,7 +254,7 @@ fn old_task_is_not_stopped_for_a_new_one_that_waits_for_its_delay() {
     cluster.round();
     let old = cluster.running(web).into_iter().filter(|task| program(task) == "ok").count();
     assert_eq!(old, 2, "{:#?}", cluster.active(web));
-    assert_eq!(reasons(&cluster, web), ["waits for its restart delay to end"; 2]);
+    assert_eq!(cluster.active(web).iter().filter(|task| task.not_before.is_some()).count(), 2);
 }
 
 #[test]
@@ -320,7 +321,7 @@ fn start_time_out_counts_from_the_time_when_the_dependencies_are_up() {
 }
 
 #[test]
-fn task_with_a_restart_delay_does_not_start_if_its_dependencies_stopped_meanwhile() {
+fn task_with_a_restart_delay_starts_even_if_its_dependencies_stopped_meanwhile() {
     let mut cluster = Cluster::new(2);
     let db = cluster.create(spec("db", Some(1), template("ok")));
     let mut web = waiting("web", 1, &["db"]);
@@ -333,9 +334,6 @@ fn task_with_a_restart_delay_does_not_start_if_its_dependencies_stopped_meanwhil
     cluster.scale(db, 0);
     cluster.settle_now();
     pass(&mut cluster, 5);
-    cluster.settle();
-    assert_eq!(reasons(&cluster, web), ["waits for service db: none of its tasks is running"]);
-    cluster.scale(db, 1);
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 1);
 }

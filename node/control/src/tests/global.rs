@@ -167,6 +167,8 @@ fn task_that_was_reported_as_running_stays_on_an_unreachable_node_with_two_tasks
 /// for the room of the old task. Returns that node as well.
 fn update_that_loses_a_node(nodes: usize) -> (Cluster, ServiceId, NodeId) {
     let mut cluster = Cluster::new(nodes);
+    // The update then stops the old task before the new one has its node.
+    cluster.keep_an_old_member();
     let mut heavy = template("ok");
     heavy.resources.reservations.memory = OFFERED_MEMORY;
     let agent = cluster.create(spec("agent", None, heavy));
@@ -208,4 +210,23 @@ fn version_is_not_proven_if_its_only_node_goes_down() {
     cluster.settle();
     let update = cluster.view().services[&agent].update.clone().expect("an update began");
     assert_eq!(update.reason, "no task ran the new version");
+}
+
+#[test]
+fn node_that_goes_down_while_its_new_task_is_prepared_keeps_its_old_task() {
+    let mut cluster = Cluster::new(3);
+    let mut heavy = template("ok");
+    heavy.resources.reservations.memory = OFFERED_MEMORY;
+    let agent = cluster.create(spec("agent", None, heavy));
+    cluster.settle();
+    set_program(&mut cluster, agent, "new");
+    cluster.round();
+    cluster.round();
+    let away = *cluster.nodes.iter().min().expect("the cluster has a node");
+    cluster.reach(away, Reachability::Down);
+    cluster.settle();
+    assert_eq!((running_of(&cluster, agent, "new"), running_of(&cluster, agent, "ok")), (2, 1));
+    cluster.reach(away, Reachability::Ready);
+    cluster.settle();
+    assert_eq!(running_of(&cluster, agent, "new"), 3);
 }

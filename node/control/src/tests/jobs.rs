@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarm_model::anchor::JOB_DELAY;
 use swarm_model::command::Op;
 use swarm_model::id::ServiceId;
 use swarm_model::job::RunPhase;
@@ -238,6 +239,7 @@ fn slot_whose_task_was_lost_with_its_node_counts_once_even_if_both_tasks_succeed
     let first = cluster.active(id)[0].id;
     let node = cluster.active(id)[0].node.expect("is placed");
     cluster.reach(node, Reachability::Down);
+    cluster.now = cluster.now.after(JOB_DELAY);
     cluster.settle_now();
     let second = cluster.running(id)[0].id;
     assert_ne!(first, second);

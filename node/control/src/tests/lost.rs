@@ -19,7 +19,11 @@ fn tasks_of_a_lost_node_are_replaced_under_every_restart_condition() {
         let lost = cluster.nodes[2];
         cluster.reach(lost, Reachability::Down);
         let plan = cluster.round();
-        assert_eq!(plan.changes.len(), 4, "two tasks are stopped and two are created: {plan:?}");
+        assert_eq!(
+            plan.changes.len(),
+            2,
+            "two tasks are created, and none is stopped yet: {plan:?}"
+        );
         cluster.settle_now();
         assert_eq!(cluster.running(web).len(), 6);
         assert_eq!(cluster.running_on(web, lost), 0);

@@ -1,6 +1,7 @@
 //! Tests of `reconcile`. Most modules test examples. The modules with `property` in their name generate random
 //! cases.
 
+mod anchors;
 mod arbitrary;
 mod autoscaling;
 mod autoscaling_property;
@@ -31,6 +32,7 @@ mod pruning;
 mod publishing;
 mod rebalancing;
 mod rejecting;
+mod repeats;
 mod restarting;
 mod scaling;
 mod scheduled;

@@ -339,10 +339,12 @@ fn priority(view: &View, task: TaskId) -> Priority {
     view.services[&view.tasks[&task].service].spec.priority
 }
 
-/// The free resources of `node`, computed from the tasks on that node that have not ended.
-fn free(view: &View, node: NodeId) -> Resources {
+/// The free resources of `node` once the tasks for which `ends` holds have ended. A staged task and its
+/// predecessor both have a reservation, so the reservations may exceed the node's resources.
+fn free(view: &View, node: NodeId, ends: impl Fn(&Task) -> bool) -> Resources {
     let mut free = whole(offer());
-    for task in view.tasks.values().filter(|task| task.node == Some(node) && task.holds_node()) {
+    let stays = |task: &Task| task.node == Some(node) && task.holds_node() && !ends(task);
+    for task in view.tasks.values().filter(|task| stays(task)) {
         free.subtract(&task.template.needs());
     }
     free
@@ -398,10 +400,7 @@ fn check_victims(view: &View, plan: &Plan) {
         let Some(node) = tasks[0].node.filter(alone) else { continue };
         let needs = &by.template.needs();
         for spared in &tasks {
-            let mut free = free(view, node);
-            for task in tasks.iter().filter(|task| task.id != spared.id) {
-                free.add(&task.template.needs());
-            }
+            let free = free(view, node, |it| it.id != spared.id && victims.contains(&it.id));
             assert!(
                 !free.covers(needs),
                 "each victim must be needed, but {spared:#?} need not end for {by:#?}"
@@ -451,11 +450,8 @@ fn check_needed(before: &View, after: &View, plan: &Plan) {
 /// tasks may take both the room that is free and the room that will become free. Waiting tasks are ordered by
 /// priority, then victims' replacements after other tasks, then by age.
 fn left_of(before: &View, after: &View, node: NodeId, task: &Task) -> Resources {
-    let now = free(after, node);
-    let mut later = now.clone();
-    for task in after.tasks_on(node).filter(|task| task.holds_node() && !task.is_active()) {
-        later.add(&task.template.needs());
-    }
+    let now = free(after, node, |_| false);
+    let mut later = free(after, node, |task| !task.is_active());
     let turn = |task: &Task| {
         (Reverse(priority(after, task.id)), task.restart.displaced, task.meta.created_at, task.id)
     };

@@ -10,7 +10,7 @@ use swarm_model::restart::RestartCondition;
 use swarm_model::share::Share;
 use swarm_model::task_state::ObservedState;
 
-use crate::progress::{Cause, Ending, Expect, Phase, Progress, Seen, progress};
+use crate::progress::{Cause, Ending, Expect, Phase, Progress, Seen, progress, removal};
 use crate::testing::{Cluster, job, spec, template};
 
 /// A client that waits for a service, and for any update that began at the version `expect.since` or later.
@@ -180,4 +180,58 @@ fn the_wait_for_a_global_service_ignores_a_node_that_is_down() {
     let mut waiter = Waiter::of_last_change(&cluster, agent);
     cluster.settle();
     assert_eq!(waiter.end(&cluster), converged);
+}
+
+#[test]
+fn the_wait_ends_when_tasks_have_kept_failing_for_half_a_minute() {
+    for spec in [spec("web", Some(1), template("fail")), job("web", 1, 0, "fail")] {
+        let mut cluster = Cluster::new(1);
+        let web = cluster.create(spec);
+        let mut waiter = Waiter::new(web, None);
+        cluster.settle_now();
+        for seconds in [0, 29] {
+            waiter.seen.elapsed = Duration::from_secs(seconds);
+            assert!(!matches!(waiter.look(&cluster).phase, Phase::Ended(_)), "after {seconds} s");
+        }
+        waiter.seen.elapsed = Duration::from_secs(30);
+        let (ending, message) = waiter.end(&cluster);
+        assert_eq!(ending, Ending::Crashing);
+        assert!(message.starts_with("service web has kept failing for 30 s: web."), "{message}");
+    }
+}
+
+#[test]
+fn removed_tasks_are_awaited_unless_their_node_is_down() {
+    let mut cluster = Cluster::new(2);
+    let web = cluster.create(spec("web", Some(2), template("ok")));
+    cluster.settle();
+    let node = cluster.running(web)[0].node.expect("a running task has a node");
+    let mut waiter = Waiter::new(web, None);
+    cluster.scale(web, 0);
+    cluster.round();
+    let told = waiter.look(&cluster);
+    assert_eq!(
+        (told.phase, told.message.as_str()),
+        (Phase::Starting, "2 tasks of web are stopping")
+    );
+    cluster.reach(node, Reachability::Down);
+    cluster.settle_now();
+    let told = waiter.look(&cluster);
+    assert_eq!(
+        (told.phase, told.reasons[0].cause),
+        (Phase::Ended(Ending::Converged), Cause::NodeDown)
+    );
+
+    cluster.apply(Op::RemoveService { id: web }).expect("the service exists");
+    cluster.settle_now();
+    let told = removal(cluster.view(), web);
+    assert_eq!(
+        (told.phase, told.reasons[0].cause),
+        (Phase::Ended(Ending::Removed), Cause::NodeDown)
+    );
+    cluster.reach(node, Reachability::Ready);
+    assert_eq!(removal(cluster.view(), web).phase, Phase::Starting);
+    cluster.settle();
+    let told = removal(cluster.view(), web);
+    assert_eq!((told.phase, told.reasons.len()), (Phase::Ended(Ending::Removed), 0));
 }

@@ -21,6 +21,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::update::{FailureAction, Order, UpdatePolicy, UpdateStep};
 use swarm_model::view::View;
 
+use crate::anchoring::may_have_run;
 use crate::testing::{Cluster, PORTS, job, port, spec, template, times};
 use crate::{Scope, reconcile};
 
@@ -394,6 +395,7 @@ impl World {
         };
         let run_ended = plan.changes.iter().any(|it| matches!(it, Change::EndRun { .. }));
         let follows = |change: &Change| match change {
+            change if follows_late_placement(&view, &plan, &again, change) => true,
             Change::Explain { .. } if of(change).is_some_and(depends) => true,
             change if run_ended && of(change).is_some_and(depends) => true,
             // The first plan changed the service's template.
@@ -415,6 +417,10 @@ impl World {
                 .changes
                 .iter()
                 .any(|c| matches!(c, Change::Assign { task: t, .. } if t == task)),
+            // A staged task gets the room of its predecessor in the round after its creation.
+            Change::Assign { task, replaces: Some(_), .. } => {
+                plan.changes.iter().any(|c| matches!(c, Change::CreateTask(new) if new.id == *task))
+            }
             Change::CreateTask(new) if new.node.is_none() => {
                 let current = view.services[&new.service].template_version;
                 let mut tasks = view.tasks_in(new.service, new.slot);
@@ -427,6 +433,16 @@ impl World {
         assert!(again.changes.iter().all(follows), "{:#?} after {plan:#?}", again.changes);
     }
 
+    /// Whether a version that the service may still run has a program that does not keep running.
+    fn has_program_that_exits(&self, id: ServiceId) -> bool {
+        let view = self.cluster.view();
+        let exits = |template: &TaskTemplate| template.runtime.program().command != ["ok"];
+        let service = &view.services[&id];
+        exits(&service.template)
+            || view.former(service).is_some_and(|former| exits(&former.template))
+            || view.tasks_of(id).any(|task| exits(&task.template))
+    }
+
     /// Ends all faults: nodes are reachable and accept tasks again, and programs run.
     fn heal(&mut self) {
         for node in self.cluster.view().nodes.keys().copied().collect::<Vec<_>>() {
@@ -434,6 +450,7 @@ impl World {
             self.cluster.update_node(node, |spec| spec.availability = Availability::Active);
         }
         for id in self.cluster.view().services.keys().copied().collect::<Vec<_>>() {
+            let exits = self.has_program_that_exits(id);
             self.cluster.update(id, |spec| {
                 let process = spec.task_template.runtime.program_mut();
                 process.command = vec!["ok".to_owned()];
@@ -442,6 +459,10 @@ impl World {
                     process.command = vec!["once".to_owned()];
                     spec.job.deadline_ms = None;
                     return;
+                }
+                // An update that waits for a dependency leaves the old program in its crash loop for ever.
+                if exits {
+                    spec.depends_on.clear();
                 }
                 // With another failure action, a task that finds no node in time would pause the update or roll it
                 // back.
@@ -466,7 +487,10 @@ impl World {
             for task in &active {
                 let waits = task.node.is_none() && !task.status.error.is_empty();
                 let for_others = task.status.error.starts_with("waits for service");
-                assert!(task.node.is_some() || held_up == for_others, "{held_up}: {task:#?}");
+                let mut before = view.tasks_in(*id, task.slot);
+                let has_run = before.any(|it| it.template == task.template && may_have_run(it));
+                let is_right = held_up == for_others || held_up && has_run;
+                assert!(task.node.is_some() || is_right, "{held_up}: {task:#?}");
                 let runs = task.status.state == ObservedState::Running;
                 assert!(runs || waits, "{task:#?}");
             }
@@ -526,6 +550,27 @@ fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
         _other => false,
     });
     follows && node.is_some_and(|node| node.spec.availability == Availability::Drain)
+}
+
+/// Whether `change` of the second plan `again` belongs to a placement that takes two rounds. The replacement of an
+/// orphaned task stops waiting for other services, because that task may have run. Such a placement, and that of a
+/// staged task, also changes the free room that the reasons of other tasks state.
+fn follows_late_placement(view: &View, plan: &Plan, again: &Plan, change: &Change) -> bool {
+    let was_gated = |change: &Change| {
+        let Some(id) = service_of(view, change) else { return false };
+        let orphans =
+            |it: &Change| matches!(it, Change::Orphan { .. }) && service_of(view, it) == Some(id);
+        !view.services[&id].spec.depends_on.is_empty() && plan.changes.iter().any(orphans)
+    };
+    let is_late = |it: &Change| match it {
+        Change::Assign { replaces, .. } => replaces.is_some() || was_gated(it),
+        _other => false,
+    };
+    match change {
+        Change::Assign { .. } => was_gated(change),
+        Change::Explain { .. } => was_gated(change) || again.changes.iter().any(is_late),
+        _other => false,
+    }
 }
 
 /// Whether `task` was still waiting for a node when the plan paused its update. A paused update starts nothing, so

@@ -47,7 +47,7 @@ fn update_without_a_node_is_rolled_back_although_the_old_version_has_none_either
         assert!(cluster.now.since(begun) <= Duration::from_secs(10), "{name}");
         assert!(over.reason.contains("not running in time (no suitable node"), "{}", over.reason);
         let running: Vec<_> = cluster.running(web).iter().map(|task| task.id).collect();
-        assert_eq!(running, if name == "drained" { vec![before] } else { vec![] }, "{name}");
+        assert_eq!(running, [before], "{name}: nothing has replaced the task");
         let waits = over.reason.ends_with("; 1 of 1 tasks wait for a suitable node");
         assert_eq!(waits, name != "drained", "{}", over.reason);
     }

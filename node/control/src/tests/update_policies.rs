@@ -10,6 +10,7 @@ use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Reachability;
 use swarm_model::plan::Change;
 use swarm_model::probe::{Check, Probe};
+use swarm_model::runtime::Namespace;
 use swarm_model::service::ServiceSpec;
 use swarm_model::share::Share;
 use swarm_model::slot::Slot;
@@ -121,6 +122,22 @@ fn failing_version_is_rolled_back_and_the_old_tasks_keep_running() {
         assert_eq!(before, after, "{bad}");
         assert_eq!(cluster.active(web).len(), 5);
     }
+}
+
+#[test]
+fn rollback_to_the_network_of_the_node_says_so() {
+    let mut cluster = Cluster::new(1);
+    let web = service(&mut cluster, 1, |_default| {});
+    set_program(&mut cluster, web, "fail");
+    assert!(!until_over(&mut cluster, web).reason.contains("network"));
+    cluster.settle();
+    cluster.update(web, |spec| {
+        run(spec, "fail");
+        spec.task_template.runtime.program_mut().namespaces.extend([Namespace::Net]);
+    });
+    let over = until_over(&mut cluster, web);
+    assert_eq!(over.kind, UpdateKind::Rollback);
+    assert!(over.reason.contains("shares the network of its node"), "{}", over.reason);
 }
 
 #[test]
@@ -422,7 +439,7 @@ fn takes_over_slot_by_slot(memory: u64, place: RangeInclusive<usize>) {
     cluster.apply(Op::RemoveService { id: other }).expect("the service exists");
     for _ in 0..40 {
         cluster.round();
-        let placed = cluster.active(web).iter().filter(|task| task.node.is_some()).count();
+        let placed = allowed_to_run(&cluster, web);
         assert!(place.contains(&placed), "{placed} tasks have a node");
         if !cluster.agents() {
             cluster.now = cluster.wake_at.unwrap_or(cluster.now);
@@ -431,6 +448,12 @@ fn takes_over_slot_by_slot(memory: u64, place: RangeInclusive<usize>) {
     let new = |it: &&Task| it.template.resources.reservations.memory.0 > memory;
     assert_eq!((cluster.running(web).into_iter().filter(new).count()), 3);
     assert_eq!(cluster.active(web).len(), 3);
+}
+
+/// The number of placed tasks that may run. A task that is only prepared does not count.
+fn allowed_to_run(cluster: &Cluster, service: ServiceId) -> usize {
+    let placed = cluster.active(service).into_iter().filter(|task| task.node.is_some());
+    placed.filter(|task| task.desired == swarm_model::task_state::DesiredState::Running).count()
 }
 
 #[test]
@@ -446,7 +469,7 @@ fn stop_first_stops_the_old_task_before_the_new_one_starts() {
         let plan = cluster.round();
         let yielded = plan.changes.iter().filter(|it| matches!(it, Change::Yield { .. })).count();
         assert!(yielded <= 2, "{plan:?}");
-        assert!(cluster.active(web).len() <= 4, "never more than the number of replicas");
+        assert!(allowed_to_run(&cluster, web) <= 4, "never more than the number of replicas");
         assert!(cluster.running(web).len() >= 2, "at most two tasks are stopped at a time");
         cluster.agents();
     }

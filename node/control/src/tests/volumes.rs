@@ -113,7 +113,7 @@ fn update_stops_a_task_that_writes_to_a_volume_before_the_next_one_starts() {
     cluster.update(db, |spec| spec.task_template = with_volumes("new", &["pgdata"]));
     for _ in 0..20 {
         cluster.round();
-        let holding = cluster.view().tasks_of(db).filter(|task| task.holds_node()).count();
+        let holding = cluster.view().tasks_of(db).filter(|task| may_run(task)).count();
         assert!(holding <= 1, "at most one task writes to the volume at a time");
         cluster.agents();
     }
@@ -146,7 +146,7 @@ fn update_stops_first_only_if_a_bind_mount_is_writable_and_no_socket() {
         let mut seen = 0;
         for _ in 0..20 {
             cluster.round();
-            let holding = cluster.view().tasks_of(db).filter(|task| task.holds_node()).count();
+            let holding = cluster.view().tasks_of(db).filter(|task| may_run(task)).count();
             seen = holding.max(seen);
             cluster.agents();
         }
@@ -194,7 +194,7 @@ fn task_that_is_still_starting_keeps_its_slot_on_the_node() {
 }
 
 #[test]
-fn drain_stops_a_task_that_cannot_run_elsewhere_until_the_node_returns() {
+fn deadline_of_a_drain_stops_a_task_that_cannot_run_elsewhere_until_the_node_returns() {
     let mut cluster = Cluster::new(2);
     let db = cluster.create(db(1));
     cluster.settle();
@@ -202,7 +202,7 @@ fn drain_stops_a_task_that_cannot_run_elsewhere_until_the_node_returns() {
     let bound = bound_to(cluster.view(), home);
     let [(task, why)] = &bound[..] else { panic!("one task is bound: {bound:?}") };
     assert!(task == "db.1" && why.starts_with("volume pgdata is on n"), "{task}: {why}");
-    cluster.drain(home);
+    cluster.drain_by(home, Some(cluster.now), |spec| spec.availability = Availability::Drain);
     cluster.settle();
     assert_eq!(cluster.running(db).len(), 0);
     let waiting = &only(cluster.active(db)).status.error;
@@ -274,7 +274,38 @@ fn data_is_lost_only_with_force_and_deleted_only_with_a_removed_volume() {
 }
 
 #[test]
-fn removed_node_takes_its_data_and_the_slot_starts_empty() {
+fn slot_with_lost_data_waits_for_an_import_or_for_consent() {
+    for is_restored in [false, true] {
+        let mut cluster = with_two_managers();
+        let db = cluster.create(db(1));
+        cluster.settle();
+        let (node, data) = (node_of(&cluster, db), volume(&cluster, "pgdata"));
+        cluster.apply(Op::AbandonNode { id: node }).expect("the node is a member");
+        cluster.settle();
+        assert_eq!(cluster.running(db).len(), 0, "no task starts on an empty volume");
+        let why = &only(cluster.active(db)).status.error;
+        assert!(why.contains("`swarm volume import --replace pgdata FILE`"), "{why}");
+        assert!(why.contains("`swarm service accept-loss db`"), "{why}");
+        let heir = cluster.nodes.iter().copied().rfind(|it| is_restored && *it != node);
+        cluster.apply(Op::SettleLoss { data, node, slot: None, heir }).expect("is never refused");
+        cluster.settle();
+        let now = node_of(&cluster, db);
+        assert!(heir.is_none_or(|heir| heir == now) && now != node);
+    }
+}
+
+#[test]
+fn loss_is_settled_for_one_slot_at_a_time_if_asked() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(db(2));
+    cluster.settle();
+    let (node, data) = (cluster.nodes[0], volume(&cluster, "pgdata"));
+    cluster.apply(Op::SettleLoss { data, node, slot: Some(2), heir: None }).expect("valid");
+    assert_eq!(cluster.view().volume_data[&data].nodes[&node], [1].into());
+}
+
+#[test]
+fn removal_by_an_older_version_forgets_the_data_of_the_node() {
     let mut cluster = with_two_managers();
     let db = cluster.create(db(1));
     cluster.settle();
@@ -300,4 +331,8 @@ fn imported_data_is_given_to_the_first_slot_without_data() {
     let db = cluster.create(db(1));
     cluster.settle();
     assert_eq!((node_of(&cluster, db), volume(&cluster, "pgdata")), (node, id));
+}
+
+fn may_run(task: &Task) -> bool {
+    task.holds_node() && task.desired != swarm_model::task_state::DesiredState::Ready
 }

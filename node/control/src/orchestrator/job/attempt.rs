@@ -35,6 +35,7 @@ pub(super) fn assess<'a>(
     tasks: &[&'a Task],
 ) -> SlotPlan<'a> {
     let mut plan = SlotPlan::empty(service, slot);
+    let mut lost = Vec::new();
     for task in tasks.iter().copied().filter(|task| task.is_active()) {
         match stance(facts, service, task) {
             // `Evicted` means that a user asked to move the task. A job's tasks cannot be moved, so the task is
@@ -48,9 +49,11 @@ pub(super) fn assess<'a>(
                 if runs(task) && !expired { plan.offer(task) } else { plan.stop.push(task) }
             }
             Stance::Held => plan.held = true,
-            Stance::Outdated | Stance::Forbidden | Stance::Lost => plan.stop.push(task),
+            Stance::Lost => lost.push(task),
+            Stance::Outdated | Stance::Forbidden => plan.stop.push(task),
         }
     }
+    plan.give_up(facts, lost);
     if plan.keep.is_none() && !plan.held {
         plan.next = next(facts, service, tasks, &plan.stop);
     }

@@ -25,6 +25,7 @@ use super::clock::heard_at;
 use super::placement_request::{PlacementRequest, Seed, Trial};
 use super::slot::{Next, SlotPlan};
 use super::{Round, by_slot};
+use crate::anchoring::blocks_its_slot;
 use crate::draft::CHANGES_MAX;
 use crate::holds;
 use crate::schedule::{Due, Schedule};
@@ -48,7 +49,9 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
         view.runs_of(round.service.id).map(|run| (run.number, run.as_ref())).collect();
     let mut active: BTreeMap<u64, Vec<Occupied<'_, 'a>>> =
         known.values().filter(|run| run.is_active()).map(|run| (run.number, Vec::new())).collect();
-    let ending = tasks.iter().any(|task| ends_for_next(view, task));
+    let ending = tasks.iter().any(|task| {
+        ends_for_next(view, task) || blocks_its_slot(round.facts, task) && has_no_run(view, task)
+    });
     for (slot, tasks) in by_slot(tasks) {
         let run = slot.run().and_then(|number| known.get(&number));
         match run.filter(|run| run.index_of(slot).is_some()) {
@@ -165,9 +168,10 @@ fn plan_run<'a>(
 /// state.
 fn ends_for_next(view: &View, task: &Task) -> bool {
     // Check this first, because most tasks of a job have ended.
-    if !still_there(view, task) {
-        return false;
-    }
+    still_there(view, task) && has_no_run(view, task)
+}
+
+fn has_no_run(view: &View, task: &Task) -> bool {
     let number = task.slot.run();
     let run = number.and_then(|number| view.runs.get(&(task.service, number)));
     !run.is_some_and(|run| run.is_active() && run.index_of(task.slot).is_some())
