@@ -20,7 +20,7 @@ use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use ring::digest::{Context, SHA256};
-use swarm_images::{ImageConfig, Images, Pull, Reference, Settings};
+use swarm_images::{ImageConfig, Images, Pull, Push, Reference, Settings};
 
 /// Size of the image in bytes.
 const SIZE: u64 = 100 << 20;
@@ -73,7 +73,7 @@ async fn main() {
     let open = |at: &str| Images::open(&dir.join(at), Settings::default()).unwrap();
     let images = open("made");
     images.import(File::open(&blob).unwrap(), &name, ImageConfig::default()).unwrap();
-    images.push(&name, None, None).await.unwrap();
+    images.push(&name, &Push::default()).await.unwrap();
     let packed = fs::metadata(&blob).unwrap().len() as f64 / 1e6;
     println!("layer of {} MB, {packed:.0} MB packed", SIZE >> 20);
     let mut ratios = Vec::new();

@@ -89,6 +89,7 @@ impl Images {
     /// When the disk fails, or the images that a task uses cannot be determined. In the second case, nothing is
     /// removed.
     pub fn collect(&self, now: SystemTime) -> Result<Freed, Error> {
+        self.registries().close_idle();
         self.settle()?;
         let freed = self.sweep(Reach::Older(now - AGE_MIN))?;
         let wanted = self.settings().reserve_bytes.saturating_mul(2);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
 
 use crate::manifest::absent;
 use crate::{Digest, Platform};
@@ -85,6 +86,41 @@ pub(crate) struct ConfigFile {
     pub(crate) rootfs: RootFs,
 }
 
+/// The objects of a configuration file, by their JSON pointers, and the keys that are read in each.
+const KEYS: [(&str, &str); 4] = [
+    ("", "created os architecture variant config rootfs"),
+    ("/rootfs", "type diff_ids"),
+    (
+        "/config",
+        "Entrypoint Cmd Env User WorkingDir StopSignal Healthcheck Volumes ExposedPorts Labels \
+         Shell OnBuild",
+    ),
+    ("/config/Healthcheck", "Test Interval Timeout StartPeriod StartInterval Retries"),
+];
+
+impl ConfigFile {
+    /// Parses a configuration file. Go ignores the case of keys, so some tools write `cmd` or `HealthCheck`.
+    pub(crate) fn read(bytes: &[u8]) -> serde_json::Result<Self> {
+        let mut file: Value = serde_json::from_slice(bytes)?;
+        for (pointer, keys) in KEYS {
+            let object = file.pointer_mut(pointer).and_then(Value::as_object_mut);
+            let Some(object) = object else { continue };
+            for key in keys.split(' ') {
+                if object.get(key).is_some_and(|value| !value.is_null()) {
+                    continue;
+                }
+                let mut all = object.iter();
+                let other =
+                    all.find(|(it, value)| it.eq_ignore_ascii_case(key) && !value.is_null());
+                if let Some(value) = other.map(|(_key, value)| value.clone()) {
+                    object.insert(key.to_owned(), value);
+                }
+            }
+        }
+        serde_json::from_value(file)
+    }
+}
+
 /// The digests of an image's uncompressed layers, the lowest one first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RootFs {
@@ -129,6 +165,16 @@ mod nanoseconds {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_case_of_keys_is_ignored_but_not_that_of_labels() {
+        let text = br#"{"OS":"linux","Config":{"cmd":["a"],"Cmd":null,"user":"b","User":"c",
+            "labels":{"cmd":"d"},"HealthCheck":{"test":["NONE"]}},"RootFS":{"Diff_IDs":[]}}"#;
+        let ConfigFile { platform, config, .. } = ConfigFile::read(text).unwrap();
+        assert_eq!((platform.os.as_str(), config.user.as_str()), ("linux", "c"));
+        assert_eq!((config.cmd, config.labels["cmd"].as_str()), (vec!["a".to_owned()], "d"));
+        assert_eq!(config.healthcheck.unwrap().test, ["NONE"]);
+    }
 
     #[test]
     fn a_configuration_reads_as_docker_writes_it() {

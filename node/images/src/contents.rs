@@ -28,7 +28,7 @@ pub(crate) fn check_count(diff_ids: impl Iterator<Item = Digest>) -> Result<(), 
 }
 
 fn read_config(digest: Digest, bytes: &[u8]) -> Result<ConfigFile, Error> {
-    serde_json::from_slice(bytes).map_err(|error| {
+    ConfigFile::read(bytes).map_err(|error| {
         let why = format!("it is not for a container image: {error}");
         Error::BadDocument { what: "configuration", digest, why }
     })
@@ -83,11 +83,13 @@ impl Images {
         read_config(digest, config).map(|config| config.config)
     }
 
-    /// The configuration of an image that can run on this node.
+    /// The configuration of an image that may run on this node. Another architecture may be a wrong label, which
+    /// only the unpacked layers can show.
     pub(crate) fn config(&self, image: Digest, manifest: &Manifest) -> Result<ConfigFile, Error> {
         let config = self.any_config(manifest)?;
-        let offered = &config.platform;
-        if !offered.os.is_empty() && self.settings().platform.suits(offered).is_none() {
+        let (here, offered) = (&self.settings().platform, &config.platform);
+        let may_be_mislabelled = offered.os == here.os && offered.architecture != here.architecture;
+        if !offered.os.is_empty() && here.suits(offered).is_none() && !may_be_mislabelled {
             return Err(self.other_platform(image, vec![offered.clone()]));
         }
         let (layers, diff_ids) = (manifest.layers.len(), &config.rootfs.diff_ids);

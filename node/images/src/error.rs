@@ -11,6 +11,12 @@ use crate::{Digest, Platform};
 /// Maximum number of characters of external text that a message shows.
 const SHOWN_MAX: usize = 300;
 
+/// Remedies for a request that a registry forbids.
+const NO_PERMISSION: &str =
+    "check the image's name, ask its owner for permission, or use another login";
+const EXPIRED: &str = "log in again, or let each node renew short-lived passwords with a credential \
+                       helper (credHelpers in the daemon's ~/.docker/config.json)";
+
 /// Why an operation on an image failed. An incomplete image never gets a name. Downloaded parts are kept for the
 /// next attempt.
 #[derive(Debug, thiserror::Error)]
@@ -168,7 +174,7 @@ pub enum Error {
     },
     /// The registry requires a login. Docker Hub also reports this for images that do not exist.
     #[error(
-        "registry {registry} {} {image}: {} `swarm registry login {registry}`",
+        "registry {registry} {} {image}{why}: {} `swarm registry login {registry}`",
         if *has_login { "does not accept the login for" } else { "requires a login for" },
         if *has_login { "check the user name and password given to" } else { "check the image's name, or use" }
     )]
@@ -179,13 +185,41 @@ pub enum Error {
         image: String,
         /// Whether a login was sent.
         has_login: bool,
+        /// The registry's message, or why the stored login cannot be read, in brackets.
+        why: String,
     },
     /// The login lacks permission for the request.
     #[error(
-        "registry {registry} does not allow this for {image}{why}: check the image's name, ask its \
-         owner for permission, or use another login"
+        "registry {registry} does not allow this for {image}{why}: {}",
+        if why.contains("expired") { EXPIRED } else { NO_PERMISSION }
     )]
     Forbidden {
+        /// Its host.
+        registry: String,
+        /// The image.
+        image: String,
+        /// The registry's message, in brackets.
+        why: String,
+    },
+    /// The registry redirects to another server, which would need the login or the content of a push.
+    #[error(
+        "registry {registry} redirects requests for {image} to {to}, and logins and uploads never \
+         follow a redirect: use the image's name at the registry that stores it, and log in there"
+    )]
+    Redirected {
+        /// Its host.
+        registry: String,
+        /// The image.
+        image: String,
+        /// The other server.
+        to: String,
+    },
+    /// The registry does not create a repository for a push.
+    #[error(
+        "registry {registry} has no repository for {image}{why}: check the name, or create the \
+         repository first"
+    )]
+    NoRepository {
         /// Its host.
         registry: String,
         /// The image.
@@ -203,11 +237,19 @@ pub enum Error {
     },
     /// The registry limits the number of requests. May be retried later.
     #[error(
-        "registry {registry} is rate-limiting requests: try again later; a login may raise the limit"
+        "registry {registry} is rate-limiting requests{why}, so this node pauses them for \
+         {pause_s} s: {} `swarm registry login {registry}`, or set a mirror with `swarm registry mirror`",
+        if *has_login { "give an account with a higher limit to" } else { "raise the limit with" }
     )]
     Busy {
         /// Its host.
         registry: String,
+        /// The registry's message, in brackets.
+        why: String,
+        /// Whether a login was sent.
+        has_login: bool,
+        /// Seconds until this node sends such requests again.
+        pause_s: u64,
     },
     /// The registry sent content that does not match its digest.
     #[error(
@@ -307,20 +349,30 @@ pub(crate) fn plain(path: &Path) -> String {
 }
 
 /// Whether the disk is full or read-only.
-fn is_refusal(error: &io::Error) -> bool {
+fn is_write_refused(error: &io::Error) -> bool {
     use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     matches!(error.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
 impl Error {
+    /// Whether a registry has answered, and refuses the request because of the login or a rate limit.
+    pub fn is_refusal(&self) -> bool {
+        self.is_denial() || matches!(self, Self::Redirected { .. } | Self::Busy { .. })
+    }
+
+    /// Whether a registry refuses a request that another login might be allowed to make.
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self, Self::Login { .. } | Self::Forbidden { .. })
+    }
+
     /// Whether the only cause is a full or read-only disk.
     pub fn is_unwritable(&self) -> bool {
         use swarm_state::store::Error as Stored;
         match self {
             Self::DiskFull { .. } | Self::ReadOnly { .. } => true,
-            Self::Io { why, .. } => is_refusal(why),
+            Self::Io { why, .. } => is_write_refused(why),
             Self::Names(Stored::DiskFull { .. }) => true,
-            Self::Names(Stored::Io { source, .. }) => is_refusal(source),
+            Self::Names(Stored::Io { source, .. }) => is_write_refused(source),
             _other => false,
         }
     }

@@ -14,7 +14,7 @@ use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
 use crate::registry::{Credentials, KnownManifests, Registries, RegistrySettings};
 use crate::store::{Blobs, ByUser, Layer, Layers, Lease, Leases, Names, Way};
-use crate::{Digest, Error, ImageConfig, Lack, Platform, Reference, Tasks};
+use crate::{Digest, Error, ImageConfig, Lack, Platform, Reference, Tasks, programs};
 
 /// Settings of a node's images.
 #[derive(Debug, Clone)]
@@ -217,10 +217,18 @@ impl Images {
     pub fn find(&self, name: &Reference) -> Result<Digest, Error> {
         let tagged = || name.tagged().and_then(|name| self.0.names.get(&name));
         let found = match name.digest() {
-            Some(digest) => self.0.blobs.size(digest).map(|_size| digest),
+            Some(digest) => self.has(digest).then_some(digest),
             None => tagged(),
         };
         found.ok_or_else(|| Error::Unknown { image: name.familiar() })
+    }
+
+    /// Whether the image is on this node. Its manifest alone does not count, because a lookup stores it too.
+    pub(crate) fn has(&self, digest: Digest) -> bool {
+        self.0.blobs.size(digest).is_some()
+            && (self.names().has_image(digest)
+                || self.missing(digest).is_none()
+                || self.lacking(digest).is_ok_and(|layers| layers.is_empty()))
     }
 
     /// Whether the image came from a registry or another node. That source may have a newer image under the same
@@ -240,6 +248,24 @@ impl Images {
         let Some(known) = self.names().images().remove(&digest) else { return false };
         let is_its_source = known.source.is_none_or(|source| source.shares_repository(name));
         known.is_pulled && (is_its_source || !name.is_bare())
+    }
+
+    /// Whether the image `digest` is stored here, and no registry is known to have it under `name`.
+    pub fn is_loaded(&self, name: &Reference, digest: Digest) -> bool {
+        self.names().images().contains_key(&digest) && !self.follows_registry(name, digest)
+    }
+
+    /// Whether another node could copy the whole image from this one. Blocks on the disk.
+    pub fn is_complete(&self, digest: Digest) -> bool {
+        self.missing(digest).is_none()
+    }
+
+    /// Waits until an image has been pulled, loaded or built since the last call. Only one task may wait.
+    ///
+    /// # Cancel safety
+    /// Safe.
+    pub async fn added(&self) {
+        self.names().added().await;
     }
 
     /// The record for a tag that a user sets now.
@@ -314,6 +340,13 @@ impl Images {
         let config = self.config(digest, &manifest)?;
         let (layers, root) =
             self.stack(&manifest.layers, &config.rootfs.diff_ids, &mut lease, open)?;
+        let (here, label) = (&self.settings().platform, config.platform);
+        if !label.os.is_empty() && !here.runs(&label) {
+            if !programs::are_for(&layers, &here.architecture) {
+                return Err(self.other_platform(digest, vec![label]));
+            }
+            tracing::info!(image = %digest, %label, "an image is labelled with a wrong platform");
+        }
         Ok(Unpacked { digest, layers, root, config: config.config, lease })
     }
 

@@ -25,6 +25,7 @@ mod manage;
 mod manage_tests;
 mod manifest;
 mod platform;
+mod programs;
 mod pull;
 mod push;
 mod receive;
@@ -39,6 +40,7 @@ mod tasks;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 pub use archive::Loaded;
 pub use collect::Freed;
@@ -50,16 +52,18 @@ pub use images::{Images, Root, Settings, Unpacked};
 pub use manage::{Details, Removed, Summary};
 pub use platform::{Platform, machines_without};
 pub use pull::{Chunks, Held, Progress, Pull, Pulled, Resolved, Source};
-pub use push::Report;
+pub use push::{Push, Pushed, Report};
 pub use reference::Reference;
-pub use registry::{Credentials, Login, Mirrors, Proxies, RegistrySettings};
+pub use registry::{Credentials, Login, Mirrors, Proxies, RegistrySettings, host_addresses};
 pub use scrub::{Damage, Scrub, Scrubbed};
 pub use store::Lease;
 pub use tasks::{InUse, Tasks};
+pub use usage::{ImageUsage, Usage};
 
 /// Files in tar archives with their metadata, for other crates.
 pub mod files {
     pub use crate::layer::{
         Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, inflate, open, unpack_files as unpack,
+        unpack_volume,
     };
 }

@@ -214,7 +214,7 @@ impl Images {
         let inner: BTreeSet<_> =
             found.values().flat_map(Document::children).map(|child| child.digest).collect();
         let name = |digest: &Digest| format!("recovered/{}", &digest.hex()[..12]).parse().ok();
-        let whole = found.keys().filter(|digest| !inner.contains(digest));
+        let whole = found.keys().filter(|digest| !inner.contains(digest) && self.has(**digest));
         let images: Vec<_> = whole.map(|digest| (name(digest), *digest)).collect();
         self.names().add(&images, Way::Loaded(ByUser::default()))
     }

@@ -132,11 +132,11 @@ async fn a_pushed_image_can_be_pulled_elsewhere() {
     images.tag(&name("one"), &there).unwrap();
     let elsewhere = name("other.example/one");
     images.tag(&there, &elsewhere).unwrap();
-    images.push(&there, None, None).await.unwrap();
+    images.push(&there, &crate::Push::default()).await.unwrap();
     assert!(!images.follows_registry(&elsewhere, one), "that registry may have an older image");
     images.remove(&elsewhere).unwrap();
     for uploads in [3, 3] {
-        assert_eq!(images.push(&there, None, None).await.unwrap(), one);
+        assert_eq!(images.push(&there, &crate::Push::default()).await.unwrap().digest, one);
         let seen = registry.seen("/uploads/1");
         assert_eq!(seen.iter().filter(|request| request.method == "PUT").count(), uploads);
     }

@@ -112,12 +112,15 @@ impl Document {
 
 impl Index {
     /// The manifests that are suitable for `platform`, the best one first. A manifest that names no platform is
-    /// included too, because it may be suitable.
+    /// included too, because it may be suitable. 32-bit manifests suit a 64-bit platform only if no other does.
     pub(crate) fn suiting(&self, platform: &Platform) -> Vec<&Descriptor> {
         let rank =
             |it: &Descriptor| it.platform.as_ref().map_or(Some(0), |its| platform.suits(its));
         let mut suiting: Vec<_> =
             self.manifests.iter().filter_map(|it| rank(it).map(|rank| (rank, it))).collect();
+        if suiting.is_empty() {
+            return platform.fallback().map(|other| self.suiting(&other)).unwrap_or_default();
+        }
         // The sort is stable: equally suitable manifests keep their order.
         suiting.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
         suiting.into_iter().map(|(_, it)| it).collect()
@@ -156,6 +159,21 @@ mod tests {
         assert_eq!(chosen[0].digest.hex(), "c".repeat(64));
         assert!(index.suiting(&"linux/riscv64".parse().unwrap()).is_empty());
         assert_eq!(index.platforms().len(), 2);
+    }
+
+    #[test]
+    fn a_32_bit_manifest_is_chosen_only_without_a_64_bit_one() {
+        let chosen = |entries: &[String]| {
+            let text = format!(r#"{{"schemaVersion":2,"manifests":[{}]}}"#, entries.join(","));
+            let Document::Index(index) = Document::read(text.as_bytes()).unwrap() else {
+                panic!("the document is not an index")
+            };
+            let suiting = index.suiting(&"linux/amd64".parse().unwrap());
+            assert_eq!(suiting.len(), 1);
+            suiting[0].platform.clone().unwrap().architecture
+        };
+        assert_eq!(chosen(&[entry("linux/386", 'a'), entry("linux/amd64", 'b')]), "amd64");
+        assert_eq!(chosen(&[entry("linux/386", 'a'), entry("linux/arm64", 'b')]), "386");
     }
 
     #[test]

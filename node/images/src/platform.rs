@@ -23,9 +23,10 @@ pub struct Platform {
 }
 
 /// Maps each kernel architecture to the platforms that a node can have on it. The usual platform comes first.
-/// There can be several platforms, because a 64-bit kernel may run a 32-bit build of `swarm`.
+/// There can be several platforms, because a 64-bit kernel may run a 32-bit build of `swarm`, and because only
+/// a node knows the level of its processor.
 const MACHINES: [(&str, &[&str]); 9] = [
-    ("x86_64", &["linux/amd64", "linux/386"]),
+    ("x86_64", &["linux/amd64", "linux/amd64/v4", "linux/386"]),
     ("i686", &["linux/386"]),
     ("aarch64", &["linux/arm64", "linux/arm/v7"]),
     ("armv8l", &["linux/arm/v7"]),
@@ -50,6 +51,25 @@ pub fn machines_without(offered: &[Platform]) -> BTreeMap<String, String> {
     without.map(|(machine, platforms)| (machine.to_owned(), platforms[0].to_owned())).collect()
 }
 
+/// The microarchitecture level of this processor, as the x86-64 psABI defines it.
+#[cfg(target_arch = "x86_64")]
+fn amd64_level() -> u32 {
+    macro_rules! has {
+        ($($feature:tt)*) => { $(std::arch::is_x86_feature_detected!($feature))&&* };
+    }
+    let levels = [
+        has!("cmpxchg16b" "popcnt" "sse3" "ssse3" "sse4.1" "sse4.2"),
+        has!("avx" "avx2" "bmi1" "bmi2" "f16c" "fma" "lzcnt" "movbe" "xsave"),
+        has!("avx512f" "avx512bw" "avx512cd" "avx512dq" "avx512vl"),
+    ];
+    1 + levels.into_iter().take_while(|has| *has).map(u32::from).sum::<u32>()
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+fn amd64_level() -> u32 {
+    1
+}
+
 impl Platform {
     /// The platform of this machine.
     pub fn here() -> Self {
@@ -65,10 +85,37 @@ impl Platform {
         Self { os: "linux".to_owned(), architecture: architecture.to_owned(), variant }
     }
 
+    /// The 32-bit platform that this platform falls back to, as in containerd.
+    pub(crate) fn fallback(&self) -> Option<Self> {
+        let (architecture, variant) = match self.architecture.as_str() {
+            "amd64" => ("386", None),
+            "arm64" => ("arm", Some("v7".to_owned())),
+            _other => return None,
+        };
+        Some(Self { os: self.os.clone(), architecture: architecture.to_owned(), variant })
+    }
+
+    /// Whether this machine runs an image for `offered`, if necessary as its 32-bit fallback.
+    pub(crate) fn runs(&self, offered: &Self) -> bool {
+        self.suits(offered).is_some() || self.fallback().is_some_and(|other| other.runs(offered))
+    }
+
     /// How suitable an image for `offered` is for this machine: higher is better, `None` is unsuitable.
     pub(crate) fn suits(&self, offered: &Self) -> Option<u32> {
-        let is_same = self.os == offered.os && self.architecture == offered.architecture;
-        (is_same && offered.version() <= self.version()).then(|| offered.version())
+        self.suits_at(amd64_level(), offered)
+    }
+
+    /// Like `suits`, for a processor of the microarchitecture `level`. Plain `amd64` runs every level up to that
+    /// one, but prefers the lowest: all nodes then run the same layers, and can copy them from each other.
+    fn suits_at(&self, level: u32, offered: &Self) -> Option<u32> {
+        if self.os != offered.os || self.architecture != offered.architecture {
+            return None;
+        }
+        let version = offered.version();
+        match self.architecture == "amd64" && self.variant.is_none() {
+            true => (version <= level).then(|| level + 1 - version),
+            false => (version <= self.version()).then_some(version),
+        }
     }
 
     /// The version number of the variant. Without a variant, the number is 8 for `arm64`, 7 for `arm`, and 1 for
@@ -141,9 +188,18 @@ mod tests {
     }
 
     #[test]
+    fn a_64_bit_machine_runs_32_bit_images_of_its_family() {
+        let runs = |here: &str, offered: &str| {
+            here.parse::<Platform>().unwrap().runs(&offered.parse().unwrap())
+        };
+        assert!(runs("linux/amd64", "linux/386") && runs("linux/arm64/v8", "linux/arm/v6"));
+        assert!(!runs("linux/386", "linux/amd64") && !runs("linux/amd64", "linux/arm/v7"));
+    }
+
+    #[test]
     fn the_best_platform_for_a_machine_is_chosen() {
         let suits = |here: &str, offered: &str| {
-            here.parse::<Platform>().unwrap().suits(&offered.parse().unwrap())
+            here.parse::<Platform>().unwrap().suits_at(2, &offered.parse().unwrap())
         };
         assert_eq!(suits("linux/arm/v7", "linux/arm/v6"), Some(6));
         assert_eq!(suits("linux/arm/v7", "linux/arm/v7"), Some(7));
@@ -151,6 +207,9 @@ mod tests {
         assert_eq!(suits("linux/arm/v6", "linux/arm/v7"), None);
         assert_eq!(suits("linux/arm64/v8", "linux/arm64"), Some(8));
         assert_eq!(suits("linux/amd64", "linux/amd64/v3"), None);
+        assert_eq!(suits("linux/amd64", "linux/amd64/v2"), Some(1));
+        assert_eq!(suits("linux/amd64", "linux/amd64"), Some(2));
+        assert!(!machines_without(&["linux/amd64/v3".parse().unwrap()]).contains_key("x86_64"));
         assert_eq!(suits("linux/amd64", "windows/amd64"), None);
         assert_eq!(suits("linux/amd64", "linux/arm64"), None);
         for text in ["", "linux", "linux/", "a/b/c/d", "linux/arm/"] {

@@ -60,7 +60,7 @@ impl Reference {
 
     /// Whether the short form of the name has neither a registry nor a namespace, like `app:1`. Such a name refers
     /// to Docker Hub's official images, so users cannot push it.
-    pub(crate) fn is_bare(&self) -> bool {
+    pub fn is_bare(&self) -> bool {
         self.registry() == DOCKER_HUB && self.repository().starts_with("library/")
     }
 

@@ -1,5 +1,6 @@
 //! Layers and archives for tests.
 
+pub(crate) mod profiles;
 pub(crate) mod registry;
 
 use std::collections::BTreeMap;

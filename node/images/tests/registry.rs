@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use swarm_images::{ImageConfig, Images, Pull, Reference, Settings};
+use swarm_images::{ImageConfig, Images, Pull, Push, Reference, Settings};
 
 /// A registry that ends with the test.
 struct Registry(Child);
@@ -86,7 +86,7 @@ async fn images_are_exchanged_with_dockers_registry_and_skopeo() {
     let first = store("first");
     let config = ImageConfig { cmd: vec!["/bin/busybox".to_owned()], ..ImageConfig::default() };
     let digest = first.import(busybox().as_slice(), &name, config).unwrap();
-    assert_eq!(first.push(&name, None, None).await.unwrap(), digest);
+    assert_eq!(first.push(&name, &Push::default()).await.unwrap().digest, digest);
 
     let remote = format!("docker://{name}");
     let shown = skopeo(&["inspect", "--tls-verify=false", &remote]);

@@ -96,7 +96,7 @@ impl<'a> Archive<'a> {
             }
         }
         for (name, value) in &entry.xattrs {
-            records.extend(pax::record(&[b"SCHILY.xattr.", &name[..]].concat(), value));
+            records.extend(pax::record(&pax::xattr_key(name), value));
         }
         if !records.is_empty() {
             let mut extended = Header::new_ustar();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
+use std::mem::ManuallyDrop;
 
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
@@ -16,7 +17,7 @@ impl Images {
     ///
     /// # Errors
     /// [`Error::Unknown`] or [`Error::Incomplete`] before anything is written, or an error of the writer.
-    pub fn save(&self, names: &[Reference], archive: impl Write) -> Result<(), Error> {
+    pub fn save(&self, names: &[Reference], mut archive: impl Write) -> Result<(), Error> {
         let mut lease = self.lease();
         let (mut entries, mut docker, mut blobs) = (Vec::new(), Vec::new(), BTreeSet::new());
         for name in names {
@@ -36,9 +37,10 @@ impl Images {
             .filter_map(|digest| Some((digest, self.blobs().size(digest)?)))
             .collect();
         let unread = |why| Error::Unread { why };
-        let mut archive = Builder::new(archive);
+        // A dropped builder writes the end marker, which would make a failed archive look complete.
+        let mut archive = ManuallyDrop::new(Builder::new(&mut archive));
         let mut small =
-            |name: &str, value: &Value| add(&mut archive, name, value.to_string().as_bytes());
+            |name: &str, value: &Value| add(&mut *archive, name, value.to_string().as_bytes());
         small("oci-layout", &json!({"imageLayoutVersion": "1.0.0"})).map_err(unread)?;
         let index = json!({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": entries});
         small("index.json", &index).map_err(unread)?;
@@ -48,7 +50,7 @@ impl Images {
             let name = format!("blobs/sha256/{}", digest.hex());
             archive.append(&header(&name, size), file.take(size)).map_err(unread)?;
         }
-        archive.into_inner().and_then(|mut archive| archive.flush()).map_err(unread)
+        ManuallyDrop::into_inner(archive).into_inner().and_then(Write::flush).map_err(unread)
     }
 
     fn entry(&self, name: &Reference, digest: Digest) -> Result<Value, Error> {

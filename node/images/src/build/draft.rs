@@ -59,7 +59,7 @@ impl Draft {
     /// The image with this manifest and configuration. The error is a message for the user.
     pub(super) fn read(manifest: &Manifest, config: &[u8]) -> Result<Self, String> {
         let unread = |error| format!("it is not for a container image: {error}");
-        let file: ConfigFile = serde_json::from_slice(config).map_err(unread)?;
+        let file = ConfigFile::read(config).map_err(unread)?;
         let whole: Value = serde_json::from_slice(config).map_err(unread)?;
         if file.rootfs.diff_ids.len() != manifest.layers.len() {
             return Err("its layers do not match the manifest".to_owned());

@@ -5,7 +5,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{
     AtFlags, Gid, Mode, Stat, Timespec, Timestamps, Uid, XattrFlags, chmodat, chownat, fchmod,
-    fchown, fgetxattr, flistxattr, flistxattr_query, fsetxattr, futimens, utimensat,
+    fchown, fgetxattr, flistxattr, flistxattr_query, fremovexattr, fsetxattr, futimens, utimensat,
 };
 use rustix::io::Errno;
 
@@ -46,6 +46,27 @@ pub struct Attributes {
     /// The modification time, in seconds since 1970.
     pub mtime: i64,
     xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Whether the file is in a volume, which keeps more extended attributes than a layer.
+    is_of_volume: bool,
+}
+
+/// The attributes that hold a file's access control list, and the list that a directory passes on to new files.
+const ACLS: [&[u8]; 2] = [b"system.posix_acl_access", b"system.posix_acl_default"];
+/// The prefixes of the attributes with which a machine's security modules label or sign its files, and of those
+/// in which XFS shows its own records.
+const OF_MACHINE: [&[u8]; 6] = [
+    b"trusted.SGI_",
+    b"security.selinux",
+    b"security.ima",
+    b"security.evm",
+    b"security.SMACK",
+    b"security.apparmor",
+];
+
+/// Whether an extended attribute of a file in a volume is part of the volume's data.
+fn is_data(name: &[u8]) -> bool {
+    let is_in = |prefixes: &[&[u8]]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    ACLS.contains(&name) || is_in(&[b"user.", b"trusted.", b"security."]) && !is_in(&OF_MACHINE)
 }
 
 /// Whether an extended attribute belongs to the file itself, rather than to the original machine or file system.
@@ -64,25 +85,30 @@ fn id(id: u64) -> Result<u32, &'static str> {
 impl Attributes {
     /// The attributes of a directory that the archive does not describe.
     pub(crate) fn usual() -> Self {
-        Self { mode: 0o755, uid: 0, gid: 0, mtime: 0, xattrs: Vec::new() }
+        Self { mode: 0o755, uid: 0, gid: 0, mtime: 0, xattrs: Vec::new(), is_of_volume: false }
     }
 
     /// The attributes of a file in an archive.
     ///
     /// # Errors
     /// When its owner or group is not a valid number; the error is a message for the user.
-    pub(crate) fn of_member(member: &mut Member) -> Result<Self, &'static str> {
+    pub(crate) fn of_member(member: &mut Member, is_of_volume: bool) -> Result<Self, &'static str> {
         let mut xattrs = std::mem::take(&mut member.xattrs);
-        xattrs.retain(|(name, _value)| is_taken(name));
+        xattrs.retain(|(name, _value)| if is_of_volume { is_data(name) } else { is_taken(name) });
         let (uid, gid) = (id(member.uid)?, id(member.gid)?);
-        Ok(Self { mode: member.mode, uid, gid, mtime: member.mtime, xattrs })
+        Ok(Self { mode: member.mode, uid, gid, mtime: member.mtime, xattrs, is_of_volume })
     }
 
     /// The attributes of a file on the disk, without its extended attributes.
     pub fn of_stat(stat: &Stat) -> Self {
         let mode = stat.st_mode & 0o7777;
         let (uid, gid, mtime) = (stat.st_uid, stat.st_gid, stat.st_mtime);
-        Self { mode, uid, gid, mtime, xattrs: Vec::new() }
+        Self { mode, uid, gid, mtime, xattrs: Vec::new(), is_of_volume: false }
+    }
+
+    /// Like [`Attributes::of_stat`], for a file in a volume.
+    pub fn of_volume(stat: &Stat) -> Self {
+        Self { is_of_volume: true, ..Self::of_stat(stat) }
     }
 
     /// The extended attributes that belong to a file.
@@ -102,7 +128,8 @@ impl Attributes {
         };
         let (mut names, mut value) = (vec![0; XATTR_MAX], vec![0; XATTR_MAX]);
         let length = flistxattr(&file, &mut names[..])?;
-        for name in names[..length].split(|byte| *byte == 0).filter(|name| is_taken(name)) {
+        let is_kept: fn(&[u8]) -> bool = if self.is_of_volume { is_data } else { is_taken };
+        for name in names[..length].split(|byte| *byte == 0).filter(|name| is_kept(name)) {
             let length = fgetxattr(&file, name, &mut value[..])?;
             self.xattrs.push((name.to_vec(), value[..length].to_vec()));
         }
@@ -126,10 +153,15 @@ impl Attributes {
     pub(crate) fn set(&self, file: impl AsFd) -> Result<(), Errno> {
         let (uid, gid) = self.owner();
         fchown(&file, uid, gid)?;
-        fchmod(&file, Mode::from_raw_mode(self.mode))?;
+        // A new file has inherited the default list of its directory. Most files have no list to remove.
+        for name in ACLS.into_iter().filter(|_| self.is_of_volume) {
+            fremovexattr(&file, name).ok();
+        }
         for (name, value) in &self.xattrs {
             fsetxattr(&file, name.as_slice(), value, XattrFlags::empty())?;
         }
+        // The mode comes after the attributes: only root can set those of a read-only file.
+        fchmod(&file, Mode::from_raw_mode(self.mode))?;
         futimens(&file, &self.times())
     }
 

@@ -60,7 +60,7 @@ pub(crate) fn unpack(
         let (to_hasher, hashed) = sync_channel(PARTS);
         let reader = scope.spawn(move || spread(blob, &to_tree, &to_hasher));
         let hasher = scope.spawn(move || digest(&hashed));
-        let mut members = Members::new(Parts { parts, part: Part::default(), at: 0 });
+        let mut members = Members::of_layer(Parts { parts, part: Part::default(), at: 0 });
         let written = tree.write(&mut members);
         let drained = match &written {
             Ok(_) => tree::drain(members.into_inner()).map(drop),
@@ -93,8 +93,21 @@ pub(crate) fn unpack(
 /// # Errors
 /// After an error, the directory contains some of the files and must be removed.
 pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
-    let damaged = |why| Error::Damaged { what: "the archive".to_owned(), why };
     let tree = Tree::new(Form::Files, into, LowerLayers::default(), DiskReserve::new(reserve))?;
+    write_files(archive, tree)
+}
+
+/// Like `unpack`, but the files also keep their access control lists and the attributes that only root can set.
+///
+/// # Errors
+/// After an error, the directory contains some of the files and must be removed.
+pub fn unpack_volume(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
+    let tree = Tree::new(Form::Files, into, LowerLayers::default(), DiskReserve::new(reserve))?;
+    write_files(archive, tree.of_volume())
+}
+
+fn write_files(archive: impl Read + Send, tree: Tree) -> Result<(), Error> {
+    let damaged = |why| Error::Damaged { what: "the archive".to_owned(), why };
     let mut members = Members::new(inflate(archive).map_err(damaged)?);
     let contents = tree.write(&mut members)?;
     if contents.members == 0 {

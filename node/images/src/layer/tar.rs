@@ -71,6 +71,8 @@ pub(crate) struct Members<R> {
     left: u64,
     /// Number of padding bytes after the content.
     padding: u64,
+    /// Whether the input may end within the padding.
+    is_verified: bool,
 }
 
 pub(super) fn wrong(why: &str) -> io::Error {
@@ -96,7 +98,12 @@ impl<R: Read> Read for Members<R> {
 impl<R: Read> Members<R> {
     /// The members of a stream that is not compressed.
     pub(crate) fn new(input: R) -> Self {
-        Self { input, left: 0, padding: 0 }
+        Self { input, left: 0, padding: 0, is_verified: false }
+    }
+
+    /// The members of a layer, whose digest shows that it is complete. Some builders omit the last padding.
+    pub(crate) fn of_layer(input: R) -> Self {
+        Self { is_verified: true, ..Self::new(input) }
     }
 
     /// The input after the last member.
@@ -112,9 +119,12 @@ impl<R: Read> Members<R> {
         let mut extensions = Extensions::default();
         let mut room = EXTENSIONS_MAX;
         loop {
-            self.left = self.left.saturating_add(self.padding);
-            self.padding = 0;
             io::copy(self, &mut io::sink())?;
+            let padding = std::mem::take(&mut self.padding);
+            if io::copy(&mut self.input.by_ref().take(padding), &mut io::sink())? < padding {
+                let cut = io::Error::from(io::ErrorKind::UnexpectedEof);
+                return if self.is_verified { Ok(None) } else { Err(cut) };
+            }
             let Some(header) = self.header()? else { return Ok(None) };
             let size = field(&header.as_old().size, "size")?;
             self.enter(size);
@@ -250,11 +260,26 @@ impl Extensions {
             _ if key.starts_with(b"GNU.sparse.") => self.is_sparse = true,
             _ => {
                 if let Some(name) = key.strip_prefix(XATTR) {
-                    self.xattrs.push((name.to_vec(), value.to_vec()));
+                    self.xattrs.push((xattr_name(name), value.to_vec()));
                 }
             }
         }
         Some(())
+    }
+}
+
+/// The name of an extended attribute in a PAX key. GNU tar writes `=` as `%3D`, and `%` as `%25`.
+fn xattr_name(mut key: &[u8]) -> Vec<u8> {
+    let mut name = Vec::with_capacity(key.len());
+    loop {
+        let (byte, rest) = match key {
+            [b'%', b'3', b'D', rest @ ..] => (b'=', rest),
+            [b'%', b'2', b'5', rest @ ..] => (b'%', rest),
+            [byte, rest @ ..] => (*byte, rest),
+            [] => return name,
+        };
+        name.push(byte);
+        key = rest;
     }
 }
 

@@ -37,6 +37,20 @@ fn is_whiteout(path: &Path) -> bool {
 }
 
 #[test]
+fn a_layer_may_end_within_its_last_padding() {
+    if !is_root() {
+        return;
+    }
+    let whole = Tar::new().file("a", "12345").bytes();
+    for end in [517, 600] {
+        let (dir, _contents) = unpacked(&whole[..end], &[]).unwrap();
+        assert_eq!(fs::read(dir.path().join("a")).unwrap(), b"12345");
+        assert!(plain(&whole[..end]).is_err(), "no digest shows that the archive is complete");
+    }
+    assert!(unpacked(&whole[..516], &[]).is_err());
+}
+
+#[test]
 fn a_layer_is_unpacked_in_the_form_for_overlayfs() {
     if !is_root() {
         return;
@@ -267,6 +281,24 @@ fn a_sparse_file_in_the_old_form_of_gnu_tar_keeps_its_holes() {
             assert_eq!(fs::read_to_string(dir.path().join("next")).unwrap(), "x");
         }
     }
+}
+
+#[test]
+fn only_the_files_of_a_volume_get_trusted_attributes() {
+    if !is_root() {
+        return;
+    }
+    let records: &[(&str, &[u8])] = &[
+        ("SCHILY.xattr.trusted.overlay.redirect", b"/etc"),
+        ("SCHILY.xattr.trusted.SGI_ACL_FILE", b"x"),
+    ];
+    let archive = Tar::new().pax(records).file("a", "one").bytes();
+    let (files, volume) = (plain(&archive).unwrap(), tempfile::tempdir().unwrap());
+    unpack_volume(archive.as_slice(), volume.path(), 0).unwrap();
+    let (file, kept) = (files.path().join("a"), volume.path().join("a"));
+    assert_eq!(xattr(&file, "trusted.overlay.redirect"), None);
+    assert_eq!(xattr(&kept, "trusted.overlay.redirect").as_deref(), Some(b"/etc".as_slice()));
+    assert_eq!(xattr(&kept, "trusted.SGI_ACL_FILE"), None);
 }
 
 #[test]

@@ -73,6 +73,8 @@ pub(crate) struct Contents {
 #[derive(Debug)]
 pub(super) struct Tree {
     form: Form,
+    /// Whether the files keep all extended attributes of a volume's data.
+    is_volume: bool,
     places: Directories,
     contents: Contents,
     room: DiskReserve,
@@ -95,7 +97,13 @@ impl Tree {
         room: DiskReserve,
     ) -> Result<Self, Error> {
         let places = Directories::new(base, below, form != Form::Files)?;
-        Ok(Self { form, places, contents: Contents::default(), room, buffer: vec![0; PART] })
+        let (contents, buffer) = (Contents::default(), vec![0; PART]);
+        Ok(Self { form, is_volume: false, places, contents, room, buffer })
+    }
+
+    /// Makes the files keep all extended attributes of a volume's data.
+    pub(super) fn of_volume(self) -> Self {
+        Self { is_volume: true, ..self }
     }
 
     /// Writes all members.
@@ -141,8 +149,8 @@ impl Tree {
     fn member<R: Read>(&mut self, mut member: Member, content: &mut R) -> Result<(), Error> {
         let shown = PathBuf::from(OsString::from_vec(std::mem::take(&mut member.path)));
         let path = self.inside(&shown)?;
-        let attributes =
-            Attributes::of_member(&mut member).map_err(|why| self.refused(&shown, why))?;
+        let attributes = Attributes::of_member(&mut member, self.is_volume)
+            .map_err(|why| self.refused(&shown, why))?;
         let Some(name) = path.file_name() else {
             if member.kind == EntryType::Directory {
                 self.contents.root = Some((attributes.mode, attributes.uid, attributes.gid));

@@ -10,7 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use super::in_flight::{Arrival, Step};
 use super::partial_file::{self, End};
-use super::{Chunks, Job, Progress, joined};
+use super::serve::PART;
+use super::{AT_ONCE, Chunks, Job, Progress, joined};
 use crate::manifest::Descriptor;
 use crate::{Digest, Error};
 
@@ -131,8 +132,10 @@ impl Job<'_> {
         if may_ask_others && !self.how.sources.is_empty() {
             for source in self.others(at.digest).await {
                 let read = source.read(at.digest, at.done).await.map_err(|error| error.to_string());
+                // The downloads of a pull share the link.
+                let link = source.link_time(AT_ONCE * PART);
                 let fed = match read {
-                    Ok(chunks) => self.feed(chunks, at.done, at, patience / 4).await,
+                    Ok(chunks) => self.feed(chunks, at.done, at, patience / 4 + link).await,
                     Err(why) => Err(why),
                 };
                 if let Err(why) = fed {

@@ -5,6 +5,7 @@ use tokio::time::timeout;
 
 use super::{Job, Source, blocking};
 use crate::manifest::{DOCUMENT_MAX, Document, Manifest};
+use crate::registry::Session;
 use crate::{Digest, Error, ImageConfig, Images, Platform};
 
 /// A document of an image.
@@ -16,39 +17,40 @@ pub(super) enum Kind {
     Configuration,
 }
 
+/// Gets a manifest from one place. A broken mirror may answer with a web page.
+async fn manifest(place: &Session, reference: &str) -> Result<(Digest, Vec<u8>), Error> {
+    let (digest, bytes) = place.manifest(reference).await?;
+    super::read(digest, &bytes).map(|_document| (digest, bytes))
+}
+
 impl Job<'_> {
-    /// Asks the mirrors and the registry for a manifest. If all of them fail, returns the registry's error.
-    pub(super) async fn ask_for_manifest(
-        &self,
-        reference: &str,
-    ) -> Result<(Digest, Vec<u8>), Error> {
+    /// The digest in the name, or else the digest that a mirror or the registry has for its tag.
+    pub(super) async fn digest(&self) -> Result<Digest, Error> {
+        if let Some(digest) = self.name.digest() {
+            return Ok(digest);
+        }
+        let tag = self.name.tag().unwrap_or_default();
         let asked = self.ask_places(self.all_places(), |place| {
             Box::pin(async move {
-                let (digest, bytes) = place.manifest(reference).await?;
-                // A broken mirror may answer with a web page.
-                super::read(digest, &bytes).map(|_document| (digest, bytes))
+                match place.digest_of(tag).await? {
+                    Some(digest) => Ok((digest, None)),
+                    None => manifest(place, tag).await.map(|(digest, bytes)| (digest, Some(bytes))),
+                }
             })
         });
         let (_place, (digest, bytes)) = asked.await?;
         self.images.confirmed().add(digest);
-        Ok((digest, bytes))
+        if let Some(bytes) = bytes {
+            self.keep_if_possible(digest, bytes).await;
+        }
+        Ok(digest)
     }
 
     /// Downloads manifest and configuration, and checks that containers can start from the image.
     pub(super) async fn documents(&mut self) -> Result<Digest, Error> {
-        let digest = match self.name.digest() {
-            Some(digest) => {
-                self.lease.add(digest);
-                self.document(Kind::Manifest, digest).await?;
-                digest
-            }
-            None => {
-                let (digest, bytes) = self.ask_for_manifest(&self.wanted()).await?;
-                self.lease.add(digest);
-                self.keep(bytes).await?;
-                digest
-            }
-        };
+        let digest = self.digest().await?;
+        self.lease.add(digest);
+        self.document(Kind::Manifest, digest).await?;
         let index = match self.images.document(digest)? {
             Document::Manifest(manifest) => return self.configuration(digest, &manifest).await,
             Document::Index(index) => index,
@@ -75,6 +77,17 @@ impl Job<'_> {
     async fn keep(&self, bytes: Vec<u8>) -> Result<(), Error> {
         let images = self.images.clone();
         blocking(move || images.keep_document(&bytes)).await
+    }
+
+    /// Stores a document that a lookup has fetched. A lookup also works on a full disk, and frees no space.
+    async fn keep_if_possible(&self, digest: Digest, bytes: Vec<u8>) {
+        let images = self.images.clone();
+        if !images.is_read_only()
+            && images.blobs().size(digest).is_none()
+            && let Err(error) = blocking(move || images.blobs().put(&bytes)).await
+        {
+            tracing::debug!(%digest, %error, "a document is not stored");
+        }
     }
 
     /// Downloads a document, or waits for another pull that is downloading it.
@@ -125,17 +138,26 @@ impl Job<'_> {
         Images::defaults_of(config, &self.read_document(Kind::Configuration, config).await?)
     }
 
-    /// Reads a document from the local store. A missing document is fetched, but not stored.
+    /// Reads a document from the local store. A missing document is fetched, once for all callers.
     pub(super) async fn read_document(&self, kind: Kind, digest: Digest) -> Result<Vec<u8>, Error> {
+        let arrival = self.images.arrivals().of(digest);
+        let _turn = arrival.turn.lock().await;
+        if let Ok(bytes) = self.stored(kind, digest).await {
+            return Ok(bytes);
+        }
+        let bytes = self.fetch_document(kind, digest).await?;
+        self.keep_if_possible(digest, bytes.clone()).await;
+        Ok(bytes)
+    }
+
+    /// Reads a document from the local store.
+    pub(super) async fn stored(&self, kind: Kind, digest: Digest) -> Result<Vec<u8>, Error> {
         let what = match kind {
             Kind::Manifest => "manifest",
             Kind::Configuration => "configuration",
         };
         let images = self.images.clone();
-        match blocking(move || images.blobs().document(what, digest)).await {
-            Ok(bytes) => Ok(bytes),
-            Err(_absent) => self.fetch_document(kind, digest).await,
-        }
+        blocking(move || images.blobs().document(what, digest)).await
     }
 
     /// Gets a document from another node, a mirror or the registry.
@@ -153,7 +175,13 @@ impl Job<'_> {
             }
         }
         if kind == Kind::Manifest {
-            return self.ask_for_manifest(&digest.to_string()).await.map(|(_digest, bytes)| bytes);
+            let reference = digest.to_string();
+            let reference = reference.as_str();
+            let asked =
+                self.ask_places(self.all_places(), |place| Box::pin(manifest(place, reference)));
+            let (_place, (_digest, bytes)) = asked.await?;
+            self.images.confirmed().add(digest);
+            return Ok(bytes);
         }
         let asked = self.ask_places(self.all_places(), |place| {
             Box::pin(place.document("configuration", digest))

@@ -2,6 +2,7 @@
 
 mod base;
 mod blob;
+mod borrowed;
 mod documents;
 mod follow;
 mod in_flight;
@@ -22,6 +23,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::task::JoinHandle;
 
+pub(crate) use borrowed::Borrowed;
 use documents::Kind;
 pub(crate) use follow::Follow;
 pub(crate) use in_flight::Arrivals;
@@ -29,7 +31,7 @@ use in_flight::Unfinished;
 pub use source::{Chunks, Held, Source};
 
 use crate::manifest::{Descriptor, Document};
-use crate::registry::{Login, Session};
+use crate::registry::{Login, Retries, Session};
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, ImageConfig, Images, Platform, Reference};
 
@@ -69,7 +71,7 @@ pub struct Progress {
     pub size: u64,
 }
 
-/// The result of resolving a name in its registry.
+/// The result of resolving a name on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
     /// The digest that the name stands for now, to which a caller can pin the image. If the image has an index,
@@ -100,24 +102,22 @@ struct Job<'a> {
 }
 
 impl Images {
-    /// Asks the registry for the current digest of `name`. Stores nothing.
+    /// The digest that `name` stands for in its registry now, to which a caller can pin the image. If the image
+    /// has an index, this is the digest of the index, so that each node finds the image for its own platform.
     ///
     /// # Errors
     /// Why the registry did not return a digest.
-    pub async fn resolve(&self, name: &Reference, how: &Pull) -> Result<Resolved, Error> {
-        let job = self.job(name, how).await?;
-        let (digest, bytes) = job.ask_for_manifest(&job.wanted()).await?;
-        let platforms = job.platforms(digest, &bytes).await?;
-        Ok(Resolved { digest, platforms })
+    pub async fn resolve(&self, name: &Reference, how: &Pull) -> Result<Digest, Error> {
+        self.lookup(name, how).await?.digest().await
     }
 
     /// The platforms of the image `name`, which must have a digest. Asks this node first, then other sources,
-    /// then the registry. Stores nothing.
+    /// then the registry. The documents are stored, so that no pull has to fetch them again.
     ///
     /// # Errors
     /// Why no source could provide the platforms.
     pub async fn platforms(&self, name: &Reference, how: &Pull) -> Result<Vec<Platform>, Error> {
-        let job = self.job(name, how).await?;
+        let job = self.lookup(name, how).await?;
         let unnamed = || Error::Unknown { image: name.familiar() };
         let digest = name.digest().ok_or_else(unnamed)?;
         let bytes = job.read_document(Kind::Manifest, digest).await?;
@@ -126,12 +126,11 @@ impl Images {
 
     /// The defaults for containers of the image `name`, which must have a digest. Uses this node's platform if the
     /// image supports it, and the image's first platform if not. Asks the same sources as [`Self::platforms`].
-    /// Stores nothing.
     ///
     /// # Errors
     /// Why no source could provide the defaults.
     pub async fn defaults(&self, name: &Reference, how: &Pull) -> Result<ImageConfig, Error> {
-        let job = self.job(name, how).await?;
+        let job = self.lookup(name, how).await?;
         job.defaults(name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?).await
     }
 
@@ -202,6 +201,13 @@ impl Images {
         Ok(Pulled { digest, lease: job.lease })
     }
 
+    /// A job that only reads documents.
+    async fn lookup<'a>(&'a self, name: &'a Reference, how: &'a Pull) -> Result<Job<'a>, Error> {
+        let mut job = self.job(name, how).await?;
+        job.places.iter_mut().for_each(|place| place.retries = Retries::LOOKUP);
+        Ok(job)
+    }
+
     async fn job<'a>(&'a self, name: &'a Reference, how: &'a Pull) -> Result<Job<'a>, Error> {
         let places = self.registries().places(name, &how.login).await?;
         Ok(Job {
@@ -232,17 +238,12 @@ async fn joined<T>(work: JoinHandle<T>) -> T {
     }
 }
 
-fn read(digest: Digest, bytes: &[u8]) -> Result<Document, Error> {
+/// Parses the manifest or index `digest`.
+pub(crate) fn read(digest: Digest, bytes: &[u8]) -> Result<Document, Error> {
     Document::read(bytes).map_err(|why| Error::BadDocument { what: "manifest", digest, why })
 }
 
 impl Job<'_> {
-    /// The reference to request from the registry: the name's digest, or its tag if it has no digest.
-    fn wanted(&self) -> String {
-        let tag = || self.name.tag().unwrap_or_default().to_owned();
-        self.name.digest().map_or_else(tag, |digest| digest.to_string())
-    }
-
     /// Downloads the blobs of layers that were unpacked before this pull. Another image may have brought such a
     /// layer with another compression, or the blob was removed to free space.
     async fn complete(&mut self, image: Digest) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use super::{Chunks, Follow, Held};
 use crate::{Digest, Images};
 
 /// Size of a part in bytes.
-const PART: usize = 128 << 10;
+pub(super) const PART: usize = 128 << 10;
 
 impl Images {
     /// How much of a blob this node has. Other nodes get this value through a [`super::Source`].

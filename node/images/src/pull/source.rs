@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::Digest;
 
-/// Time limit for a source to report what it has.
+/// Time limit for a source to report what it has, without the time for its link.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Interval for polling sources that may soon start downloading a blob.
 const TURN: Duration = Duration::from_millis(250);
@@ -47,6 +47,11 @@ pub trait Source: Debug + Send + Sync {
     /// How much of a blob the source has. `None` if the source does not answer; no pull waits for such a source.
     fn has(&self, digest: Digest) -> BoxFuture<'_, Option<Held>>;
 
+    /// The time that the link to the source adds to an exchange of `bytes`.
+    fn link_time(&self, _bytes: usize) -> Duration {
+        Duration::ZERO
+    }
+
     /// Reads the blob starting at byte `offset`. Waits for parts that the source is still receiving.
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
 }
@@ -72,7 +77,9 @@ pub(super) async fn choose(
     let own = rank(digest, own);
     let mut waited = Duration::ZERO;
     loop {
-        let asked = order.iter().map(|(_rank, source)| timeout(ANSWER_WITHIN, source.has(digest)));
+        let asked = order.iter().map(|(_rank, source)| {
+            timeout(ANSWER_WITHIN + source.link_time(0), source.has(digest))
+        });
         let (mut whole, mut parts, mut is_next) = (Vec::new(), Vec::new(), true);
         for ((rank, source), held) in order.iter().zip(join_all(asked).await) {
             let is_before = *rank < own;

@@ -86,11 +86,9 @@ async fn concurrent_pulls_download_an_image_once() {
     let pinned = name.pinned(digest);
     images.pull(&pinned, &Pull::default()).await.unwrap();
     assert_eq!(registry.seen("/blobs/").len(), 3, "two layers and the configuration");
-    let resolved = images.resolve(&name, &Pull::default()).await.unwrap();
-    assert_eq!(
-        (resolved.digest, resolved.platforms),
-        (digest, vec![Platform { variant: None, ..Platform::here() }])
-    );
+    assert_eq!(images.resolve(&name, &Pull::default()).await.unwrap(), digest);
+    let platforms = images.platforms(&pinned, &Pull::default()).await.unwrap();
+    assert_eq!(platforms, [Platform { variant: None, ..Platform::here() }]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -311,7 +309,7 @@ async fn the_registry_answers_for_a_mirror_that_is_overloaded_or_sends_a_web_pag
         let (_dir, images) = node_with_mirror(&registry, &mirror, 15);
         images.pull(&registry.name("v0"), &Pull::default()).await.unwrap();
         assert!(is_whole(&images, digest));
-        let asked: Vec<_> = mirror.seen("").into_iter().map(|request| request.path).collect();
+        let asked: Vec<_> = mirror.seen("").into_iter().map(|it| (it.method, it.path)).collect();
         let distinct: BTreeSet<_> = asked.iter().collect();
         assert_eq!(asked.len(), distinct.len(), "the pull waited for the mirror: {asked:?}");
     }
@@ -334,7 +332,7 @@ async fn a_slow_mirror_is_awaited_if_the_registry_fails() {
     });
     let (_dir, images) = node_with_mirror(&registry, &mirror, 15);
     let resolved = images.resolve(&registry.name("v0"), &Pull::default()).await.unwrap();
-    assert_eq!(resolved.digest, digest);
+    assert_eq!(resolved, digest);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -445,6 +443,59 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
     assert!(!other.is_pulled(digest), "the image still counts as loaded after a pull by digest");
 }
 
+/// Another node behind a link that delays its first answer, and the start of each blob.
+#[derive(Debug)]
+struct DistantPeer(Images, AtomicBool);
+
+impl Source for DistantPeer {
+    fn name(&self) -> &str {
+        "distant"
+    }
+
+    fn is_pulling(&self) -> bool {
+        false
+    }
+
+    fn has(&self, digest: Digest) -> BoxFuture<'_, Option<Held>> {
+        let delay = if self.1.swap(true, Ordering::Relaxed) { 0 } else { 1200 };
+        let held = Some(self.0.held(digest));
+        tokio::time::sleep(Duration::from_millis(delay)).map(move |()| held).boxed()
+    }
+
+    fn link_time(&self, _bytes: usize) -> Duration {
+        Duration::from_secs(60)
+    }
+
+    fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, std::io::Result<Chunks>> {
+        // A document has the whole patience, and a layer only a quarter of it.
+        let is_layer = self.0.blobs().size(digest).is_some_and(|size| size > 100_000);
+        let late = tokio::time::sleep(Duration::from_millis(if is_layer { 1500 } else { 0 }));
+        let chunks = self.0.serve(digest, offset);
+        let chunks: Chunks = Box::pin(late.map(move |()| chunks).flatten_stream());
+        async move { Ok(chunks) }.boxed()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_image_is_copied_over_a_slow_link() {
+    if !is_root() {
+        return;
+    }
+    let (mut layout, digest, _blob) = layout();
+    // No program listens on this address.
+    let down = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    layout.list[0]["annotations"] = json!({"io.containerd.image.name": format!("{down}/app:1")});
+    let ((_dir, one), other_dir) = (node(), tempfile::tempdir().unwrap());
+    one.load(layout.tar().as_slice()).unwrap();
+    let other = open(other_dir.path(), 4000);
+    let peer = DistantPeer(one, AtomicBool::new(false));
+    let how =
+        Pull { sources: vec![Arc::new(peer)], own_name: "other".to_owned(), ..Pull::default() };
+    let name: Reference = format!("{down}/app:1").parse().unwrap();
+    other.pull(&name.pinned(digest), &how).await.unwrap();
+    assert!(is_whole(&other, digest));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_stores_the_blobs_of_layers_that_are_already_unpacked() {
     if !is_root() {
@@ -527,7 +578,7 @@ async fn a_pull_uses_the_proxy_with_its_login() {
         let images = Images::open(dir.path(), settings).unwrap();
         let name = "registry.invalid/app:v0".parse().unwrap();
         match images.resolve(&name, &Pull::default()).await {
-            Ok(found) => assert!(is_taken && found.digest == digest),
+            Ok(found) => assert!(is_taken && found == digest),
             Err(error) => {
                 let told = error.to_string();
                 assert!(!is_taken && told.contains("407") && !told.contains("wrong"), "{told}");

@@ -1,5 +1,8 @@
 //! Authentication challenges of a registry: the header `WWW-Authenticate`.
 
+use http::HeaderMap;
+use http::header::WWW_AUTHENTICATE;
+
 /// A challenge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Challenge {
@@ -17,7 +20,35 @@ pub(super) struct Realm {
     pub(super) scope: Option<String>,
 }
 
+impl Realm {
+    /// The scopes to request for `actions`, such as `pull,push`, on `repository`. A challenge names only the
+    /// actions of one request, but Quay creates a repository only for a token with `push`. The challenge's name
+    /// for the repository is kept, because a gateway may have changed it.
+    pub(super) fn scopes(&self, repository: Option<&str>, actions: &str) -> Vec<String> {
+        let widened = |scope: &str| match scope.rsplit_once(':') {
+            Some((name, named)) if repository.is_some() && name.starts_with("repository:") => {
+                let more = named.split(',').filter(|it| !actions.split(',').any(|own| own == *it));
+                let all: Vec<_> = actions.split(',').chain(more).collect();
+                format!("{name}:{}", all.join(","))
+            }
+            _ => scope.to_owned(),
+        };
+        let named = self.scope.as_deref().unwrap_or_default().split_whitespace();
+        let mut scopes: Vec<_> = named.map(widened).collect();
+        if scopes.is_empty() {
+            scopes.extend(repository.map(|name| format!("repository:{name}:{actions}")));
+        }
+        scopes
+    }
+}
+
 impl Challenge {
+    /// The challenge to answer. A token is preferred over sending the password with each request.
+    pub(super) fn best(headers: &HeaderMap) -> Option<Self> {
+        let all = headers.get_all(WWW_AUTHENTICATE).iter().filter_map(|it| it.to_str().ok());
+        all.filter_map(Self::read).min_by_key(|challenge| *challenge == Self::Basic)
+    }
+
     /// Parses a header; `None` if the challenge is not supported.
     pub(super) fn read(header: &str) -> Option<Self> {
         let (scheme, rest) = header.trim().split_once(' ').unwrap_or((header.trim(), ""));
@@ -62,6 +93,20 @@ fn pairs(mut text: &str) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_is_requested_for_the_actions_of_the_challenge_and_of_the_session() {
+        for (named, expected) in [
+            (None, "repository:a/b:pull,push"),
+            (Some("repository:a/b:pull"), "repository:a/b:pull,push"),
+            (Some("repository:org/a/b:push,delete"), "repository:org/a/b:pull,push,delete"),
+            (Some("aws"), "aws"),
+        ] {
+            let realm = Realm { scope: named.map(str::to_owned), ..Realm::default() };
+            assert_eq!(realm.scopes(Some("a/b"), "pull,push").join(" "), expected);
+        }
+        assert!(Realm::default().scopes(None, "pull").is_empty());
+    }
 
     #[test]
     fn authentication_challenges_of_common_registries_are_understood() {

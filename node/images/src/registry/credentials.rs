@@ -26,13 +26,15 @@ pub enum Login {
     Stored,
     /// The given one.
     Given(Credentials),
+    /// The given one, and the stored one if the registry refuses it. The given one may have expired.
+    Preferred(Credentials),
     /// No login: only public images can be pulled.
     Nobody,
 }
 
 impl From<Option<Credentials>> for Login {
     fn from(given: Option<Credentials>) -> Self {
-        given.map_or(Self::Stored, Self::Given)
+        given.map_or(Self::Stored, Self::Preferred)
     }
 }
 
@@ -97,6 +99,8 @@ pub(super) enum LoginLocation {
         program: String,
         /// The name of the registry in the helper.
         server: String,
+        /// The login in the file, for the case that the helper has none.
+        otherwise: Option<Credentials>,
     },
 }
 
@@ -125,20 +129,16 @@ impl LoginLocation {
                 format!("it is not a valid Docker configuration: see line {line}, column {column}")
             })?;
         let login = config.auths.iter().find(|(entry, _login)| registry_of(entry) == registry);
-        if let Some(found) = login.and_then(|(_entry, login)| login.read()) {
-            return Ok(Some(Self::Here(found)));
-        }
+        let here = login.and_then(|(_entry, login)| login.read());
+        // As in Docker, a helper comes first: the file may still have a password that has expired.
         let helper = config.cred_helpers.iter().find(|(entry, _)| registry_of(entry) == registry);
-        let Some(name) = helper.map(|(_entry, helper)| helper).or(config.creds_store.as_ref())
-        else {
-            return Ok(None);
+        let name = helper.map(|(_entry, helper)| helper).or(config.creds_store.as_ref());
+        let Some(name) = name.filter(|name| !name.is_empty()) else {
+            return Ok(here.map(Self::Here));
         };
-        if name.is_empty()
-            || name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c))
-        {
-            return Err(
-                "the credential helper (credsStore, credHelpers) has an invalid name".to_owned()
-            );
+        if name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c)) {
+            let why = "the credential helper (credsStore, credHelpers) has an invalid name";
+            return here.map(|login| Some(Self::Here(login))).ok_or_else(|| why.to_owned());
         }
         let server = match login {
             Some((entry, _login)) => entry,
@@ -146,20 +146,19 @@ impl LoginLocation {
             None => registry,
         };
         let (program, server) = (format!("docker-credential-{name}"), server.to_owned());
-        Ok(Some(Self::By { program, server }))
+        Ok(Some(Self::By { program, server, otherwise: here }))
     }
 }
 
 impl Credentials {
-    /// The login for `registry` in the content of a `~/.docker/config.json`, unless the login is stored in a
-    /// credential helper.
+    /// The login for `registry` in the content of a `~/.docker/config.json`. No credential helper is asked.
     ///
     /// # Errors
     /// A message for the user that says why the content cannot be used.
     pub fn in_docker(text: &str, registry: &str) -> Result<Option<Self>, String> {
         let login = |kept| match kept {
             LoginLocation::Here(login) => Some(login),
-            LoginLocation::By { .. } => None,
+            LoginLocation::By { otherwise, .. } => otherwise,
         };
         Ok(LoginLocation::find(text, registry)?.and_then(login))
     }
@@ -181,8 +180,11 @@ impl Credentials {
             bytes => bytes.map_err(|error| error.to_string())?,
         };
         match LoginLocation::find(&encoding::text(&bytes)?, registry)? {
-            Some(LoginLocation::By { program, server }) => {
-                helper::ask(Path::new(&program), &server, home, patience).await
+            Some(LoginLocation::By { program, server, otherwise }) => {
+                match helper::ask(Path::new(&program), &server, home, patience).await {
+                    Ok(None) | Err(_) if otherwise.is_some() => Ok(otherwise),
+                    answer => answer,
+                }
             }
             Some(LoginLocation::Here(login)) => Ok(Some(login)),
             None => Ok(None),
@@ -240,19 +242,19 @@ mod tests {
         let find = |registry| LoginLocation::find(text, registry);
         let password = |user: &str, password: &str| {
             let (user, password) = (user.to_owned(), password.to_owned());
-            Ok(Some(LoginLocation::Here(Credentials::Password { user, password })))
+            Ok(Some(Credentials::Password { user, password }))
         };
         let by = |name: &str, server: &str| {
             let program = format!("docker-credential-{name}");
-            Ok(Some(LoginLocation::By { program, server: server.to_owned() }))
+            Ok(Some(LoginLocation::By { program, server: server.to_owned(), otherwise: None }))
         };
-        assert_eq!(find("docker.io"), password("me", "a:b"));
-        assert_eq!(find("host:5000"), password("me", "p"));
-        assert_eq!(
-            find("azure.example"),
-            Ok(Some(LoginLocation::Here(Credentials::Identity("t".to_owned()))))
-        );
-        assert_eq!(find("token.example"), find("azure.example"));
+        let in_file = |registry| Credentials::in_docker(text, registry);
+        assert_eq!(in_file("docker.io"), password("me", "a:b"));
+        assert_eq!(in_file("host:5000"), password("me", "p"));
+        assert_eq!(in_file("azure.example"), Ok(Some(Credentials::Identity("t".to_owned()))));
+        assert_eq!(in_file("token.example"), in_file("azure.example"));
+        let both = find("host:5000");
+        assert!(matches!(both, Ok(Some(LoginLocation::By { otherwise: Some(_), .. }))), "{both:?}");
         assert_eq!(find("other.example"), by("pass", "other.example"));
         assert_eq!(find("kept.example"), by("pass", "https://kept.example/v2/"));
         assert_eq!(find("gcr.example"), by("gcloud", "gcr.example"));
@@ -275,7 +277,9 @@ mod tests {
             Credentials::of_docker(&config, dir.path(), "host", Duration::from_secs(1)).await
         };
         let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-        let text = r#"{"auths": {"host": {"username": "me", "password": "p"}}}"#;
+        // The helper does not exist, so the login in the file is used.
+        let text =
+            r#"{"auths": {"host": {"username": "me", "password": "p"}}, "credsStore": "absent"}"#;
         let login = Credentials::Password { user: "me".to_owned(), password: "p".to_owned() };
         assert_eq!(read(wide(&format!("\u{feff}{text}"))).await, Ok(Some(login)));
         for (bytes, expected) in [

@@ -2,15 +2,15 @@
 //! sends no login.
 
 use std::io;
+use std::time::Duration;
 
-use http::header::{HOST, LOCATION, USER_AGENT};
-use http::{Request, Uri};
+use http::header::LOCATION;
+use http::{Method, Uri};
 
 use super::Registries;
 use super::address::Address;
-use super::exchange::exchange;
-use super::route::Route;
-use super::session::nothing;
+use super::client::request;
+use super::exchange::nothing;
 use crate::pull::Chunks;
 
 /// Maximum number of redirects.
@@ -20,7 +20,7 @@ impl Registries {
     /// The content at `url`. Redirects follow the same rules as for registries. A redirect from TLS to plain HTTP
     /// is refused. A redirect to another host must use TLS, and must not point to a loopback address.
     pub(crate) async fn download(&self, url: &str) -> io::Result<Chunks> {
-        let (tls, patience) = (self.tls().await.map_err(io::Error::other)?, self.settings.patience);
+        let client = self.client().await.map_err(io::Error::other)?;
         let (mut url, mut before) = (url.parse::<Uri>().ok(), None::<Address>);
         for _redirect in 0..=REDIRECTS_MAX {
             let valid = url.and_then(|url| Some((Address::of(&url)?, url)));
@@ -28,11 +28,8 @@ impl Registries {
             if before.is_some_and(|before| !before.may_lead_to(&to)) {
                 return Err(io::Error::other(format!("a redirect to {to} is not allowed")));
             }
-            let request = Request::get(asked.path_and_query().map_or("/", |path| path.as_str()));
-            let request = request.header(HOST, to.authority()).header(USER_AGENT, "swarm");
-            let request = request.body(nothing()).map_err(io::Error::other)?;
-            let route = Route { to: &to, proxy: self.settings.proxies.to(&to), tls: &tls };
-            let answer = exchange(route, request, (patience, patience)).await?;
+            let head = request(&Method::GET, &to, &asked);
+            let answer = client.send(&to, head, &nothing, Duration::ZERO).await?;
             let (status, next) = (answer.status(), answer.headers().get(LOCATION));
             url = match next.and_then(|next| next.to_str().ok()).filter(|_| status.is_redirection())
             {

@@ -1,37 +1,47 @@
-//! One HTTP request and its response, on a dedicated connection.
+//! One HTTP request and its response.
 //!
 //! The future that waits for the response also drives the connection. Dropping the future cancels the request and
-//! closes the connection.
+//! closes the connection. A connection whose response was read completely serves further requests.
 
 use std::fmt;
-use std::future::Future;
 use std::io;
-use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either, FutureExt as _, select};
 use futures::stream::{self, StreamExt as _};
 use http::{Request, Response};
-use http_body_util::BodyExt as _;
-use http_body_util::combinators::UnsyncBoxBody;
-use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::{Body as _, Incoming};
 use tokio::time::timeout;
 
-use super::route::{Route, Stream};
+use super::dial::late;
+use super::pool::{Connection, Pool, Sending};
+use super::route::Route;
 use crate::pull::Chunks;
 
-/// The body of a request.
-pub(super) type Sending = UnsyncBoxBody<Bytes, io::Error>;
-/// Drives a connection; `None` when it is closed.
-type Driver = Option<BoxFuture<'static, ()>>;
+/// Limits for reading a body that is not needed. Beyond them, a new connection is cheaper.
+const DISCARDED_MAX: u64 = 64 << 10;
+const DISCARD_WITHIN: Duration = Duration::from_millis(250);
+
+/// Creates the body of a request, once for each attempt.
+pub(super) type Content<'a> = &'a (dyn Fn() -> Sending + Send + Sync);
+
+/// An empty body.
+pub(super) fn nothing() -> Sending {
+    whole(Bytes::new())
+}
+
+/// A body that is in memory.
+pub(super) fn whole(bytes: impl Into<Bytes>) -> Sending {
+    Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
+}
 
 /// The body of a response, read as a stream.
 pub(crate) struct Body {
     incoming: Incoming,
-    driver: Driver,
+    /// `None` once the body has ended.
+    connection: Option<Connection>,
+    pool: Pool,
     patience: Duration,
 }
 
@@ -39,23 +49,6 @@ impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Body")
     }
-}
-
-async fn drive<T>(driver: &mut Driver, work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    if let Some(running) = driver {
-        if let Either::Left((done, _running)) = select(&mut work, running).await {
-            return done;
-        }
-        *driver = None;
-    }
-    work.await
-}
-
-async fn open(stream: Box<dyn Stream>) -> io::Result<(SendRequest<Sending>, Driver)> {
-    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // The connection's own result can be dropped, because the request fails with the same error.
-    Ok((sender, Some(connection.map(drop).boxed())))
 }
 
 /// Extracts the underlying system message from the wrappers of hyper and rustls.
@@ -67,37 +60,49 @@ pub(super) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     error.to_string()
 }
 
-/// Sends `request` along `route`. `within` is the time limit for the head of the response, and `patience` is the
+/// Sends a request along `route`. `within` is the time limit for the head of the response, and `patience` is the
 /// time limit for each part of its body.
 pub(super) async fn exchange(
     route: Route<'_>,
-    mut request: Request<Sending>,
+    pool: &Pool,
+    (mut head, content): (Request<()>, Content<'_>),
     (within, patience): (Duration, Duration),
 ) -> io::Result<Response<Body>> {
-    let work = async {
-        route.address(&mut request)?;
-        let (mut sender, mut driver) = open(route.connect(patience).await?).await?;
-        let answer = drive(&mut driver, sender.send_request(request)).await;
-        let answer = answer.map_err(|error| io::Error::other(innermost(&error)))?;
-        Ok(answer.map(|incoming| Body { incoming, driver, patience }))
+    route.address(&mut head)?;
+    let request = || head.clone().map(|()| content());
+    let with_body = |answer: Response<Incoming>, connection| {
+        let (connection, pool) = (Some(connection), pool.clone());
+        let mut answer = answer.map(|incoming| Body { incoming, connection, pool, patience });
+        answer.body_mut().release_if_read();
+        answer
     };
-    timeout(within, work).await.map_err(|_late| late(within))?
-}
-
-pub(super) fn late(time: Duration) -> io::Error {
-    let text = format!("no answer within {} s", time.as_secs_f32());
-    io::Error::new(io::ErrorKind::TimedOut, text)
+    let work = async {
+        // A server may close an idle connection at any moment. All requests of this client can be repeated.
+        if let Some(mut idle) = pool.take(route.to).await {
+            let answer = idle.send(request()).await;
+            if let Ok(answer) = answer {
+                return Ok(with_body(answer, idle));
+            }
+        }
+        let stream = route.connect(patience).await?;
+        let mut connection = Connection::open(route.to.clone(), stream).await?;
+        let answer = connection.send(request()).await;
+        let answer = answer.map_err(|error| io::Error::other(innermost(&error)))?;
+        Ok(with_body(answer, connection))
+    };
+    timeout(within, Box::pin(work)).await.map_err(|_late| late(within))?
 }
 
 impl Body {
     /// The next part; `None` at the end.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Bytes>> {
-        loop {
-            let frame = timeout(self.patience, drive(&mut self.driver, self.incoming.frame()));
-            match frame.await.map_err(|_late| late(self.patience))? {
-                None => return Ok(None),
+        while let Some(connection) = &mut self.connection {
+            let frame = timeout(self.patience, connection.during(self.incoming.frame())).await;
+            match frame.map_err(|_late| late(self.patience))? {
+                None => self.release(),
                 Some(Err(error)) => return Err(io::Error::other(innermost(&error))),
                 Some(Ok(frame)) => {
+                    self.release_if_read();
                     // A frame without data holds the trailers, which are ignored.
                     if let Ok(data) = frame.into_data() {
                         return Ok(Some(data));
@@ -105,6 +110,25 @@ impl Body {
                 }
             }
         }
+        Ok(None)
+    }
+
+    /// A reader that knows the length does not ask for the end.
+    fn release_if_read(&mut self) {
+        if self.incoming.is_end_stream() {
+            self.release();
+        }
+    }
+
+    fn release(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            self.pool.put(connection);
+        }
+    }
+
+    /// Skips a short body, so that its connection can be used again.
+    pub(super) async fn discard(mut self) {
+        drop(timeout(DISCARD_WITHIN, self.whole(DISCARDED_MAX)).await);
     }
 
     /// The body as a stream.

@@ -1,7 +1,7 @@
 //! Gets manifests and blobs from a registry.
 
-use http::StatusCode;
 use http::header::{ACCEPT, CONTENT_RANGE, HeaderMap, RANGE};
+use http::{HeaderName, Method, StatusCode};
 
 use super::session::Session;
 use super::{Body, refusal};
@@ -11,17 +11,35 @@ use crate::{Digest, Error};
 /// The header in which the registry states the digest of the response body.
 const CONTENT_DIGEST: &str = "docker-content-digest";
 
+/// The headers of a request for a manifest.
+pub(super) fn manifest_kinds() -> Vec<(HeaderName, String)> {
+    vec![(ACCEPT, [OCI_INDEX, DOCKER_INDEX, OCI_MANIFEST, DOCKER_MANIFEST].join(", "))]
+}
+
+fn stated_digest(headers: &HeaderMap) -> Option<Digest> {
+    headers.get(CONTENT_DIGEST)?.to_str().ok()?.parse().ok()
+}
+
 impl Session {
+    /// Asks for the digest of a tag with HEAD, which does not count against Docker Hub's pull limit. `None` means
+    /// that only a GET can tell the digest, or the reason for a refusal.
+    pub(crate) async fn digest_of(&self, tag: &str) -> Result<Option<Digest>, Error> {
+        let asked = self.asked(Method::HEAD, &format!("manifests/{tag}"), manifest_kinds())?;
+        match self.send(&asked).await {
+            Ok(answer) if answer.status() == StatusCode::OK => Ok(stated_digest(answer.headers())),
+            Ok(_) | Err(Error::Forbidden { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// The manifest or index for a tag or digest, verified.
     pub(crate) async fn manifest(&self, reference: &str) -> Result<(Digest, Vec<u8>), Error> {
-        let kinds = [OCI_INDEX, DOCKER_INDEX, OCI_MANIFEST, DOCKER_MANIFEST].join(", ");
-        let asked = self.get(&format!("manifests/{reference}"), vec![(ACCEPT, kinds)])?;
+        let asked = self.get(&format!("manifests/{reference}"), manifest_kinds())?;
         let answer = self.send(&asked).await?;
         if answer.status() != StatusCode::OK {
             return Err(refusal::of(self, answer).await);
         }
-        let told =
-            answer.headers().get(CONTENT_DIGEST).and_then(|told| told.to_str().ok()?.parse().ok());
+        let told = stated_digest(answer.headers());
         let bytes = answer.into_body().whole(DOCUMENT_MAX).await;
         let bytes =
             bytes.map_err(|error| self.odd(format!("it sent an incomplete manifest: {error}")))?;

@@ -1,4 +1,5 @@
-//! Docker credential helpers (`credsStore`, `credHelpers`), which are run as `docker-credential-NAME get`.
+//! The programs that the client runs: Docker's credential helpers (`credsStore`, `credHelpers`), which are run as
+//! `docker-credential-NAME get`, and `getent`.
 
 use std::io;
 use std::path::Path;
@@ -15,6 +16,9 @@ use crate::error::plain;
 
 /// A helper's output contains this text if the helper has no login for a registry.
 const UNKNOWN: &str = "credentials not found";
+
+/// Time limit for `getent`. mDNS gives up after 5 s.
+const HOSTS_WITHIN: Duration = Duration::from_secs(6);
 
 /// The output of a helper. It has no `Debug`, because it contains a secret.
 #[derive(Deserialize)]
@@ -56,6 +60,14 @@ pub(super) async fn ask(
     let Answer { username, secret } =
         answer.map_err(|_odd| format!("{name} returned no credentials"))?;
     Ok(Credentials::of(username, secret))
+}
+
+/// The output of `getent ahosts HOST`; `None` if the program is missing or takes too long.
+pub(super) async fn hosts(host: &str) -> Option<String> {
+    let mut command = Command::new("getent");
+    command.args(["ahosts", "--", host]).stdin(Stdio::null()).kill_on_drop(true);
+    let output = timeout(HOSTS_WITHIN, command.output()).await.ok()?.ok()?;
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 async fn run(program: &Path, server: &str, home: &Path) -> io::Result<Output> {

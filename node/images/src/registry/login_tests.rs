@@ -6,12 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::json;
 
 use super::{Credentials, Login};
-use crate::testing::registry::{Registry, Reply, Request};
+use crate::testing::profiles::LOGIN;
+use crate::testing::registry::{Registry, Reply};
 use crate::testing::{Layout, Tar, images, is_root};
-use crate::{Digest, Error, Pull};
-
-/// `me:secret`, encoded for HTTP basic authentication.
-const LOGIN: &str = "Basic bWU6c2VjcmV0";
+use crate::{Digest, Error, Pull, Push};
 
 fn login(password: &str) -> Credentials {
     Credentials::Password { user: "me".to_owned(), password: password.to_owned() }
@@ -23,13 +21,9 @@ fn layout() -> (Layout, Digest) {
     (layout, digest)
 }
 
-fn header<'a>(request: &'a Request, name: &str) -> &'a str {
-    request.headers.get(name).map_or("", String::as_str)
-}
-
 /// A registry that requires the password with each request, instead of a token.
 fn with_password(layout: &Layout) -> Registry {
-    Registry::new(layout, |request| match header(request, "authorization") {
+    Registry::new(layout, |request| match request.header("authorization") {
         LOGIN if request.path == "/v2/" => Some(Reply::new(200, "{}")),
         LOGIN => None,
         _other => Some(Reply::new(401, "").with("www-authenticate", "Basic realm=\"x\"")),
@@ -40,7 +34,7 @@ fn with_password(layout: &Layout) -> Registry {
 fn with_tokens(layout: &Layout) -> Registry {
     let uses = Arc::new(AtomicUsize::new(2));
     Registry::new(layout, move |request| {
-        let (path, given) = (request.path.as_str(), header(request, "authorization"));
+        let (path, given) = (request.path.as_str(), request.header("authorization"));
         if path.starts_with("/token") {
             uses.store(0, Ordering::Relaxed);
             let token = Reply::new(200, r#"{"token": "t"}"#);
@@ -50,7 +44,7 @@ fn with_tokens(layout: &Layout) -> Registry {
         if is_valid && (request.method == "GET" || request.method == "HEAD") {
             return (path == "/v2/").then(|| Reply::new(200, "{}"));
         }
-        let demand = format!("Bearer realm=\"http://{}/token\"", header(request, "host"));
+        let demand = format!("Bearer realm=\"http://{}/token\"", request.header("host"));
         let why = r#"{"errors":[{"message":"access to the resource is denied"}]}"#;
         Some(Reply::new(401, why).with("www-authenticate", demand))
     })
@@ -92,9 +86,10 @@ async fn an_expired_token_is_renewed_and_a_missing_permission_is_no_wrong_passwo
     images
         .import(Tar::new().file("b", "2").bytes().as_slice(), &other, Default::default())
         .unwrap();
-    let error = images.push(&other, Some(login("secret")), None).await.unwrap_err();
+    let push = Push { login: how.login, ..Push::default() };
+    let error = images.push(&other, &push).await.unwrap_err();
     assert!(matches!(error, Error::Forbidden { .. }), "{error}");
     assert!(error.to_string().contains("(access to the resource is denied)"), "{error}");
-    let error = images.push(&other, None, None).await.unwrap_err().to_string();
+    let error = images.push(&other, &Push::default()).await.unwrap_err().to_string();
     assert!(error.contains("requires a login"), "{error}");
 }

@@ -9,6 +9,28 @@ use super::address::Address;
 
 type Find = dyn Fn(&str) -> Vec<String> + Send + Sync;
 
+/// The address of a registry's API.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Endpoint {
+    pub(super) server: Address,
+    /// The path in the address of a mirror, without a slash at the end.
+    prefix: String,
+}
+
+impl Endpoint {
+    /// The API at the root of `server`.
+    pub(super) fn at(server: Address) -> Self {
+        Self { server, prefix: String::new() }
+    }
+
+    /// The path below which the repositories are. As in Docker, `/v2` follows the prefix. A prefix that has this
+    /// segment is complete: Harbor and ECR serve their caches as `/v2/PROJECT`.
+    pub(super) fn root(&self) -> String {
+        let is_complete = self.prefix.split('/').any(|segment| segment == "v2");
+        if is_complete { self.prefix.clone() } else { format!("{}/v2", self.prefix) }
+    }
+}
+
 /// Finds the mirrors of a registry: `docker.io` → `https://mirror.example`. The mirrors are tried in order, before
 /// the registry. To use plain HTTP for a registry, list the registry as its own mirror with `http://`.
 #[derive(Clone)]
@@ -26,11 +48,11 @@ impl Mirrors {
     /// # Errors
     /// A message that says what is wrong with the address.
     pub fn check(address: &str) -> Result<String, String> {
-        read(address).map(|place| place.to_string())
+        read(address).map(|Endpoint { server, prefix }| format!("{server}{prefix}"))
     }
 
     /// The mirrors of a registry.
-    pub(super) fn of(&self, registry: &str) -> Result<Vec<Address>, String> {
+    pub(super) fn of(&self, registry: &str) -> Result<Vec<Endpoint>, String> {
         (self.0)(registry).iter().map(|address| read(address)).collect()
     }
 
@@ -53,13 +75,14 @@ impl fmt::Debug for Mirrors {
     }
 }
 
-fn read(address: &str) -> Result<Address, String> {
-    let uri: Option<Uri> = address.parse().ok();
-    let is_server = |uri: &Uri| {
-        let has_login = uri.authority().is_some_and(|authority| authority.as_str().contains('@'));
-        !has_login && uri.path_and_query().is_none_or(|rest| rest.as_str() == "/")
+fn read(address: &str) -> Result<Endpoint, String> {
+    let endpoint = |uri: Uri| {
+        let has_login = uri.authority()?.as_str().contains('@');
+        let prefix = uri.path().trim_end_matches('/').to_owned();
+        let server = Address::of(&uri).filter(|_server| !has_login && uri.query().is_none())?;
+        Some(Endpoint { server, prefix })
     };
-    uri.filter(is_server).as_ref().and_then(Address::of).ok_or_else(|| {
+    address.parse().ok().and_then(endpoint).ok_or_else(|| {
         format!("{address:?} is not a mirror address: write it like https://mirror.example")
     })
 }
@@ -69,14 +92,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mirror_is_a_server_without_path_and_login() {
+    fn a_mirror_is_an_address_without_query_and_login() {
         for (address, short) in [
             ("https://mirror.example/", Some("https://mirror.example")),
             ("http://10.0.0.5:5000", Some("http://10.0.0.5:5000")),
             ("https://[::1]:443", Some("https://[::1]")),
             ("mirror.example", None),
             ("ftp://mirror.example", None),
-            ("https://mirror.example/v2/cache", None),
+            ("https://mirror.example/a/cache/", Some("https://mirror.example/a/cache")),
+            ("https://mirror.example/cache?x=1", None),
             ("https://me:secret@mirror.example", None),
             ("", None),
         ] {

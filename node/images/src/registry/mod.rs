@@ -1,8 +1,12 @@
 //! Registries: pulling and pushing images with the OCI distribution protocol.
 
 mod address;
+mod authorize;
+mod caller;
 mod challenge;
+mod client;
 mod credentials;
+mod dial;
 mod download;
 mod exchange;
 mod fetch;
@@ -10,7 +14,12 @@ mod helper;
 mod known_manifests;
 #[cfg(test)]
 mod login_tests;
+mod logins;
 mod mirrors;
+mod pauses;
+mod pool;
+#[cfg(test)]
+mod profile_tests;
 mod proxy;
 mod push;
 mod refusal;
@@ -19,21 +28,26 @@ mod session;
 mod tls;
 #[cfg(test)]
 mod tls_tests;
+mod tokens;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::OnceCell;
-use tokio_rustls::TlsConnector;
 
 use address::Address;
+use client::Client;
 pub use credentials::{Credentials, Login};
+pub use dial::host_addresses;
 pub(crate) use exchange::Body;
 pub(crate) use known_manifests::KnownManifests;
+use logins::Logins;
+use mirrors::Endpoint;
 pub use mirrors::Mirrors;
 pub use proxy::Proxies;
-pub(crate) use session::Session;
+pub(crate) use session::{Retries, Session};
 
 use crate::{Error, Reference};
 
@@ -68,7 +82,7 @@ impl Default for RegistrySettings {
 /// Connections to all registries.
 pub(crate) struct Registries {
     settings: RegistrySettings,
-    tls: OnceCell<TlsConnector>,
+    client: OnceCell<Arc<Client>>,
 }
 
 impl fmt::Debug for Registries {
@@ -79,18 +93,37 @@ impl fmt::Debug for Registries {
 
 impl Registries {
     pub(crate) fn new(settings: RegistrySettings) -> Self {
-        Self { settings, tls: OnceCell::new() }
+        Self { settings, client: OnceCell::new() }
     }
 
-    async fn tls(&self) -> Result<TlsConnector, Error> {
-        let added = || self.settings.authorities.clone();
-        let read = || async {
-            let (added, first) = (added(), added().into_iter().next().unwrap_or_default());
-            let read = tokio::task::spawn_blocking(move || tls::connector(&added)).await;
+    /// The client. It is created for the first request, because the certificate authorities take memory.
+    async fn client(&self) -> Result<Arc<Client>, Error> {
+        let create = || async {
+            let RegistrySettings { mirrors, authorities, proxies, patience, .. } =
+                self.settings.clone();
+            let first = authorities.first().cloned().unwrap_or_default();
+            let read = tokio::task::spawn_blocking(move || tls::connector(&authorities)).await;
             let read = read.unwrap_or_else(|ended| Err(std::io::Error::other(ended)));
-            read.map_err(Error::io("read the certificate authorities in", &first))
+            let tls = read.map_err(Error::io("read the certificate authorities in", &first))?;
+            let (pool, tokens, pauses) = Default::default();
+            Ok::<_, Error>(Arc::new(Client {
+                mirrors,
+                proxies,
+                tls,
+                patience,
+                pool,
+                tokens,
+                pauses,
+            }))
         };
-        self.tls.get_or_try_init(read).await.cloned()
+        self.client.get_or_try_init(create).await.cloned()
+    }
+
+    /// Closes the connections that no request has used for a while.
+    pub(crate) fn close_idle(&self) {
+        if let Some(client) = self.client.get() {
+            client.pool.close_old();
+        }
     }
 
     /// The servers to ask for `image`, mirrors first.
@@ -106,8 +139,9 @@ impl Registries {
         for place in mirrors.into_iter().filter(|place| *place != own) {
             // A login that the caller has given is sent only to the registry itself, not to its mirrors.
             let of_mirror = if *login == Login::Nobody { Login::Nobody } else { Login::Stored };
-            let login = self.login(&place.authority(), of_mirror).await;
-            places.push(self.session(Some(image), place, login, "pull").await?);
+            let name = place.server.authority();
+            places
+                .push(self.session(Some(image), (name.as_str(), place), of_mirror, "pull").await?);
         }
         places.push(self.origin(image, login.clone(), "pull").await?);
         Ok(places)
@@ -122,68 +156,43 @@ impl Registries {
         actions: &'static str,
     ) -> Result<Session, Error> {
         let registry = image.registry();
-        let place = self.place(registry)?;
-        let login = self.login(registry, login).await;
-        self.session(Some(image), place, login, actions).await
+        self.session(Some(image), (registry, self.place(registry)?), login, actions).await
     }
 
-    /// A session about one image, or about the registry as a whole.
+    /// A session about one image, or about the registry as a whole. `registry` is the name under which users know
+    /// `place`.
     async fn session(
         &self,
         image: Option<&Reference>,
-        place: Address,
-        credentials: Option<Credentials>,
+        (registry, place): (&str, Endpoint),
+        login: Login,
         actions: &'static str,
     ) -> Result<Session, Error> {
+        let (root, config) = (place.root(), self.settings.docker_config.clone());
         Ok(Session {
-            registry: place.authority(),
-            place,
+            client: self.client().await?,
+            place: place.server,
+            path: image.map_or(root.clone(), |image| format!("{root}/{}", image.repository())),
+            registry: registry.to_owned(),
             image: image.map_or_else(|| "its images".to_owned(), Reference::familiar),
             repository: image.map(|image| image.repository().to_owned()),
             actions,
-            credentials,
-            mirrors: self.settings.mirrors.clone(),
-            proxies: self.settings.proxies.clone(),
-            tls: self.tls().await?,
-            patience: self.settings.patience,
-            authorization: std::sync::Mutex::default(),
+            logins: Logins::new(login, registry, config, self.settings.patience),
+            retries: Retries::TRANSFER,
         })
     }
 
     /// Whether `registry` accepts a login. A registry that needs no login accepts every login.
     pub(crate) async fn check(&self, registry: &str, login: Credentials) -> Result<(), Error> {
-        let place = self.place(registry)?;
-        self.session(None, place, Some(login), "pull").await?.check().await
+        let place = (registry, self.place(registry)?);
+        self.session(None, place, Login::Given(login), "pull").await?.check().await
     }
 
-    fn place(&self, registry: &str) -> Result<Address, Error> {
+    fn place(&self, registry: &str) -> Result<Endpoint, Error> {
         let place = Address::of_registry(registry, self.settings.mirrors.is_plain(registry));
-        place.ok_or_else(|| Error::Registry {
+        place.map(Endpoint::at).ok_or_else(|| Error::Registry {
             registry: registry.to_owned(),
             why: "it is not a valid address".to_owned(),
         })
-    }
-
-    async fn login(&self, registry: &str, login: Login) -> Option<Credentials> {
-        match login {
-            Login::Stored => self.kept_login(registry).await,
-            Login::Given(login) => Some(login),
-            Login::Nobody => None,
-        }
-    }
-
-    /// The login that `docker login` has stored. The file is read each time, so a new login is effective at once.
-    async fn kept_login(&self, registry: &str) -> Option<Credentials> {
-        let path = self.settings.docker_config.as_ref()?;
-        // Docker's credential helpers may have their own files in the home directory.
-        let home = path.parent().and_then(Path::parent).unwrap_or(Path::new("/"));
-        let kept = Credentials::of_docker(path, home, registry, self.settings.patience).await;
-        match kept {
-            Ok(login) => login,
-            Err(why) => {
-                tracing::warn!(path = %path.display(), why, "cannot use the logins of `docker login`");
-                None
-            }
-        }
     }
 }

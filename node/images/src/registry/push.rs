@@ -9,8 +9,10 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 
 use super::address::Address;
+use super::exchange::whole;
+use super::fetch::manifest_kinds;
 use super::refusal;
-use super::session::{Asked, Session, form, whole};
+use super::session::{Asked, Session, form};
 use crate::pull::Chunks;
 use crate::{Digest, Error};
 
@@ -20,8 +22,17 @@ const SPEED_MIN: u64 = 20 << 10;
 impl Session {
     /// Whether the registry has a blob.
     pub(crate) async fn has_blob(&self, digest: Digest) -> Result<bool, Error> {
-        let asked = self.asked(Method::HEAD, &format!("blobs/{digest}"), Vec::new())?;
-        let answer = self.send(&asked).await?;
+        self.exists(&self.asked(Method::HEAD, &format!("blobs/{digest}"), Vec::new())?).await
+    }
+
+    /// Whether the repository has a manifest.
+    pub(crate) async fn has_manifest(&self, digest: Digest) -> Result<bool, Error> {
+        let path = format!("manifests/{digest}");
+        self.exists(&self.asked(Method::HEAD, &path, manifest_kinds())?).await
+    }
+
+    async fn exists(&self, asked: &Asked<'_>) -> Result<bool, Error> {
+        let answer = self.send(asked).await?;
         match answer.status() {
             StatusCode::OK => Ok(true),
             StatusCode::NOT_FOUND => Ok(false),
@@ -36,7 +47,9 @@ impl Session {
         size: u64,
         read: &(dyn Fn() -> Chunks + Send + Sync),
     ) -> Result<(), Error> {
-        let answer = self.send(&self.asked(Method::POST, "blobs/uploads/", Vec::new())?).await?;
+        // Google's servers refuse a POST without a length.
+        let empty = vec![(CONTENT_LENGTH, "0".to_owned())];
+        let answer = self.send(&self.asked(Method::POST, "blobs/uploads/", empty)?).await?;
         if answer.status() != StatusCode::ACCEPTED {
             return Err(refusal::of(self, answer).await);
         }

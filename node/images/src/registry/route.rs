@@ -7,14 +7,11 @@ use http::header::PROXY_AUTHORIZATION;
 use http::{HeaderValue, Request};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::address::Address;
-use super::exchange::late;
+use super::dial::dial;
 use super::proxy::Proxy;
-use super::tls::explained;
+use super::tls::{Tls, explained};
 
 /// A connection that carries bytes.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -26,7 +23,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 pub(super) struct Route<'a> {
     pub(super) to: &'a Address,
     pub(super) proxy: Option<&'a Proxy>,
-    pub(super) tls: &'a TlsConnector,
+    pub(super) tls: &'a Tls,
 }
 
 impl Route<'_> {
@@ -62,7 +59,8 @@ impl Route<'_> {
         stream: Box<dyn Stream>,
     ) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(server.host.clone()).map_err(io::Error::other)?;
-        Ok(Box::new(self.tls.connect(name, stream).await.map_err(explained)?))
+        let secured = self.tls.connector.connect(name, stream).await;
+        Ok(Box::new(secured.map_err(|error| explained(error, self.tls.has_authorities))?))
     }
 
     /// Adapts a request to its first recipient. For plain HTTP, a proxy needs the whole URL and the proxy login.
@@ -80,8 +78,5 @@ impl Route<'_> {
 }
 
 async fn open(server: &Address, patience: Duration) -> io::Result<Box<dyn Stream>> {
-    let stream = timeout(patience, TcpStream::connect((server.host.as_str(), server.port)));
-    let stream = stream.await.map_err(|_late| late(patience))??;
-    stream.set_nodelay(true)?;
-    Ok(Box::new(stream))
+    Ok(Box::new(dial(&server.host, server.port, patience).await?))
 }

@@ -22,16 +22,23 @@ use crate::Digest;
 /// The name of the error that the verifier reports if a server uses a CA certificate as its server certificate.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
+/// The client side of TLS.
+pub(super) struct Tls {
+    pub(super) connector: TlsConnector,
+    /// Whether this machine has any certificate authorities.
+    pub(super) has_authorities: bool,
+}
+
 /// Creates a connector that trusts this machine's certificate authorities and those in the PEM files `added`.
 /// Blocks on the disk.
-pub(super) fn connector(added: &[PathBuf]) -> io::Result<TlsConnector> {
+pub(super) fn connector(added: &[PathBuf]) -> io::Result<Tls> {
     let mut roots = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
     for error in &found.errors {
         tracing::warn!(%error, "cannot read this machine's CA certificates");
     }
     let mut trusted: BTreeSet<_> = found.certs.iter().map(|it| Digest::of(it)).collect();
-    let (_taken, _odd) = roots.add_parsable_certificates(found.certs);
+    let (taken, _odd) = roots.add_parsable_certificates(found.certs);
     for path in added {
         let failed = |why: String| io::Error::other(format!("{}: {why}", path.display()));
         let text = fs::read(path).map_err(|error| failed(error.to_string()))?;
@@ -55,14 +62,21 @@ pub(super) fn connector(added: &[PathBuf]) -> io::Result<TlsConnector> {
         // Without any authority, no certificate is valid.
         Err(_no_roots) => config.with_root_certificates(roots),
     };
-    Ok(TlsConnector::from(Arc::new(config.with_no_client_auth())))
+    let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
+    Ok(Tls { connector, has_authorities: taken > 0 })
 }
 
 /// Explains why a server was refused. Suggests a remedy if the server's authority is unknown or the server has no
 /// TLS.
-pub(super) fn explained(error: io::Error) -> io::Error {
+pub(super) fn explained(error: io::Error, has_authorities: bool) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
+        Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if !has_authorities => {
+            io::Error::other(
+                "its certificate is from an unknown authority, and this machine trusts none: \
+                 install the package ca-certificates, and restart the daemon",
+            )
+        }
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => io::Error::other(
             "its certificate is from an unknown authority: add it to the authorities of this \
              machine, and restart the daemon",

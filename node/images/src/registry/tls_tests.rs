@@ -11,9 +11,9 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
-use crate::testing::registry::{Connection, Registry};
+use crate::testing::registry::{Connection, Registry, Reply};
 use crate::testing::{Layout, settings};
-use crate::{Images, Login, Mirrors, Proxies, Pull, Reference};
+use crate::{Credentials, Images, Login, Mirrors, Proxies, Pull, Reference};
 
 /// The TLS configuration of a server called `name`, and the server's self-signed certificate as PEM. If
 /// `is_authority` is set, the certificate is a CA certificate.
@@ -78,11 +78,40 @@ async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
 async fn a_registry_needs_a_trusted_certificate_for_its_name() {
     for is_authority in [false, true] {
         let [unknown, known] = asked("localhost", is_authority).await;
-        assert!(unknown.is_err_and(|why| why.contains("from an unknown authority: add it")));
+        assert!(unknown.is_err_and(|why| why.contains("from an unknown authority")));
         assert_eq!(known, Ok(()));
         let [_unknown, other] = asked("other.example", is_authority).await;
         assert!(other.is_err_and(|why| why.contains("not valid for name")));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_login_for_a_registry_with_tls_never_goes_over_plain_http() {
+    let (config, pem) = certified("localhost", false);
+    let tokens = Registry::new(&Layout::default(), |_request| None);
+    let plain = format!("http://{}", tokens.address);
+    let challenge = Reply::new(401, "").with("www-authenticate", format!("Bearer realm={plain}/t"));
+    let registry = Registry::behind(
+        &Layout::default(),
+        move |_request| Some(challenge.clone()),
+        move |stream| {
+            let connection = ServerConnection::new(config.clone()).unwrap();
+            Some(Box::new(StreamOwned::new(connection, stream)))
+        },
+    );
+    let (dir, mut settings) = (tempfile::tempdir().unwrap(), settings());
+    settings.registries.authorities = vec![dir.path().join("authority.pem")];
+    fs::write(&settings.registries.authorities[0], pem).unwrap();
+    // Even a token server that is declared as a registry without TLS gets no login.
+    settings.registries.mirrors = Mirrors::new(move |_registry| vec![plain.clone()]);
+    let images = Images::open(&dir.path().join("images"), settings).unwrap();
+    let name = format!("localhost:{}/app", registry.address.port()).parse().unwrap();
+    let login = Login::Given(Credentials::Identity("secret".to_owned()));
+    let mut session = images.registries().origin(&name, login, "pull").await.unwrap();
+    session.place.has_tls = true;
+    let told = session.manifest("v0").await.unwrap_err().to_string();
+    assert!(told.contains("has no TLS, so it gets no login"), "{told}");
+    assert!(tokens.seen("").is_empty());
 }
 
 /// Reads the head of a client's request to a proxy.
@@ -134,7 +163,7 @@ async fn a_proxy_forwards_tls_and_sees_only_the_name_of_the_server() {
         let name = "registry.invalid/app:v0".parse().unwrap();
         let found = images.resolve(&name, &Pull::default()).await;
         match refusal {
-            None => assert_eq!(found.unwrap().digest, digest),
+            None => assert_eq!(found.unwrap(), digest),
             Some(refusal) => {
                 let told = found.unwrap_err().to_string();
                 let proxy = format!("proxy http://{}: {refusal}", proxy.address);
@@ -149,6 +178,15 @@ async fn a_proxy_forwards_tls_and_sees_only_the_name_of_the_server() {
 #[test]
 fn a_registry_without_tls_is_explained() {
     let plain = rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType);
-    let told = super::tls::explained(std::io::Error::other(plain)).to_string();
+    let told = super::tls::explained(std::io::Error::other(plain), true).to_string();
     assert!(told.contains("without TLS with `swarm registry mirror HOST"), "{told}");
+}
+
+#[test]
+fn a_machine_without_authorities_is_told_the_package() {
+    for (has_authorities, remedy) in [(true, "add it to"), (false, "package ca-certificates")] {
+        let unknown = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
+        let told = super::tls::explained(std::io::Error::other(unknown), has_authorities);
+        assert!(told.to_string().contains(remedy), "{told}");
+    }
 }

@@ -11,6 +11,7 @@ use swarm_model::units::Timestamp;
 use swarm_state::store::Error::Damaged;
 use swarm_state::store::disk::{Disk, Overlay, RealDisk};
 use swarm_state::store::{DiskFault, Kv, Table, Write};
+use tokio::sync::Notify;
 
 use crate::{Digest, Error, Reference};
 
@@ -63,9 +64,9 @@ pub(crate) struct Known {
     pub(crate) is_pulled: bool,
 }
 
-/// Tags and known images.
+/// Tags and known images, and a signal for each addition of images.
 #[derive(Debug)]
-pub(crate) struct Names(Kv);
+pub(crate) struct Names(Kv, Notify);
 
 fn tag_key(name: &Reference) -> Vec<u8> {
     [&[TAG], name.to_string().as_bytes()].concat()
@@ -93,7 +94,7 @@ impl Names {
         match open(&path) {
             Err(error @ Damaged { .. }) if is_read_only => {
                 tracing::error!(%error, "the names of images cannot be read");
-                Ok((Self(open(&dir.join("names.memory"))?), true))
+                Ok((Self(open(&dir.join("names.memory"))?, Notify::new()), true))
             }
             Err(error @ Damaged { .. }) => {
                 let aside = dir.join("names.damaged");
@@ -102,9 +103,9 @@ impl Names {
                     fs::remove_dir_all(&aside).map_err(Error::io("remove", &aside))?;
                 }
                 fs::rename(&path, &aside).map_err(Error::io("rename", &path))?;
-                Ok((Self(open(&path)?), true))
+                Ok((Self(open(&path)?, Notify::new()), true))
             }
-            opened => Ok((Self(opened?), false)),
+            opened => Ok((Self(opened?, Notify::new()), false)),
         }
     }
 
@@ -138,6 +139,11 @@ impl Names {
             Some((digest, serde_json::from_slice(&value).unwrap_or_default()))
         };
         self.0.scan(&[IMAGE]).into_iter().filter_map(read).collect()
+    }
+
+    /// Whether the image is listed.
+    pub(crate) fn has_image(&self, digest: Digest) -> bool {
+        self.0.get(&image_key(digest)).is_some()
     }
 
     /// Adds images atomically and durably. A name without a digest becomes a tag.
@@ -180,7 +186,14 @@ impl Names {
                 writes.push(put(tag_key(tag), &Tag { digest: *digest, by_user }));
             }
         }
-        Ok(self.0.apply_durably(&writes)?)
+        self.0.apply_durably(&writes)?;
+        self.1.notify_one();
+        Ok(())
+    }
+
+    /// Waits until images have been added since the last call.
+    pub(crate) async fn added(&self) {
+        self.1.notified().await;
     }
 
     /// Sets a tag of a known image, durably.

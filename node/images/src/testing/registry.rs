@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::Layout;
@@ -16,6 +17,13 @@ pub(crate) struct Request {
     /// The headers, keyed by their names in lower case.
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: Vec<u8>,
+}
+
+impl Request {
+    /// The value of a header; empty if it is missing.
+    pub(crate) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", String::as_str)
+    }
 }
 
 /// An answer.
@@ -52,6 +60,7 @@ struct State {
     blobs: Mutex<BTreeMap<Digest, Vec<u8>>>,
     tags: Mutex<BTreeMap<String, Digest>>,
     seen: Mutex<Vec<Request>>,
+    connections: AtomicUsize,
     behaviour: Box<Behaviour>,
 }
 
@@ -87,6 +96,7 @@ impl Registry {
             blobs: Mutex::new(layout.blobs.clone()),
             tags: Mutex::new(tags.collect()),
             seen: Mutex::default(),
+            connections: AtomicUsize::new(0),
             behaviour: Box::new(behaviour),
         });
         let (serving, accept) = (state.clone(), Arc::new(accept));
@@ -109,6 +119,11 @@ impl Registry {
     pub(crate) fn seen(&self, part: &str) -> Vec<Request> {
         let seen = self.state.seen.lock().unwrap();
         seen.iter().filter(|request| request.path.contains(part)).cloned().collect()
+    }
+
+    /// The number of connections so far.
+    pub(crate) fn connections(&self) -> usize {
+        self.state.connections.load(Ordering::Relaxed)
     }
 
     /// A blob that was uploaded, or that was there from the start.
@@ -142,25 +157,26 @@ fn read(stream: &mut dyn Connection) -> Option<Request> {
 }
 
 fn serve(state: &State, mut stream: Box<dyn Connection>) {
-    let Some(request) = read(&mut stream) else { return };
-    state.seen.lock().unwrap().push(request.clone());
-    let reply = (state.behaviour)(&request).unwrap_or_else(|| state.answer(&request));
-    let mut head = format!(
-        "HTTP/1.1 {} x\r\nconnection: close\r\ncontent-length: {}\r\n",
-        reply.status,
-        reply.body.len()
-    );
-    for (name, value) in &reply.headers {
-        head.push_str(&format!("{name}: {value}\r\n"));
-    }
-    head.push_str("\r\n");
-    let body = if request.method == "HEAD" { &[][..] } else { &reply.body };
-    let sent = &body[..reply.cut_at.unwrap_or(body.len()).min(body.len())];
-    // The client may be gone.
-    drop(stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(sent)));
-    drop(stream.flush());
-    if reply.hangs {
-        drop(stream.read(&mut [0]));
+    state.connections.fetch_add(1, Ordering::Relaxed);
+    while let Some(request) = read(&mut stream) {
+        state.seen.lock().unwrap().push(request.clone());
+        let reply = (state.behaviour)(&request).unwrap_or_else(|| state.answer(&request));
+        let mut head =
+            format!("HTTP/1.1 {} x\r\ncontent-length: {}\r\n", reply.status, reply.body.len());
+        for (name, value) in &reply.headers {
+            head.push_str(&format!("{name}: {value}\r\n"));
+        }
+        head.push_str("\r\n");
+        let body = if request.method == "HEAD" { &[][..] } else { &reply.body };
+        let sent = &body[..reply.cut_at.unwrap_or(body.len()).min(body.len())];
+        // The client may be gone.
+        drop(stream.write_all(&[head.as_bytes(), sent].concat()).and_then(|()| stream.flush()));
+        if reply.hangs {
+            drop(stream.read(&mut [0]));
+        }
+        if reply.cut_at.is_some() {
+            return;
+        }
     }
 }
 

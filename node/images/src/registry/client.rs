@@ -1,0 +1,51 @@
+//! The HTTP client for registries, with the state that all requests of a node share.
+
+use std::io;
+use std::time::Duration;
+
+use http::header::{HOST, USER_AGENT};
+use http::request::Builder;
+use http::{Method, Request, Response, Uri};
+
+use super::address::Address;
+use super::exchange::{Body, Content, exchange};
+use super::mirrors::Mirrors;
+use super::pauses::Pauses;
+use super::pool::Pool;
+use super::proxy::Proxies;
+use super::route::Route;
+use super::tls::Tls;
+use super::tokens::Tokens;
+
+/// The client of a node.
+pub(super) struct Client {
+    pub(super) mirrors: Mirrors,
+    pub(super) proxies: Proxies,
+    pub(super) tls: Tls,
+    pub(super) patience: Duration,
+    pub(super) pool: Pool,
+    pub(super) tokens: Tokens,
+    pub(super) pauses: Pauses,
+}
+
+/// Starts a request for `url`, which is on `server`.
+pub(super) fn request(method: &Method, server: &Address, url: &Uri) -> Builder {
+    let path = url.path_and_query().map_or("/", |path| path.as_str());
+    let request = Request::builder().method(method).uri(path);
+    request.header(HOST, server.authority()).header(USER_AGENT, "swarm")
+}
+
+impl Client {
+    /// Sends one request. `extra` is additional time for sending the content.
+    pub(super) async fn send(
+        &self,
+        to: &Address,
+        head: Builder,
+        content: Content<'_>,
+        extra: Duration,
+    ) -> io::Result<Response<Body>> {
+        let head = head.body(()).map_err(io::Error::other)?;
+        let route = Route { to, proxy: self.proxies.to(to), tls: &self.tls };
+        exchange(route, &self.pool, (head, content), (self.patience + extra, self.patience)).await
+    }
+}
