@@ -32,9 +32,9 @@ pub enum Error {
         /// The volume.
         name: String,
     },
-    /// The volume already has data, and an import never replaces files.
+    /// The volume already has data.
     #[error(
-        "volume {name} already has data on this node: import into a new volume, or remove this one first"
+        "volume {name} already has data on this node: import into a new volume, or add --replace"
     )]
     HasData {
         /// The volume.

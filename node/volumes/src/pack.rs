@@ -316,11 +316,9 @@ fn changed(name: &Path, what: &str) -> Error {
 
 /// The extended attributes of a file, as PAX records.
 fn attributes(file: impl AsFd, about: &Stat, name: &Path) -> Result<Records, Error> {
-    let attributes = Attributes::of_stat(about).with_xattrs(file);
+    let attributes = Attributes::of_volume(about).with_xattrs(file);
     let attributes = attributes.map_err(Error::errno("read the attributes of", name))?;
-    let own = |(name, value): &(Vec<u8>, Vec<u8>)| {
-        ([b"SCHILY.xattr.", &name[..]].concat(), value.clone())
-    };
+    let own = |(name, value): &(Vec<u8>, Vec<u8>)| (pax::xattr_key(name), value.clone());
     Ok(attributes.xattrs().iter().map(own).collect())
 }
 

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rustix::fs::syncfs;
+use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use swarm_file::RESERVE_BYTES;
 use swarm_images::files;
@@ -50,7 +51,7 @@ pub struct Volumes {
 
 /// How often a volume had been given to tasks before an import or a deletion began. A higher count later shows
 /// that a task has started to use the volume. See [`Volumes::unused`].
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unused {
     id: ObjectId,
     given: u64,
@@ -156,6 +157,8 @@ impl Volumes {
             return Ok(there);
         }
         let new = self.begin(NEW, id, name)?;
+        // The volume's other files may have outlived its data.
+        self.discard(id)?;
         self.name(&new, id)?;
         Ok(Directory { path: self.own(id).join(DATA), is_filled: false })
     }
@@ -225,12 +228,14 @@ impl Volumes {
             // The data must not reappear after a power cut, because the cluster no longer records that this node
             // holds data for the volume.
             let sync = || File::open(path.parent().unwrap_or(&self.dir))?.sync_all();
-            // The entry may be a file or a link, but [`Volumes::sweep`] only deletes directories. The entry is
-            // therefore moved into a new directory.
-            let gone = self.nameless(GONE, id);
-            match fs::create_dir(&gone).and_then(|()| fs::rename(&path, gone.join(DATA))) {
+            // Neither step needs a new block, so both work on a full disk.
+            let removed = fs::symlink_metadata(&path).and_then(|found| match found.is_dir() {
+                true => fs::rename(&path, self.nameless(GONE, id)),
+                false => fs::remove_file(&path),
+            });
+            match removed {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                renamed => renamed.and_then(|()| sync()).map_err(Error::io("remove", &path))?,
+                removed => removed.and_then(|()| sync()).map_err(Error::io("remove", &path))?,
             }
         }
         self.sweep(id)
@@ -293,37 +298,89 @@ impl Volumes {
         name: &str,
         archive: impl Read + Send,
     ) -> Result<(), Error> {
+        self.receive(before, name, archive, || self.check_empty(before.id, name))
+    }
+
+    /// Like [`Volumes::import`], but the archive replaces the volume's files once it is unpacked completely.
+    ///
+    /// # Errors
+    /// The same as for [`Volumes::import`], except that the volume may have data.
+    pub fn replace(
+        &self,
+        before: Unused,
+        name: &str,
+        archive: impl Read + Send,
+    ) -> Result<(), Error> {
+        self.receive(before, name, archive, || Ok(()))
+    }
+
+    /// Unpacks an archive, and makes it the volume's directory. `check` must succeed before and after the
+    /// unpacking.
+    fn receive(
+        &self,
+        before: Unused,
+        name: &str,
+        archive: impl Read + Send,
+        check: impl Fn() -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let id = before.id;
-        {
+        let checked = || {
             let given = self.naming();
-            self.check_empty(id, name)?;
+            check()?;
             if given.get(&id).copied().unwrap_or_default() != before.given {
                 return Err(Error::InUse { name: name.to_owned() });
             }
-            // If the volume's directory exists, it is an empty leftover of an earlier task. Remove the directory
-            // now. If the check below finds a directory again, a new task must have created it.
-            self.discard(id)?;
-        }
-        self.sweep(id)?;
+            Ok(given)
+        };
+        drop(checked()?);
         let new = self.begin(IMPORT, id, name)?;
         let imported = self.fill(&new, archive).and_then(|()| {
-            let _naming = self.naming();
-            self.check_empty(id, name)?;
-            if self.own(id).exists() {
-                return Err(Error::InUse { name: name.to_owned() });
-            }
-            self.name(&new, id)
+            let _naming = checked()?;
+            self.exchange(&new, id)
         });
-        if imported.is_err() {
-            // Anything that cannot be removed now is removed when the node next starts.
-            swarm_runtime::remove_tree(&new).ok();
-        }
+        // This directory now has the former files or a part of the archive. Anything that cannot be removed now is
+        // removed when the node next starts.
+        swarm_runtime::remove_tree(&new).ok();
+        self.sweep(id).ok();
         imported
+    }
+
+    /// Swaps the directory `new` and the volume's directory, durably. A crash leaves one of them as the volume.
+    fn exchange(&self, new: &Path, id: ObjectId) -> Result<(), Error> {
+        match renameat_with(CWD, new, CWD, self.own(id), RenameFlags::EXCHANGE) {
+            // The volume has no directory, or the file system cannot swap.
+            Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
+                self.discard(id).and_then(|()| self.name(new, id))
+            }
+            swapped => swapped
+                .map_err(io::Error::from)
+                .and_then(|()| File::open(&self.dir)?.sync_all())
+                .map_err(Error::io("rename", new)),
+        }
+    }
+
+    /// Renames `entry` of the volume's top directory to `retained-ENTRY-NUMBER`, durably.
+    ///
+    /// # Errors
+    /// The same as for [`Volumes::delete`].
+    pub fn set_aside(&self, before: Unused, name: &str, entry: &str) -> Result<(), Error> {
+        let (given, top) = (self.naming(), self.own(before.id).join(DATA));
+        if given.get(&before.id).copied().unwrap_or_default() != before.given {
+            return Err(Error::Mounted { name: name.to_owned() });
+        }
+        let mut names = (1..=u32::MAX).map(|number| top.join(format!("retained-{entry}-{number}")));
+        let free = names.find(|path| path.symlink_metadata().is_err()).unwrap_or_default();
+        match fs::rename(top.join(entry), free) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            renamed => renamed
+                .and_then(|()| File::open(&top)?.sync_all())
+                .map_err(Error::io("rename", &top.join(entry))),
+        }
     }
 
     /// Unpacks an archive into a directory with a temporary name, durably.
     fn fill(&self, new: &Path, archive: impl Read + Send) -> Result<(), Error> {
-        let unpacked = files::unpack(archive, &new.join(DATA), self.reserve);
+        let unpacked = files::unpack_volume(archive, &new.join(DATA), self.reserve);
         unpacked.map_err(|error| Error::Archive(Box::new(error)))?;
         let filled = File::create(new.join(FILLED)).map(drop);
         let durable = || syncfs(File::open(new)?).map_err(io::Error::from);

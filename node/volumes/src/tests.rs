@@ -322,3 +322,62 @@ fn a_subpath_is_created_only_within_its_volume() {
     assert_eq!(fs::read_to_string(volume.join("file")).unwrap(), "kept");
     assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
 }
+
+#[test]
+fn extended_attributes_and_access_control_lists_survive_a_copy() {
+    if !has_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(home.path());
+    let from = volumes.provide(A, "a").unwrap().path;
+    fs::create_dir(from.join("shared")).unwrap();
+    fs::write(from.join("shared/private"), "x").unwrap();
+    // Version 2, then tag, permissions and id for the owner, user 70, the group, the mask and others.
+    let mut list = 2u32.to_le_bytes().to_vec();
+    for (tag, id) in [(1u8, u32::MAX), (2, 70), (4, u32::MAX), (16, u32::MAX), (32, u32::MAX)] {
+        list.extend([tag, 0, 7, 0].into_iter().chain(id.to_le_bytes()));
+    }
+    let attributes = [
+        ("user.a=b", &b"c=d"[..]),
+        ("user.100%3D%25%", b"e"),
+        ("user.overlay.opaque", b"y"),
+        ("trusted.own", b"f"),
+        ("system.posix_acl_access", &list),
+        ("system.posix_acl_default", &list),
+    ];
+    for (name, value) in attributes {
+        setxattr(from.join("shared"), name, value, XattrFlags::empty()).unwrap();
+    }
+    let mut packed = Vec::new();
+    volumes.export(A, "a", &mut packed).unwrap();
+    volumes.import(volumes.unused(B), "b", &packed[..]).unwrap();
+    let to = volumes.find(B).unwrap().path;
+    let read = |path: &str, name: &str| {
+        let mut value = [0; 99];
+        lgetxattr(to.join(path), name, &mut value[..]).ok().map(|length| value[..length].to_vec())
+    };
+    for (name, value) in attributes {
+        assert_eq!(read("shared", name).as_deref(), Some(value), "{name}");
+    }
+    assert_eq!(read("shared/private", "system.posix_acl_access"), None, "nothing is inherited");
+}
+
+#[test]
+fn only_a_whole_archive_replaces_the_files_of_a_volume() {
+    if !has_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(home.path());
+    let path = volumes.provide(A, "a").unwrap().path;
+    fs::write(path.join("old"), "x").unwrap();
+    let whole = archive(&[(EntryType::Regular, "new", "text")]);
+    volumes.replace(volumes.unused(A), "a", &whole[..514]).unwrap_err();
+    assert!(path.join("old").exists() && !path.join("new").exists());
+    volumes.replace(volumes.unused(A), "a", &whole[..]).unwrap();
+    assert!(!path.join("old").exists() && path.join("new").exists());
+    assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 1);
+    volumes.set_aside(volumes.unused(A), "a", "new").unwrap();
+    assert_eq!(fs::read(path.join("retained-new-1")).unwrap(), b"text");
+}
