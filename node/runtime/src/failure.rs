@@ -115,7 +115,7 @@ pub enum Failure {
         /// The task.
         task: TaskId,
     },
-    /// The task has been started before. A task runs only once.
+    /// The task has been started before. A task has only one run at a time.
     #[error("task {task} was already started: a task runs only once")]
     AlreadyStarted {
         /// The task.
@@ -165,6 +165,12 @@ pub enum Failure {
     Unkillable {
         /// The task.
         task: TaskId,
+    },
+    /// A part of the node is not ready yet, or was too slow. The task is not at fault, so try again.
+    #[error("{why}")]
+    NodeNotReady {
+        /// The part of the node, and its state.
+        why: String,
     },
     /// The disk is full.
     #[error("disk full: {what}; free space on this node")]
@@ -241,6 +247,7 @@ impl Failure {
             | Self::Unsupported { .. }
             | Self::StillRunning { .. }
             | Self::Unkillable { .. }
+            | Self::NodeNotReady { .. }
             | Self::DiskFull { .. }
             | Self::Io { .. } => false,
         }
@@ -270,6 +277,7 @@ impl Failure {
             | Self::Unsupported { .. }
             | Self::StillRunning { .. }
             | Self::Unkillable { .. }
+            | Self::NodeNotReady { .. }
             | Self::DiskFull { .. }
             | Self::Io { .. } => 1,
         }

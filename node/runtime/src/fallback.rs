@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -39,14 +40,24 @@ struct Inner {
     disk: Arc<dyn TaskRuntime>,
     memory: Arc<dyn TaskRuntime>,
     /// Whether new tasks use the disk.
-    writable: bool,
+    writable: AtomicBool,
     in_memory: Mutex<BTreeSet<TaskId>>,
 }
 
 impl Fallback {
     /// Creates the runtime. New tasks use `disk` if `writable` is true, and `memory` otherwise.
     pub fn new(disk: Arc<dyn TaskRuntime>, memory: Arc<dyn TaskRuntime>, writable: bool) -> Self {
+        let writable = AtomicBool::new(writable);
         Self(Arc::new(Inner { disk, memory, writable, in_memory: Mutex::default() }))
+    }
+
+    /// Lets new tasks use the disk from now on.
+    pub fn use_disk(&self) {
+        self.0.writable.store(true, Ordering::Relaxed);
+    }
+
+    fn is_writable(&self) -> bool {
+        self.0.writable.load(Ordering::Relaxed)
     }
 
     fn in_memory(&self) -> MutexGuard<'_, BTreeSet<TaskId>> {
@@ -63,18 +74,18 @@ impl Fallback {
         let tasks: BTreeSet<_> = found.iter().map(|adopted| adopted.task).collect();
         *self.in_memory() = tasks.clone();
         for mut adopted in self.0.disk.adopt().await? {
-            if !self.0.writable && matches!(adopted.state, AdoptedState::Lost { .. }) {
+            if !self.is_writable() && matches!(adopted.state, AdoptedState::Lost { .. }) {
                 // The task's processes are gone. Pretend that the machine has rebooted, so that the task runs on
                 // this node again. If the task were reported as lost, the leader would replace it.
                 adopted.state = AdoptedState::Lost { rebooted: true };
             }
             if !tasks.contains(&adopted.task) {
                 found.push(adopted);
-            } else if self.0.writable
-                && let Err(error) = self.0.disk.remove(adopted.task).await
+            } else if self.is_writable()
+                && let Err(error) = self.0.disk.reset(adopted.task).await
             {
-                // This run directory is from a run before the disk failed.
-                tracing::warn!(task_id = %adopted.task, %error, "cannot remove an old run directory");
+                // This run directory is from a run before the disk failed. The task still uses its volumes.
+                tracing::warn!(task_id = %adopted.task, %error, "cannot clear an old run directory");
             }
         }
         Ok(found)
@@ -89,7 +100,7 @@ fn in_memory(launch: &Launch) -> Launch {
         tracing::warn!(
             task_id = %launch.task,
             most_mib = ROOT.0 >> 20,
-            "the disk is not writable: files of the container are in memory and lost when it ends"
+            "the disk is not writable: the container's layer and its empty unnamed volumes are in memory"
         );
     }
     launch
@@ -101,12 +112,12 @@ impl TaskRuntime for Fallback {
     }
 
     fn file_dirs(&self, task: TaskId, in_container: bool) -> FileDirs {
-        let runtime = if self.0.writable { self.of(task) } else { &*self.0.memory };
+        let runtime = if self.is_writable() { self.of(task) } else { &*self.0.memory };
         runtime.file_dirs(task, in_container)
     }
 
     fn prepare(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<(), Failure>> {
-        if self.0.writable {
+        if self.is_writable() && !self.in_memory().contains(&launch.task) {
             return self.0.disk.prepare(launch);
         }
         self.in_memory().insert(launch.task);
@@ -199,17 +210,33 @@ impl TaskRuntime for Fallback {
 
     fn remove(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
         let is_in_memory = self.in_memory().contains(&task);
-        if !is_in_memory && !self.0.writable {
-            // The directory stays until a later daemon finds the disk writable.
-            return async { Ok(()) }.boxed();
+        if !is_in_memory && !self.is_writable() {
+            // A full disk allows the removal. On a read-only disk, the directory stays for a later daemon.
+            return self.0.disk.remove(task).map(|_refused| Ok(())).boxed();
         }
         let (removed, this) = (self.of(task).remove(task), self.clone());
         async move {
             removed.await?;
             this.in_memory().remove(&task);
+            if is_in_memory {
+                // An earlier run may have left its scratch data on the disk.
+                this.0.disk.remove(task).await.ok();
+            }
             Ok(())
         }
         .boxed()
+    }
+
+    fn reset(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
+        if !self.in_memory().contains(&task) && !self.is_writable() {
+            // The next run gets a new directory in memory. The old writable layer may be what fills the disk.
+            return self.0.disk.reset(task).map(|_refused| Ok(())).boxed();
+        }
+        self.of(task).reset(task)
+    }
+
+    fn listens(&self, task: TaskId, ports: Vec<u16>) -> BoxFuture<'static, bool> {
+        self.of(task).listens(task, ports)
     }
 
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>> {
@@ -219,6 +246,12 @@ impl TaskRuntime for Fallback {
     fn remount_sockets(&self, sockets: Vec<PathBuf>) -> BoxFuture<'static, Result<(), Failure>> {
         let memory = self.0.memory.remount_sockets(sockets.clone());
         let both = futures::future::join(self.0.disk.remount_sockets(sockets), memory);
+        both.map(|(disk, memory)| disk.and(memory)).boxed()
+    }
+
+    fn update_resolvers(&self, of_host: String) -> BoxFuture<'static, Result<(), Failure>> {
+        let memory = self.0.memory.update_resolvers(of_host.clone());
+        let both = futures::future::join(self.0.disk.update_resolvers(of_host), memory);
         both.map(|(disk, memory)| disk.and(memory)).boxed()
     }
 
@@ -329,18 +362,37 @@ mod tests {
         ));
         read_only.remove(task).await.expect("the task is removed");
         start(&read_only).await;
-        assert_eq!(
-            disk.adopt().await.expect("readable").len(),
-            1,
-            "the read-only disk is unchanged"
-        );
+        assert!(disk.adopt().await.expect("readable").is_empty(), "a full disk allows removals");
 
         let again = life(true);
         let found = again.adopt().await.expect("readable");
         assert!(matches!(found[..], [Adopted { state: AdoptedState::Running { .. }, .. }]));
-        assert!(disk.adopt().await.expect("readable").is_empty(), "the old run is removed");
         again.stop(task, Signal::KILL, Duration::ZERO).await.expect("the task ends");
         again.remove(task).await.expect("the task has ended");
         assert!(memory.adopt().await.expect("readable").is_empty());
+
+        let freed = life(false);
+        freed.use_disk();
+        start(&freed).await;
+        assert_eq!(disk.adopt().await.expect("readable").len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_task_that_moves_into_memory_frees_its_space_on_the_disk() {
+        for is_reset in [true, false] {
+            let (disk, task) = (machine(), TaskId::from_raw(1));
+            let launch = Arc::new(Launch::new(task, ["sleep"]));
+            disk.prepare(launch.clone()).await.expect("the disk has room");
+            disk.start(launch.clone()).await.expect("the task starts");
+            disk.lose_power();
+            let full = Fallback::new(disk.clone(), machine(), false);
+            if is_reset {
+                full.reset(task).await.expect("the task has ended");
+            } else {
+                full.prepare(launch).await.expect("the memory has room");
+                full.remove(task).await.expect("the task does not run");
+            }
+            assert!(disk.adopt().await.expect("readable").is_empty(), "reset: {is_reset}");
+        }
     }
 }

@@ -65,8 +65,9 @@ pub use sample::{CpuTimes, ProcessSample, Samples};
 /// overlap, with three exceptions. `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with
 /// each other. `stop` may overlap with the start of a task that has a pre hook.
 ///
-/// The order of calls is `prepare`, `start`, `wait`, `remove`. `signal` and `stop` are called during `wait`. After
-/// a restart of the daemon, call `adopt` first, and continue from the state that `adopt` reports.
+/// The order of calls is `prepare`, `start`, `wait`, and then `remove`, or `reset` for another run. `signal` and
+/// `stop` are called during `wait`. After a restart of the daemon, call `adopt` first, and continue from the state
+/// that `adopt` reports.
 pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// The runtime's name for `--runtime`.
     fn name(&self) -> &'static str;
@@ -193,6 +194,10 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Answer>;
 
+    /// Whether a running task listens on one of these TCP ports. No connection is made, so the program notices
+    /// nothing. The result is true if the node cannot see the task's sockets.
+    fn listens(&self, task: TaskId, ports: Vec<u16>) -> BoxFuture<'static, bool>;
+
     /// The latest run of each sidecar of a running task that is listed in `names`. In a runtime without processes,
     /// sidecars are always reported as running.
     fn sidecar_runs(
@@ -240,6 +245,15 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// [`Failure::StillRunning`], or an error that names what could not be removed.
     fn remove(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>>;
 
+    /// Like `remove`, but keeps the task's scratch data: its unnamed volumes, the directories that its containers
+    /// share, and the working directory of a process. The task can then be prepared again.
+    ///
+    /// # Errors
+    /// The same as for `remove`.
+    fn reset(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
+        self.remove(task)
+    }
+
     /// Finds the tasks of earlier processes of the daemon. Call it once, before anything else.
     ///
     /// # Errors
@@ -254,6 +268,17 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// When the runtime's directory cannot be read.
     fn remount_sockets(&self, sockets: Vec<PathBuf>) -> BoxFuture<'static, Result<(), Failure>> {
         let _new = sockets;
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Updates `/etc/resolv.conf` in running containers that use the host's DNS settings and have not edited the
+    /// file. `of_host` is the content of the host's file. Containers that are still starting are skipped. May be
+    /// repeated, and may overlap with any other call.
+    ///
+    /// # Errors
+    /// When the file of a container cannot be written. The other containers are updated nevertheless.
+    fn update_resolvers(&self, of_host: String) -> BoxFuture<'static, Result<(), Failure>> {
+        let _new = of_host;
         Box::pin(async { Ok(()) })
     }
 

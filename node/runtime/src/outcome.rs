@@ -170,7 +170,7 @@ pub enum AdoptedState {
     /// The task ended while no daemon was running. Record the result, then `remove` the task.
     Exited(Exit),
     /// The run had started, but has no result: its supervisor ended without leaving a record, or the machine shut
-    /// down. Remaining processes were killed. After `remove` the task may be prepared and started again.
+    /// down. Remaining processes were killed. After `reset` the task may be prepared and started again.
     Lost {
         /// Whether the machine has rebooted since the run started, or the machine's shutdown ended the task.
         rebooted: bool,

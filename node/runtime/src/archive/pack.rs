@@ -217,6 +217,12 @@ impl<'a> Packer<'a> {
         let header = header(stat, EntryType::Regular, size);
         let mut exactly = Exactly { file: File::from(file), left: size, lost: None };
         let added = self.append(header, name, None, &mut exactly);
+        let version = |stat: &Stat| (stat.st_size, stat.st_mtime, stat.st_mtime_nsec);
+        if fstat(&exactly.file).is_ok_and(|after| version(&after) != version(stat)) {
+            let name = plain(name);
+            self.left_out
+                .add(format!("{name} changed while it was read: the copy may be inconsistent"));
+        }
         match (exactly.lost, added) {
             (Some(source), _) => Err(ArchiveError::Io { what: "read", path: plain(name), source }),
             (None, added) => added.map_err(ArchiveError::Unread),

@@ -8,6 +8,7 @@ use super::error::plain;
 const NAMED_MAX: usize = 100;
 
 /// The skipped files: sockets, whose copies would be useless, and links that could point outside the directory.
+/// Also the files that changed while they were read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SkippedFiles {
     named: Vec<String>,
@@ -34,7 +35,8 @@ impl SkippedFiles {
 
     /// Describes the skipped files in sentences for the user.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
-        let more = (self.more > 0).then(|| format!("{} more files were left out", self.more));
+        let more =
+            (self.more > 0).then(|| format!("{} more files were left out or changed", self.more));
         self.named.iter().cloned().chain(more)
     }
 }

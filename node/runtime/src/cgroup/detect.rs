@@ -21,6 +21,7 @@ pub(crate) struct Hierarchy {
 pub(crate) struct Hierarchies {
     pub(crate) unified: Option<Hierarchy>,
     pub(crate) cpu: Option<Hierarchy>,
+    pub(crate) cpuacct: Option<Hierarchy>,
     pub(crate) cpuset: Option<Hierarchy>,
     pub(crate) memory: Option<Hierarchy>,
     pub(crate) pids: Option<Hierarchy>,
@@ -51,6 +52,7 @@ pub(crate) fn detect(mounts: &[u8], own: &[u8]) -> Hierarchies {
             b"cgroup" => {
                 for (name, slot) in [
                     ("cpu", &mut found.cpu),
+                    ("cpuacct", &mut found.cpuacct),
                     ("cpuset", &mut found.cpuset),
                     ("memory", &mut found.memory),
                     ("pids", &mut found.pids),
@@ -135,6 +137,7 @@ mod tests {
         let expect = Hierarchies {
             unified: at("/sys/fs/cgroup/unified", "d"),
             cpu: at("/sys/fs/cgroup/cpu,cpuacct", ""),
+            cpuacct: at("/sys/fs/cgroup/cpu,cpuacct", ""),
             memory: at("/sys/fs/cgroup/memory", "a/b"),
             systemd: at("/sys/fs/cgroup/systemd", "c"),
             ..Hierarchies::default()

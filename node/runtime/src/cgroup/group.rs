@@ -173,10 +173,11 @@ impl Group {
     /// Removes the groups, which must be empty. A missing group is not an error.
     pub(crate) fn remove(&self) -> io::Result<()> {
         // The helper processes for `exec` and for probes leave their subgroups behind if they are killed.
-        for part in self.unified.iter().chain(&self.freezer).flat_map(|group| parts(group)) {
-            fs::remove_dir(part).ok();
-        }
+        // Docker or systemd in a privileged container leaves nested subgroups.
         for dir in self.unified.iter().chain(&self.joined) {
+            for part in parts(dir).into_iter().rev() {
+                fs::remove_dir(part).ok();
+            }
             match fs::remove_dir(dir) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -214,11 +215,18 @@ impl Part {
     }
 }
 
-/// The subgroups of a group.
-fn parts(group: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(group).into_iter().flatten().flatten();
-    let groups = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    groups.map(|entry| entry.path())
+/// The subgroups of a group at any depth. Each subgroup comes after its parent.
+fn parts(group: &Path) -> Vec<PathBuf> {
+    let (mut found, mut unread) = (Vec::new(), vec![group.to_owned()]);
+    while let Some(dir) = unread.pop() {
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                found.push(entry.path());
+                unread.push(entry.path());
+            }
+        }
+    }
+    found
 }
 
 /// Kills all listed processes until no new process appears. Returns `false` if the group has no process list.
@@ -240,7 +248,7 @@ pub(super) fn kill_listed(group: &Path) -> bool {
 fn listed(group: &Path) -> io::Result<BTreeSet<i32>> {
     let mut listed = fs::read_to_string(group.join("cgroup.procs"))?;
     // Ignore a subgroup that was removed in the meantime: only empty groups can be removed.
-    let parts = parts(group).map(|part| fs::read_to_string(part.join("cgroup.procs")));
+    let parts = parts(group).into_iter().map(|part| fs::read_to_string(part.join("cgroup.procs")));
     listed.extend(parts.flatten());
     Ok(listed.lines().filter_map(|line| line.parse().ok()).collect())
 }
@@ -277,5 +285,18 @@ mod tests {
         let limit = ("memory.limit_in_bytes", "33554432\n");
         check(&v1, &[killed, limit, ("memory.max_usage_in_bytes", "33550336\n")], (true, true));
         check(&v1, &[killed, limit, ("memory.max_usage_in_bytes", "9000000\n")], (true, false));
+    }
+
+    #[test]
+    fn nested_subgroups_are_removed_in_every_hierarchy() {
+        let home = tempfile::tempdir().unwrap();
+        let [v2, v1] = ["unified", "memory"].map(|name| home.path().join(name));
+        for dir in [&v2, &v1] {
+            fs::create_dir_all(dir.join("system.slice/docker.service/inner")).unwrap();
+            fs::create_dir_all(dir.join("init.scope")).unwrap();
+        }
+        let group = Group { unified: Some(v2), joined: vec![v1], ..Group::default() };
+        group.remove().unwrap();
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
     }
 }

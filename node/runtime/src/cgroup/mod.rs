@@ -5,6 +5,7 @@
 //! not start the programs in the groups.
 
 mod detect;
+mod features;
 mod files;
 mod group;
 mod v1;
@@ -19,10 +20,13 @@ use swarm_model::resources::Limits;
 use self::detect::Hierarchy;
 use self::files::{CPU_PERIOD_US, Refused, counter, make, write};
 use super::{Cpu, Failure, ports};
+pub use features::Features;
 pub(crate) use group::{Group, Part};
 
 /// The kernel refuses a lower CPU quota (1 ms of 100 ms).
 const MIN_MILLI_CPU: u64 = 10;
+/// The v2 controllers that every container gets, if the machine has them.
+const OF_CONTAINERS: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
 
 /// The groups that this daemon may create: the parent of all task groups in each hierarchy.
 #[derive(Debug, Default)]
@@ -32,6 +36,8 @@ pub struct Cgroups {
     /// The v1 hierarchy for sets of CPUs, and the name of the parent group. Few tasks need that group, so it is
     /// created on demand.
     cpuset: Option<(Hierarchy, String)>,
+    /// The same for the v1 hierarchy that counts CPU time.
+    cpuacct: Option<(Hierarchy, String)>,
     memory: Option<PathBuf>,
     pids: Option<PathBuf>,
     freezer: Option<PathBuf>,
@@ -80,6 +86,7 @@ impl Cgroups {
             refuge: refuge.filter(|group| make(group).is_ok()).collect(),
             cpu: usable(&found.cpu),
             cpuset: found.cpuset.clone().map(|at| (at, name.to_owned())),
+            cpuacct: found.cpuacct.clone().map(|at| (at, name.to_owned())),
             memory: usable(&found.memory),
             pids: usable(&found.pids),
             freezer: usable(&found.freezer),
@@ -161,6 +168,40 @@ impl Cgroups {
             group.remove().ok();
         })?;
         Ok(group)
+    }
+
+    /// Adds the controllers that the limits of a container do not need. Java ignores all limits unless it finds
+    /// `cpu` and `memory`, and with v1 also `cpuacct` and `cpuset`. A controller that the kernel refuses is left
+    /// out, because no limit depends on it.
+    pub(crate) fn complete(&self, group: &mut Group, task: TaskId) {
+        if let Some(dir) = &group.unified {
+            for controller in &self.controllers {
+                if OF_CONTAINERS.contains(&controller.as_str()) {
+                    v2::provide(dir, controller).ok();
+                }
+            }
+        }
+        // Joining v1 groups slows the start, so a container without v1 limits gets none.
+        if group.joined.iter().all(|dir| Some(dir) == group.freezer.as_ref()) {
+            return;
+        }
+        let name = task.to_string();
+        let [cpuset, cpuacct] = [&self.cpuset, &self.cpuacct]
+            .map(|found| found.as_ref().and_then(|(at, all)| parent(at, all)));
+        let Some(dir) = cpuset.as_ref().map(|above| above.join(&name)) else { return };
+        // No process can join a `cpuset` group that has no CPUs.
+        if make(&dir).and_then(|()| v1::inherit_cpus(&dir)).is_err() {
+            fs::remove_dir(&dir).ok();
+            return;
+        }
+        for (above, controller) in [
+            (&cpuset, "cpuset"),
+            (&cpuacct, "cpuacct"),
+            (&self.cpu, "cpu"),
+            (&self.memory, "memory"),
+        ] {
+            join(group, above.as_ref(), &name, controller).ok();
+        }
     }
 
     /// Sets the limits of an existing `group`. Any new v1 groups are added to `group`, even if an error is
@@ -268,7 +309,7 @@ fn join<'a>(
 ) -> Result<&'a PathBuf, Failure> {
     let parent = parent.ok_or_else(|| Failure::LimitUnsupported {
         limit,
-        why: "no writable cgroup hierarchy has this controller (run as root, or enable it)".into(),
+        why: why_missing(limit, rustix::process::geteuid().is_root()).to_owned(),
     })?;
     let dir = parent.join(name);
     make(&dir).map_err(|source| Failure::at("make cgroup", &dir, source))?;
@@ -276,6 +317,20 @@ fn join<'a>(
         group.joined.push(dir.clone());
     }
     Ok(group.joined.iter().find(|joined| **joined == dir).expect("the group was just added"))
+}
+
+/// Why no group can enforce `limit`, with the remedy.
+fn why_missing(limit: &str, is_root: bool) -> &'static str {
+    match (limit, is_root) {
+        (_, false) => {
+            "the daemon may not use this cgroup controller: run it as root, or see `swarm doctor`"
+        }
+        ("memory", true) => {
+            "the memory cgroup is not available: add cgroup_enable=memory to the kernel's command \
+            line (Raspberry Pi: /boot/firmware/cmdline.txt) and reboot, or see `swarm doctor`"
+        }
+        (_, true) => "no writable cgroup hierarchy has this controller: see `swarm doctor`",
+    }
 }
 
 /// The name of the usable hierarchies, for users.
@@ -436,6 +491,14 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_controller_is_reported_with_a_remedy_for_the_user() {
+        let board = why_missing("memory", true);
+        assert!(board.contains("cgroup_enable=memory") && board.contains("cmdline.txt"));
+        assert!(!board.contains("as root") && !why_missing("cpu", true).contains("as root"));
+        assert!(why_missing("memory", false).contains("as root"));
+    }
+
+    #[test]
     fn limits_go_to_v2_where_it_has_the_controller() {
         let controllers = vec!["cpu".to_owned(), "pids".to_owned()];
         let cgroups = Cgroups { controllers, ..Cgroups::default() };
@@ -443,5 +506,20 @@ mod tests {
         let by_v2 = cgroups.split(&mut rest);
         assert_eq!(by_v2, Limits { cpu: Some(MilliCpu(1)), memory: None, pids: Some(3) });
         assert_eq!(rest, Limits { memory: Some(Bytes(2)), ..Limits::default() });
+    }
+
+    #[test]
+    fn a_container_without_limits_gets_the_controllers_of_v2() {
+        let root = tempfile::tempdir().unwrap();
+        let unified = root.path().join("swarm");
+        make(&unified).unwrap();
+        let switches =
+            [root.path(), unified.as_path()].map(|dir| dir.join("cgroup.subtree_control"));
+        switches.iter().for_each(|file| fs::write(file, "").unwrap());
+        let controllers = vec!["cpu".to_owned(), "hugetlb".to_owned()];
+        let cgroups = Cgroups { unified: Some(unified), controllers, ..Cgroups::default() };
+        let mut group = cgroups.create(task(), &Limits::default()).unwrap();
+        cgroups.complete(&mut group, task());
+        assert_eq!(switches.map(|file| fs::read_to_string(file).unwrap()), ["+cpu"; 2]);
     }
 }

@@ -38,10 +38,15 @@ pub(super) fn set_shares(group: &Path, shares: u64) -> io::Result<()> {
     write(&group.join("cpu.shares"), &shares.to_string())
 }
 
-/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes. These
-/// settings are therefore first copied down from the level above: to the parent group, and then to the group
-/// itself.
+/// Sets the CPUs of a group of the `cpuset` hierarchy.
 pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
+    inherit_cpus(group)?;
+    write(&group.join("cpuset.cpus"), cpus)
+}
+
+/// Makes a new group of the `cpuset` hierarchy usable. A new group has neither CPUs nor memory nodes. These
+/// settings are therefore copied down from the level above: to the parent group, and then to the group itself.
+pub(super) fn inherit_cpus(group: &Path) -> io::Result<()> {
     for dir in group.parent().into_iter().chain([group]) {
         for name in ["cpuset.cpus", "cpuset.mems"] {
             if fs::read_to_string(dir.join(name))?.trim().is_empty() {
@@ -49,7 +54,7 @@ pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
             }
         }
     }
-    write(&group.join("cpuset.cpus"), cpus)
+    Ok(())
 }
 
 /// Limits the number of processes in a group of the `pids` hierarchy.
@@ -70,9 +75,8 @@ pub(super) fn frozen(group: &Path) -> (bool, bool) {
     (matches!(state.trim(), "FREEZING" | "FROZEN"), state.trim() == "FROZEN")
 }
 
-/// CPU time of all processes that were ever in the group, in microseconds. A task does not get a group for the
-/// `cpuacct` controller alone. The time is therefore only available if `cpuacct` shares its hierarchy with a
-/// controller that limits the task.
+/// CPU time of all processes that were ever in the group, in microseconds. `None` unless the group's hierarchy has
+/// the `cpuacct` controller.
 pub(super) fn cpu_us(group: &Path) -> Option<u64> {
     let nanoseconds: u64 =
         fs::read_to_string(group.join("cpuacct.usage")).ok()?.trim().parse().ok()?;

@@ -88,10 +88,8 @@ pub(super) fn limit(group: &Path, limits: &Limits) -> Result<(), Refused> {
     if let Some(bytes) = limits.memory {
         write(&group.join("memory.max"), &bytes.0.to_string())
             .map_err(|source| Refused { limit: "memory", source })?;
-        // Some kernels lack these files. On those kernels, swap is not limited, and the kernel may kill a single
-        // process instead of all of them.
+        // Some kernels lack this file. On those kernels, swap is not limited.
         write(&group.join("memory.swap.max"), "0").ok();
-        write(&group.join("memory.oom.group"), "1").ok();
     }
     if let Some(pids) = limits.pids {
         write(&group.join("pids.max"), &pids.to_string())
@@ -115,7 +113,7 @@ pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
 
 /// Makes `controller` available to a task's group, by enabling the controller in the group's parent and
 /// grandparent.
-fn provide(group: &Path, controller: &str) -> io::Result<()> {
+pub(super) fn provide(group: &Path, controller: &str) -> io::Result<()> {
     let mut above = [2, 1].into_iter().filter_map(|steps| group.ancestors().nth(steps));
     above.try_for_each(|parent| hand_down(parent, controller))
 }
@@ -209,5 +207,15 @@ mod tests {
                 std::thread::yield_now();
             }
         }
+    }
+
+    #[test]
+    fn a_memory_limit_does_not_make_the_kernel_kill_the_whole_group() {
+        let group = tempfile::tempdir().unwrap();
+        let files = ["memory.max", "memory.oom.group"].map(|name| group.path().join(name));
+        files.iter().for_each(|file| fs::write(file, "0").unwrap());
+        let memory = Some(swarm_model::units::Bytes(4096));
+        limit(group.path(), &Limits { memory, ..Limits::default() }).unwrap();
+        assert_eq!(files.map(|file| fs::read_to_string(file).unwrap()), ["4096", "0"]);
     }
 }

@@ -43,6 +43,9 @@ pub(crate) fn mounts_below(mounts: &[Mount], start: &str) -> Vec<Mount> {
     mounts.iter().filter_map(own).collect()
 }
 
+/// Maximum bytes that `$(NAME)` may insert in one container. The kernel starts no program with more.
+const INSERTED_MAX: usize = 6 << 20;
+
 /// Names and values of variables.
 type Variables = Vec<(String, String)>;
 
@@ -53,10 +56,17 @@ pub(crate) fn with_variables(
     arguments: &[String],
     env: &[(String, String)],
 ) -> setup_error::Result<(Vec<String>, Variables)> {
+    let mut inserted = 0;
     let read = |(index, mount): (usize, &Mount)| {
         let is_file = matches!(mount.source, Source::File { .. });
         let name = mount.target.strip_prefix(VARIABLES).filter(|_name| is_file)?.to_owned();
-        let value = value(&mount.target).of(Part::Mount(setup_error::place(index)));
+        let value = value(&mount.target).and_then(|value| {
+            let (reference, values) = (format!("$({name})"), env.iter().map(|(_, text)| text));
+            let uses = arguments.iter().chain(values).map(|text| text.matches(&reference).count());
+            inserted = uses.sum::<usize>().saturating_mul(value.len()).saturating_add(inserted);
+            if inserted > INSERTED_MAX { Err(rustix::io::Errno::TOOBIG.into()) } else { Ok(value) }
+        });
+        let value = value.of(Part::Mount(setup_error::place(index)));
         Some(value.map(|value| (name, value)))
     };
     let variables = mounts.iter().enumerate().filter_map(read);

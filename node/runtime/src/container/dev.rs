@@ -76,7 +76,8 @@ fn shared_memory_size(asked: Option<Bytes>) -> u64 {
 
 fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     let (nosuid, noexec) = (MountAttrFlags::MOUNT_ATTR_NOSUID, MountAttrFlags::MOUNT_ATTR_NOEXEC);
-    let dev = fresh("tmpfs", &[("mode", "755"), ("size", "64m")], nosuid | noexec)?;
+    // Without `noexec`, as in Docker: some programs map a device, such as `/dev/zero`, as executable memory.
+    let dev = fresh("tmpfs", &[("mode", "755"), ("size", "64m")], nosuid)?;
     attach(&dev, path_lookup::own(root, "dev")?)?;
     for (name, major, minor) in NODES {
         let kind = FileType::CharacterDevice;

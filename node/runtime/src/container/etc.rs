@@ -28,7 +28,7 @@ pub(super) fn files(
 ) -> [(&'static str, String); 3] {
     [
         ("/etc/hosts", hosts(spec, interface, &host.hosts, &host.name)),
-        ("/etc/hostname", format!("{}\n", host.name)),
+        ("/etc/hostname", format!("{}\n", field(&host.name))),
         (
             "/etc/resolv.conf",
             match interface {
@@ -68,7 +68,14 @@ fn without_resolved(line: &str) -> String {
     kept.join(" ")
 }
 
+/// A host name as one field of a file. The name comes from a template, and can hold any text of a label.
+fn field(name: &str) -> String {
+    name.replace(|c: char| c.is_whitespace() || c.is_control() || c == '#', "-")
+}
+
 fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &str) -> String {
+    let name = field(name);
+    let name = name.as_str();
     let mut text = match spec.network {
         Network::Host => of_host.to_owned(),
         Network::None => ALONE.to_owned(),
@@ -114,7 +121,8 @@ fn in_network(dns: &Dns) -> Dns {
     dns
 }
 
-fn resolver(dns: &Dns, of_host: &str) -> String {
+/// The resolver file for the settings `dns`. Settings that `dns` lacks come from the host's file.
+pub(super) fn resolver(dns: &Dns, of_host: &str) -> String {
     let Dns { servers, search, options } = dns;
     let is_own = |line: &&str| match line.split_whitespace().next() {
         Some("nameserver") => servers.is_empty(),
@@ -142,6 +150,14 @@ mod tests {
     use swarm_model::id::ObjectId;
 
     use super::*;
+
+    #[test]
+    fn a_host_name_cannot_add_a_line_or_a_name() {
+        let host = Host { name: "a\n10.0.0.9 db #".to_owned(), ..Host::default() };
+        let [(_, hosts), (_, hostname), _] = files(&Container::default(), None, &host);
+        assert!(hosts.ends_with("127.0.1.1 a-10.0.0.9-db--\n"), "{hosts}");
+        assert_eq!(hostname, "a-10.0.0.9-db--\n");
+    }
 
     #[test]
     fn the_files_are_those_of_the_host_with_the_requested_changes() {

@@ -12,6 +12,9 @@ use super::seccomp::Instruction;
 
 /// `SECCOMP_SET_MODE_FILTER` from `include/uapi/linux/seccomp.h`.
 const SET_MODE_FILTER: libc::c_uint = 1;
+/// `SECCOMP_FILTER_FLAG_SPEC_ALLOW` from the same header, which runc also sets. Without it, x86 kernels before
+/// 5.16 force a mitigation of Speculative Store Bypass that halves the speed of interpreters.
+const SPEC_ALLOW: libc::c_ulong = 1 << 2;
 /// `KEYCTL_JOIN_SESSION_KEYRING` from `include/uapi/linux/keyctl.h`.
 const JOIN_SESSION_KEYRING: libc::c_int = 1;
 
@@ -64,7 +67,9 @@ pub(super) fn load_filter(filter: &[Instruction]) -> io::Result<()> {
     let filter = filter.as_ptr().cast::<libc::sock_filter>().cast_mut();
     let program = libc::sock_fprog { len, filter };
     // SAFETY: `Instruction` has the layout of `sock_filter`; the kernel reads `len` instructions during the call.
-    done(unsafe { libc::syscall(libc::SYS_seccomp, SET_MODE_FILTER, 0, &raw const program) })
+    done(unsafe {
+        libc::syscall(libc::SYS_seccomp, SET_MODE_FILTER, SPEC_ALLOW, &raw const program)
+    })
 }
 
 /// Leaves the session keyring of the daemon.

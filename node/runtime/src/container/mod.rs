@@ -23,6 +23,7 @@ mod path_lookup;
 mod privileges;
 mod ptmx;
 mod remove;
+mod resolver;
 mod root;
 mod seccomp;
 mod setup_error;
@@ -30,6 +31,8 @@ mod sockets;
 mod spec;
 mod volumes;
 
+use std::fs::File;
+use std::io::Write as _;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -61,6 +64,7 @@ pub(crate) use mounted::{Replacement, namespace_of, shared, shared_memory, task_
 pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};
 pub(crate) use ptmx::open_master;
 pub use remove::remove;
+pub(crate) use resolver::NewResolver;
 pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept, without_devices};
 pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
@@ -69,7 +73,7 @@ pub use spec::{
     Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
     Propagation, Seccomp, Sharing, Source, StandaloneState, Ulimit,
 };
-pub(crate) use volumes::{own_path as volume_path, shared_mounts};
+pub(crate) use volumes::{OWN_VOLUME, own_path as volume_path, shared_mounts};
 
 /// The base directory for relative config targets, as in Docker: `nginx.conf` is `/nginx.conf`.
 pub(crate) const CONFIGS: &str = "/";
@@ -148,7 +152,12 @@ fn mount_text(
     is_read_only: bool,
 ) -> std::io::Result<()> {
     let name = path.trim_start_matches("/etc/");
-    volumes::write(stage, name, text.as_bytes(), None, 0o644)?;
+    let mut written = File::from(stage.file(name, 0o644)?);
+    written.write_all(text.as_bytes())?;
+    if name == resolver::NAME {
+        resolver::mark(&written, 0)?;
+    }
+    drop(written);
     let file = stage.show(name)?;
     if is_read_only {
         read_only(&file)?;

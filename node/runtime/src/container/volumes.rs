@@ -22,6 +22,9 @@ use super::path_lookup::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
 
+/// The beginning of the directory name of an unnamed volume.
+pub(crate) const OWN_VOLUME: &str = "volume-";
+
 /// A new volume is filled with the files that the image has at the mount target. Up to this many bytes are copied
 /// even if the disk is nearly full, so that services can still be restarted.
 const SMALL: u64 = 16 << 20;
@@ -54,7 +57,7 @@ pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>>
 /// The directory in `dir` for a mount of the kind [`Source::Own`]. `position` is the mount's index in the
 /// container's list of mounts.
 pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
-    dir.join(format!("volume-{position}"))
+    dir.join(format!("{OWN_VOLUME}{position}"))
 }
 
 /// The mounts that a hook or sidecar with its own image gets from the task's container `spec`. `dir` is the task's

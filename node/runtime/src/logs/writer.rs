@@ -231,7 +231,10 @@ impl LogWriter {
 fn next_sequence(dir: &Path) -> io::Result<u64> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     ring::clear_end(dir)?;
-    Ok(ring::segments(dir)?.last().map_or(1, |newest| newest.sequence + 1))
+    // An empty file is used again, so that failed starts do not push earlier output out of the ring.
+    let is_empty = |it: &Segment| fs::metadata(it.path(dir)).is_ok_and(|file| file.len() == 0);
+    let next = |newest: &Segment| newest.sequence + u64::from(newest.packed || !is_empty(newest));
+    Ok(ring::segments(dir)?.last().map_or(1, next))
 }
 
 fn create(dir: &Path, sequence: u64) -> io::Result<File> {

@@ -110,6 +110,18 @@ impl Machine {
         self.events.push(MockEvent { at, task, what });
     }
 
+    /// Whether a task listens on its ports at the time `now`.
+    pub(super) fn listens(&self, id: TaskId, now: Timestamp) -> bool {
+        self.tasks.get(&id).is_some_and(|task| match self.conditions.get(&task.program) {
+            Some(Condition::WellAfter(time)) => now.since(task.started_at) >= *time,
+            Some(Condition::Ill) => false,
+            None
+            | Some(
+                Condition::Well | Condition::WellFor(_) | Condition::Hangs | Condition::Unknown,
+            ) => true,
+        })
+    }
+
     /// Applies the changes that are due.
     pub(super) fn settle(&mut self) {
         let now = Instant::now();

@@ -51,7 +51,8 @@ pub enum Behaviour {
     FailsToStart(Failure),
 }
 
-/// The results of probes for the tasks of a program. By default they succeed while the task runs.
+/// The results of probes for the tasks of a program. By default they succeed while the task runs. A task listens
+/// on its ports unless it is ill or not up yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
     /// They succeed.
@@ -442,6 +443,11 @@ impl TaskRuntime for MockRuntime {
             }
         }
         .boxed()
+    }
+
+    fn listens(&self, task: TaskId, _ports: Vec<u16>) -> BoxFuture<'static, bool> {
+        let listens = self.machine().listens(task, self.clock.now());
+        async move { listens }.boxed()
     }
 
     fn cpu_times(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, CpuTimes> {

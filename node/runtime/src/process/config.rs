@@ -18,6 +18,9 @@ pub const DATA_PLANE: &str = "network";
 pub struct ProcessConfig {
     /// Parent directory of the run directories.
     pub root: PathBuf,
+    /// Parent directory of the run directories of another runtime, from which tasks move to this one. A container
+    /// keeps using the unnamed volumes and shared directories that it has there.
+    pub former_root: Option<PathBuf>,
     /// The store for the tasks' output.
     pub logs: LogStore,
     /// The binary whose `main` calls [`run_if_asked`](super::run_if_asked).
@@ -52,6 +55,7 @@ impl ProcessConfig {
         };
         Self {
             root,
+            former_root: None,
             logs,
             supervisor: PathBuf::from("/proc/self/exe"),
             cgroup: "swarm".to_owned(),

@@ -95,6 +95,18 @@ pub(super) fn ways(
     opened.map_err(|error| Failure::io(format!("join the network of task {task}"), error))
 }
 
+/// Whether a running task listens on one of `ports`, or may do so without the daemon seeing it. Blocking.
+pub(super) fn listens(inner: &Inner, task: TaskId, ports: &[u16]) -> bool {
+    ports.iter().any(|port| {
+        !matches!(
+            find(inner, task, *port, Hidden::MayHoldAll),
+            Err(Failure::NotListening { .. }
+                | Failure::NotRunning { .. }
+                | Failure::UnknownTask { .. })
+        )
+    })
+}
+
 /// Tries the possible connections, and returns the first that succeeds.
 pub(super) async fn any(ways: Vec<Way>) -> io::Result<TcpStream> {
     let mut last = io::ErrorKind::ConnectionRefused.into();

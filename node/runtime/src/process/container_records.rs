@@ -15,7 +15,7 @@ use super::launch_record::{
     Apart, HookRecord, Inside, LaunchRecord, Peers, SidecarRecord, StopRecord,
 };
 use super::record::RunDir;
-use super::{Inner, files, prepare, resolve, search_permission, secrets};
+use super::{Inner, files, prepare, resolve, scratch, search_permission, secrets};
 use crate::container::{self, CONFIGS, Part, SECRETS};
 use crate::{
     Beside, Companion, Container, Content, Errand, ExecRequest, Failure, Launch, Mount, Source,
@@ -38,7 +38,8 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     let Others { inits, pre, post, sidecars } = others(launch, &spec, &env)?;
     let (program, arguments) = program(&launch.command, &env)?;
     let cpu = spec.kept.as_ref().map(|kept| kept.cpu.clone()).unwrap_or_default();
-    let group = inner.cgroups().create_with(launch.task, &launch.limits, &cpu)?;
+    let mut group = inner.cgroups().create_with(launch.task, &launch.limits, &cpu)?;
+    inner.cgroups().complete(&mut group, launch.task);
     let has_device_rules = container::rule_devices(&spec, group.unified.as_deref());
     if !has_device_rules && container::devices_need_rules(&spec) {
         group.remove().ok();
@@ -81,9 +82,11 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
         interface: inner.interface(launch),
         files_version: launch.files_version.clone(),
     };
-    write(&inner.config.root, &dir, &record, launch.input).map_err(|source| {
+    let former = inner.config.former_root.as_ref().map(|root| root.join(launch.task.to_string()));
+    let link = |()| former.map_or(Ok(()), |former| scratch::link_volumes(&former, dir.path()));
+    write(&inner.config.root, &dir, &record, launch.input).and_then(link).map_err(|source| {
         record.group.remove().ok();
-        container::remove(dir.path()).ok();
+        scratch::keep_only(dir.path()).ok();
         Failure::at("create run directory", dir.path(), source)
     })
 }
@@ -135,10 +138,9 @@ fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
 
 fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::Result<()> {
     search_permission::make(root)?;
-    // Files of an earlier run with this id must not be used.
-    container::remove(dir.path())?;
+    scratch::keep_only(dir.path())?;
     // Only root may access the directory, because the writable layer may contain set-user-ID programs.
-    DirBuilder::new().mode(0o700).create(dir.path())?;
+    DirBuilder::new().recursive(true).mode(0o700).create(dir.path())?;
     if let Some(inside) = &record.inside {
         container::prepare(dir.path(), &inside.spec)?;
     }

@@ -42,7 +42,7 @@ use super::{copy, descriptors, isolate, network, pipe_owner, resolve};
 use crate::container::{self, Of as _, Part, Site, Who};
 use crate::{Failure, Network};
 
-/// The supervisor's time limit for a start is this much shorter than the daemon's, so that the supervisor can
+/// The supervisor's time limit for a start is at least this much shorter than the daemon's, so that it can
 /// still report why a start failed.
 const AHEAD: Duration = Duration::from_secs(2);
 /// The marker byte that precedes a program's process id in the *report*, the data that the supervisor reads from a

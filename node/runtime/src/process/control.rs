@@ -15,7 +15,7 @@ use super::launch_record::{LaunchRecord, StopRecord};
 use super::processes::{boot_id, send_to};
 use super::record::{RunDir, Stage, StartRecord};
 use super::watch::{self, State};
-use super::{Inner, blocking, files, network};
+use super::{Inner, blocking, files, network, scratch};
 use crate::container;
 use crate::{Adopted, AdoptedState, Container, Failure, Launch};
 
@@ -108,6 +108,16 @@ fn kill(inner: &Inner, task: TaskId) -> Result<Duration, Failure> {
 
 /// Removes everything of the task except its logs. Blocking.
 pub(super) fn remove(inner: &Inner, task: TaskId) -> Result<(), Failure> {
+    release(inner, task, container::remove)
+}
+
+/// Removes everything of the task except its logs and its scratch data. Blocking.
+pub(super) fn reset(inner: &Inner, task: TaskId) -> Result<(), Failure> {
+    release(inner, task, scratch::keep_only)
+}
+
+/// Releases what an ended run holds on the machine, and then calls `clear` with the run directory.
+fn release(inner: &Inner, task: TaskId, clear: fn(&Path) -> io::Result<()>) -> Result<(), Failure> {
     let dir = inner.run_dir(task);
     let state = settled(&dir)?;
     match state {
@@ -138,7 +148,7 @@ pub(super) fn remove(inner: &Inner, task: TaskId) -> Result<(), Failure> {
     files::clear(&inner.files_dir(task)).map_err(failed)?;
     files::clear(&secrets).map_err(failed)?;
     // The run directory is removed last, so that an interrupted removal can be repeated.
-    container::remove(dir.path()).map_err(failed)
+    clear(dir.path()).map_err(failed)
 }
 
 /// Stops a task with the stop signal and the grace period from its launch record.
@@ -270,17 +280,19 @@ fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failur
             let known = start.as_ref().and_then(StartRecord::known_end);
             Some(known.map_or(AdoptedState::Lost { rebooted }, AdoptedState::Exited))
         }
-        // The task never started, so nothing is lost by removing it. It could not simply be started now, because
-        // the files that were prepared for it (`/run`, cgroups) may be gone.
-        State::Prepared => {
-            if let Err(error) = remove(inner, task) {
+        // The run cannot simply be started now, because the files that were prepared for it (`/run`, cgroups) may
+        // be gone. Scratch data remain only if the task has run before.
+        State::Prepared => match reset(inner, task) {
+            Ok(()) => dir.path().exists().then_some(AdoptedState::Lost { rebooted: true }),
+            Err(error) => {
                 tracing::warn!(task_id = %task, %error, "cannot remove the files of a task that never \
                     started");
+                None
             }
-            None
-        }
+        },
         State::Unknown => None,
-        State::Between => return Err(Failure::StillRunning { task }),
+        // On a slow machine, a supervisor can take long to start or to exit.
+        State::Between => Some(AdoptedState::Starting),
     })
 }
 

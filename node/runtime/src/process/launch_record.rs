@@ -22,8 +22,8 @@ use crate::{Access, Container, Interface, Launch, Mount, Source, container, path
 /// Grace period of sidecars after the program has ended.
 const SIDECAR_GRACE: Duration = Duration::from_secs(5);
 
-/// Time limit for a start.
-pub(super) const START_DEADLINE: Duration = Duration::from_secs(10);
+/// Time limit for a start. It is long enough for a slow board that starts all its tasks after a boot.
+pub(super) const START_DEADLINE: Duration = Duration::from_secs(120);
 
 /// Time limit for a start that may have to fill empty volumes with files from the image.
 const FILL_DEADLINE: Duration = Duration::from_secs(600);
@@ -147,8 +147,8 @@ impl LaunchRecord {
         tcp.find(|it| it.published == port).map_or(port, |it| it.target)
     }
 
-    /// Time limit for the supervisor's first report. The limit leaves time to load a program from a slow disk, and
-    /// to fill a container's new volumes.
+    /// Time limit for the start of the task's program. The limit leaves time to load a program from a slow disk,
+    /// and to fill a container's new volumes.
     pub(super) fn patience(&self) -> Duration {
         let is_volume =
             |mount: &Mount| matches!(mount.source, Source::Volume { .. } | Source::Own {});

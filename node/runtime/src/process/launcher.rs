@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::processes::reap;
 use super::record::RunDir;
-use super::report::Report;
+use super::report::{Report, too_slow};
 use super::zygote::Home;
 use super::{Inner, container_records, supervisor};
 use crate::{Failure, Launch, Started};
@@ -22,7 +22,7 @@ use crate::{Failure, Launch, Started};
 const MAX_REPORT: u64 = 4096;
 
 /// Starts a prepared task. Returns `None` if the task's `--pre` hook has to run before the program. Blocks for at
-/// most [`LaunchRecord::patience`](super::record::LaunchRecord::patience).
+/// most twice [`LaunchRecord::patience`](super::record::LaunchRecord::patience).
 pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Failure> {
     let task = asked.task;
     let dir = inner.run_dir(task);
@@ -37,7 +37,8 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
     let files = container_records::files(asked)?;
     let (supervisor, line) = spawn(inner, &dir, lock, files)
         .map_err(|error| Failure::at("execute the supervisor", &inner.config.supervisor, error))?;
-    match report(line, launch.patience()) {
+    // The supervisor gives up on a slow container first, because only the supervisor knows that no program ran.
+    match report(line, launch.patience() * 2) {
         Ok(Report::Started { pid, at }) => {
             inner.keep(task, supervisor);
             Ok(Some(Started { pid, at }))
@@ -55,9 +56,22 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
             kill_process(supervisor, Signal::KILL).ok();
             reap(supervisor);
             launch.group.kill();
+            if error.kind() == io::ErrorKind::TimedOut {
+                return Err(unreported(&dir));
+            }
             Err(Failure::io("read the report of the task's supervisor".to_owned(), error))
         }
     }
+}
+
+/// The failure of a start whose supervisor was killed because it did not report in time. The start is repeated
+/// only if no program can have run. Otherwise the task's restart policy decides.
+fn unreported(dir: &RunDir) -> Failure {
+    if !dir.may_have_run() {
+        return too_slow();
+    }
+    let why = "it took too long, and the program may have run: the node or its disk is slow";
+    Failure::io("start the task".to_owned(), io::Error::new(io::ErrorKind::TimedOut, why))
 }
 
 /// Starts the supervisor. Returns its process id and the pipe for its report.
@@ -112,4 +126,18 @@ fn report(line: File, patience: Duration) -> io::Result<Report> {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
     }
     Ok(serde_json::from_str(&text)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_start_is_repeated_only_if_no_program_can_have_run() {
+        let home = tempfile::tempdir().expect("a directory");
+        let dir = RunDir::new(home.path().to_owned());
+        assert!(matches!(unreported(&dir), Failure::NodeNotReady { .. }));
+        dir.reserve_exit().expect("reserved");
+        assert!(matches!(unreported(&dir), Failure::Io { .. }));
+    }
 }

@@ -42,7 +42,9 @@ mod relay;
 mod renew;
 mod report;
 mod resolve;
+mod resolvers;
 mod role;
+mod scratch;
 mod search_permission;
 mod secrets;
 mod shutdown;
@@ -262,12 +264,26 @@ impl TaskRuntime for ProcessRuntime {
         self.run(move |inner| control::remove(inner, task))
     }
 
+    fn reset(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
+        self.run(move |inner| control::reset(inner, task))
+    }
+
+    fn listens(&self, task: TaskId, ports: Vec<u16>) -> BoxFuture<'static, bool> {
+        let found = self.run(move |inner| Ok(connect::listens(inner, task, &ports)));
+        // The result is false if the daemon is shutting down.
+        async move { found.await.unwrap_or_default() }.boxed()
+    }
+
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>> {
         self.run(control::adopt)
     }
 
     fn remount_sockets(&self, sockets: Vec<PathBuf>) -> BoxFuture<'static, Result<(), Failure>> {
         self.run(move |inner| sockets::remount(inner, &sockets))
+    }
+
+    fn update_resolvers(&self, of_host: String) -> BoxFuture<'static, Result<(), Failure>> {
+        self.run(move |inner| resolvers::update(inner, &of_host))
     }
 
     fn processes(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, Samples> {

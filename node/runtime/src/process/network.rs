@@ -14,7 +14,7 @@ use rustix::mount::{
 };
 use rustix::thread::{ThreadNameSpaceType, UnshareFlags, move_into_thread_name_spaces};
 use swarm_file::system_text;
-use swarm_network::control::Client;
+use swarm_network::control::{Client, Status};
 use swarm_network::requirements::missing_features;
 
 use super::isolate::{set_loopback_up, unshare};
@@ -31,22 +31,30 @@ const NEEDED: usize = 2;
 /// The temporary mount point of the file system that holds the replacement files.
 const STAGE: &str = "/proc";
 
-/// Checks that the data plane in `data_plane` runs, or could run on this kernel. Blocking.
+/// Checks that the data plane in `data_plane` can connect a task. Blocking.
 ///
 /// # Errors
-/// When no data plane runs and the kernel lacks a feature. A data plane that is down for another reason may be
-/// back before the task starts, so that case is not an error.
+/// When the data plane is not ready, or cannot run on this kernel.
 pub(super) fn check(data_plane: &Path) -> Result<(), Failure> {
-    verdict(Client::new(data_plane).is_up(), missing_features)
+    verdict(Client::new(data_plane).status(), missing_features)
 }
 
 /// Calls `missing` only if the data plane is down. The test is slow, and a running data plane may not need the
 /// missing feature.
-fn verdict(is_up: bool, missing: impl FnOnce() -> Option<String>) -> Result<(), Failure> {
-    if is_up {
-        return Ok(());
-    }
-    missing().map_or(Ok(()), |why| Err(Failure::NetworksUnsupported { why }))
+fn verdict(
+    status: Option<Status>,
+    missing: impl FnOnce() -> Option<String>,
+) -> Result<(), Failure> {
+    let state = match status {
+        Some(status) if !status.lacks_rules => return Ok(()),
+        Some(Status { problems, .. }) if problems.is_empty() => "has no rules yet".to_owned(),
+        Some(Status { problems, .. }) => format!("has no rules yet: {}", problems.join("; ")),
+        None => match missing() {
+            Some(why) => return Err(Failure::NetworksUnsupported { why }),
+            None => "does not answer yet".to_owned(),
+        },
+    };
+    Err(Failure::NodeNotReady { why: format!("the data plane of this node's networks {state}") })
 }
 
 /// Asks the data plane to add the task's interface to the network namespace of this process. Does nothing if the
@@ -128,10 +136,17 @@ mod tests {
     #[test]
     fn a_task_is_rejected_if_the_kernel_cannot_run_a_data_plane() {
         let no_tun = || Some("the kernel lacks TUN devices".to_owned());
-        let failure = verdict(false, no_tun).unwrap_err();
+        let failure = verdict(None, no_tun).unwrap_err();
         assert!(failure.is_permanent());
         assert!(failure.to_line().ends_with("networks: the kernel lacks TUN devices"), "{failure}");
-        verdict(true, no_tun).unwrap();
-        verdict(false, || None).unwrap();
+        verdict(Some(Status::default()), no_tun).unwrap();
+    }
+
+    #[test]
+    fn a_task_waits_for_a_data_plane_that_is_down_or_has_no_rules() {
+        for status in [None, Some(Status { lacks_rules: true, ..Status::default() })] {
+            let failure = verdict(status, || None).unwrap_err();
+            assert!(matches!(failure, Failure::NodeNotReady { .. }), "{failure}");
+        }
     }
 }

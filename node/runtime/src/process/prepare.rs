@@ -13,8 +13,8 @@ use swarm_model::runtime::Namespace;
 use super::account::{self, Identity};
 use super::launch_record::{Account, HookRecord, LaunchRecord, Secrets, SidecarRecord, StopRecord};
 use super::record::RunDir;
-use super::{Inner, container_records, files, network, resolve, search_permission};
-use crate::{Failure, Launch, container, ports};
+use super::{Inner, container_records, files, network, resolve, scratch, search_permission};
+use crate::{Failure, Launch, ports};
 
 /// Creates the task's run directory. Blocking. On failure nothing is left.
 pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
@@ -83,7 +83,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         record.group.remove().ok();
         files::remove(&files).ok();
         record.secrets.as_ref().map(Secrets::remove);
-        container::remove(dir.path()).ok();
+        scratch::keep_only(dir.path()).ok();
     })
 }
 

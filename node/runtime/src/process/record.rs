@@ -205,6 +205,12 @@ impl RunDir {
         ["start", "exit"].iter().any(|name| self.0.join(name).exists())
     }
 
+    /// Whether a supervisor got far enough to start a program. It reserves the exit record before that, while the
+    /// start record only follows the start.
+    pub(super) fn may_have_run(&self) -> bool {
+        self.was_started() || self.0.join("exit.new").exists()
+    }
+
     /// Locks the configs and secrets that the task has mounted. Take a shared lock to use the files, and an
     /// exclusive lock to replace them. Blocks while a conflicting lock is held. Closing the returned file releases
     /// the lock.

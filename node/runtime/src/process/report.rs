@@ -223,6 +223,9 @@ impl StartError {
                 .cloned()
                 .unwrap_or_else(|| launch.program.display().to_string())
         };
+        if let Some(failure) = self.of_the_node(&source) {
+            return failure;
+        }
         if let (Some(part), Some(inside)) = (self.part, &launch.inside) {
             return inside.failure(part, launch, source);
         }
@@ -272,6 +275,34 @@ impl StartError {
             }
         };
         Failure::io(what, source)
+    }
+
+    /// The failure if the data plane was not ready or the start was too slow.
+    fn of_the_node(self, source: &io::Error) -> Option<Failure> {
+        use libc::{EAGAIN, ECONNREFUSED, ECONNRESET, EIO, ENETUNREACH, ENOENT, EPIPE, ETIMEDOUT};
+        let is_interface = self.part == Some(Part::Interface);
+        let is_unanswered = match self.errno {
+            EAGAIN | ECONNREFUSED | ECONNRESET | EIO | ENETUNREACH | EPIPE => {
+                is_interface || self.step == Step::Network
+            }
+            // For a process, the missing file may also be /etc/hosts.
+            ENOENT => is_interface,
+            ETIMEDOUT => return Some(too_slow()),
+            _ => false,
+        };
+        is_unanswered.then(|| Failure::NodeNotReady {
+            why: format!(
+                "the data plane did not connect the task to its networks: {source} (the node's `daemon.log` has \
+                 the reason)"
+            ),
+        })
+    }
+}
+
+/// The failure of a start that has missed its deadline.
+pub(super) fn too_slow() -> Failure {
+    Failure::NodeNotReady {
+        why: "the start took too long: the node or its disk is slow".to_owned(),
     }
 }
 

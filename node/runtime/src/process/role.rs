@@ -3,7 +3,9 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use super::{children, descriptors, exec_supervisor, prober, renew, sockets, supervisor, zygote};
+use super::{
+    children, descriptors, exec_supervisor, prober, renew, resolvers, sockets, supervisor, zygote,
+};
 
 /// Runs as a helper process if `arguments` ask for one of these roles:
 /// - a supervisor runs a task
@@ -12,6 +14,7 @@ use super::{children, descriptors, exec_supervisor, prober, renew, sockets, supe
 /// - a prober runs the command of a probe
 /// - a renewer replaces the configs and secrets of a running task
 /// - another helper mounts the daemon's new sockets in a running container
+/// - a further helper updates `/etc/resolv.conf` in running containers
 ///
 /// `arguments` must begin with the program's name, followed by the role. Call this function first in `main`,
 /// before any thread is started.
@@ -27,6 +30,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
         asked if asked == prober::ARGUMENT => Some(prober::run(arguments)),
         asked if asked == renew::ARGUMENT => Some(renew::run(arguments)),
         asked if asked == sockets::ARGUMENT => Some(sockets::run(arguments)),
+        asked if asked == resolvers::ARGUMENT => Some(resolvers::run(arguments)),
         _ => None,
     }
 }

@@ -3,6 +3,8 @@
 
 #[path = "containers/entering.rs"]
 mod entering;
+#[path = "containers/full_disk.rs"]
+mod full_disk;
 #[path = "containers/options.rs"]
 mod options;
 #[path = "containers/parts.rs"]
@@ -178,4 +180,41 @@ async fn the_first_process_hears_the_signals_that_it_handles_and_is_killed_other
     assert_eq!(bench.first_line(task).await, "up");
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
     assert_eq!(within(bench.runtime.wait(task)).await.code, Some(5));
+}
+
+#[tokio::test]
+async fn resolv_conf_follows_the_host_unless_the_container_has_edited_it() {
+    if !can_run() {
+        return;
+    }
+    let (mut bench, image) = (ProcessBench::new(), Image::new());
+    let show = "trap 'cat /etc/resolv.conf; exit' TERM; echo up; while :; do sleep 0.01; done";
+    let edit = format!("echo nameserver 192.0.2.7 >/etc/resolv.conf; {show}");
+    let cases = [
+        (image.with(show, |it| it.read_only = true), "up,nameserver 192.0.2.53,search lan"),
+        (image.with(show, |it| it.init = true), "up,nameserver 192.0.2.53,search lan"),
+        (
+            image.with(show, |it| it.dns.search = vec!["own".to_owned()]),
+            "up,nameserver 192.0.2.53,search own",
+        ),
+        (image.shell(&edit), "up,nameserver 192.0.2.7"),
+    ];
+    let mut tasks = Vec::new();
+    for (launch, expect) in cases {
+        let task = launch.task;
+        begin(&*bench.runtime, launch).await;
+        assert_eq!(bench.first_line(task).await, "up");
+        tasks.push((task, expect));
+    }
+    let first = "nameserver 192.0.2.1\nnameserver 192.0.2.2\nsearch example.test\n";
+    within(bench.runtime.update_resolvers(first.to_owned())).await.unwrap();
+    bench.restart();
+    within(bench.runtime.adopt()).await.unwrap();
+    let second = "nameserver 192.0.2.53\nsearch lan\n";
+    within(bench.runtime.update_resolvers(second.to_owned())).await.unwrap();
+    for (task, expect) in tasks {
+        within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
+        within(bench.runtime.wait(task)).await;
+        assert_eq!(bench.output(task, LogStream::Stdout).await.join(","), expect);
+    }
 }

@@ -256,9 +256,7 @@ async fn a_sidecar_killed_for_its_memory_does_not_change_the_program_s_result() 
     let mut launch = beside("while ! [ -e over ]; do sleep 0.05; done; exit 3", &[("s", greedy)]);
     launch.limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
     let exit = bench.run(launch).await;
-    // With cgroup v2, reaching the limit ends the whole task.
-    let is_whole = exit.signal == Some(9);
-    assert_eq!((exit.code, exit.oom_killed), ((!is_whole).then_some(3), is_whole), "{exit:?}");
+    assert_eq!((exit.code, exit.oom_killed), (Some(3), false), "{exit:?}");
 }
 
 /// The process that writes the task's log.

@@ -18,6 +18,8 @@ pub(in crate::container) struct Instruction {
 /// Loads a word of `struct seccomp_data`.
 const LOAD: u16 = 0x20;
 const AND: u16 = 0x54;
+/// Skips as many instructions as its value says.
+const JUMP: u16 = 0x05;
 const IF_EQUAL: u16 = 0x15;
 const IF_GREATER: u16 = 0x25;
 const IF_AT_LEAST: u16 = 0x35;
@@ -27,6 +29,9 @@ const RETURN: u16 = 0x06;
 const NUMBER: u32 = 0;
 const ARCH: u32 = 4;
 const ARGUMENTS: u32 = 16;
+
+/// The position in a filter of the instruction that refuses the calls of other architectures.
+const OTHER_ARCH: usize = 2;
 
 /// System call numbers at or above this value belong to x32, another ABI of x86_64.
 const X32: u32 = 0x4000_0000;
@@ -63,7 +68,7 @@ pub(super) fn compile(rules: &Rules, arch: Arch) -> Vec<Instruction> {
         other => other,
     };
     let (own, then) = match arch {
-        Arch::X86_64 | Arch::Aarch64 => (X32, Verdict::REFUSED),
+        Arch::X86_64 | Arch::Aarch64 | Arch::X86 => (X32, Verdict::REFUSED),
         Arch::Arm => (ARM_OWN, Verdict::Allow),
     };
     let mut program = vec![
@@ -88,6 +93,15 @@ pub(super) fn compile(rules: &Rules, arch: Arch) -> Vec<Instruction> {
     }
     program.push(verdict(rules.otherwise));
     program
+}
+
+/// Joins the filters of two architectures. The calls that `first` would refuse for their architecture go to
+/// `second`, which refuses all further architectures.
+pub(super) fn chain(mut first: Vec<Instruction>, second: Vec<Instruction>) -> Vec<Instruction> {
+    let skip = u32::try_from(first.len() - OTHER_ARCH - 1).expect("no filter is that long");
+    first[OTHER_ARCH] = instruction(JUMP, skip, 0, 0);
+    first.extend(second);
+    first
 }
 
 /// The code for consecutive ranges. If the system call number is above all these ranges, a single jump skips the
@@ -212,6 +226,7 @@ mod tests {
                     word = (arguments[place / 8] >> (place % 8 * 8) & 0xFFFF_FFFF) as u32;
                 }
                 AND => word &= value,
+                JUMP => at += value as usize,
                 IF_EQUAL => jump(word == value),
                 IF_GREATER => jump(word > value),
                 IF_AT_LEAST => jump(word >= value),
@@ -274,6 +289,60 @@ mod tests {
         check(capabilities::DEFAULT, personality, 0x8, ALLOWED);
         check(capabilities::DEFAULT, personality, 0x40_0000, EPERM);
         check(admin, X32 + 1, 0, EPERM);
+    }
+
+    fn of_default(arch: Arch) -> Vec<Instruction> {
+        super::super::default(arch, capabilities::DEFAULT)
+    }
+
+    #[test]
+    fn programs_of_32_bits_have_the_same_restrictions() {
+        let program = of_default(Arch::X86_64);
+        let check = |number, first: u64, expect| {
+            let answer = run(&program, Arch::X86, number, [first, 0, 0, 0, 0, 0]);
+            assert_eq!(answer, expect, "{number} {first:x}");
+        };
+        let (exit, mount, socketcall, ipc, clone, unshare, socket) =
+            (1, 21, 102, 117, 120, 310, 359);
+        check(exit, 0, ALLOWED);
+        check(mount, 0, EPERM);
+        check(unshare, 0, EPERM);
+        check(clone, 0x11, ALLOWED);
+        check(clone, 0x1000_0011, EPERM);
+        check(socket, 2, ALLOWED);
+        check(socket, 1 << 32 | 38, EPERM);
+        check(socketcall, 1, ENOSYS);
+        check(socketcall, 1 << 32 | 1, ENOSYS);
+        check(socketcall, 3, ALLOWED);
+        check(ipc, 23, ALLOWED);
+        assert_eq!(run(&program, Arch::X86_64, 0, [0; 6]), ALLOWED);
+        assert_eq!(run(&program, Arch::X86_64, X32 + 1, [0; 6]), EPERM);
+        assert_eq!(run(&program, Arch::Arm, exit, [0; 6]), EPERM);
+        let program = of_default(Arch::Aarch64);
+        let answers = [exit, mount].map(|number| run(&program, Arch::Arm, number, [0; 6]));
+        assert_eq!(answers, [ALLOWED, EPERM]);
+    }
+
+    #[test]
+    fn a_profile_applies_to_32_bit_programs_if_it_lists_their_architecture() {
+        let answers = |list: &str| {
+            let text = format!(
+                r#"{{"defaultAction": "SCMP_ACT_ALLOW", {list}, "syscalls": [
+                    {{"names": ["shmget"], "action": "SCMP_ACT_ERRNO"}},
+                    {{"names": ["socket"], "action": "SCMP_ACT_ERRNO",
+                      "args": [{{"index": 0, "value": 38, "op": "SCMP_CMP_EQ"}}]}}]}}"#
+            );
+            let program = super::super::custom(&text, Arch::X86_64, capabilities::DEFAULT).unwrap();
+            // `exit`, `socket`, `socket` through `socketcall`, and `shmget` through `ipc` with a version.
+            let calls: [(u32, u64); 4] =
+                [(1, 0), (359, 1 << 32 | 38), (102, 1), (117, 1 << 16 | 23)];
+            calls.map(|(number, first)| run(&program, Arch::X86, number, [first, 0, 0, 0, 0, 0]))
+        };
+        let listed = [ALLOWED, EPERM, ENOSYS, ENOSYS];
+        assert_eq!(answers(r#""architectures": ["SCMP_ARCH_X86"]"#), listed);
+        let map = r#""archMap": [{"architecture": "SCMP_ARCH_X86_64", "subArchitectures": ["SCMP_ARCH_X86"]}]"#;
+        assert_eq!(answers(map), listed);
+        assert_eq!(answers(r#""architectures": null"#), [EPERM; 4]);
     }
 
     #[test]

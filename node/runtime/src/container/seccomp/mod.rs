@@ -4,6 +4,7 @@
 //! `profile` reads users' profiles. `compile` generates the filter, and the parent module's `kernel` loads it.
 
 mod compile;
+mod multiplexers;
 mod profile;
 mod rules;
 mod table;
@@ -13,6 +14,8 @@ use std::sync::LazyLock;
 
 use rustix::thread::CapabilitySet;
 
+use self::rules::Rules;
+use self::table::Arch;
 use super::capabilities::DEFAULT;
 use super::spec::{Container, Seccomp};
 pub(super) use compile::Instruction;
@@ -22,10 +25,8 @@ pub(super) type Filter = Cow<'static, [Instruction]>;
 
 /// The filter for containers with default settings; `None` if there is no list of system calls for this
 /// architecture.
-static USUAL: LazyLock<Option<Vec<Instruction>>> = LazyLock::new(|| {
-    let arch = table::Arch::OWN?;
-    Some(compile::compile(&rules::default(arch, DEFAULT), arch))
-});
+static USUAL: LazyLock<Option<Vec<Instruction>>> =
+    LazyLock::new(|| Arch::OWN.map(|arch| default(arch, DEFAULT)));
 
 /// Compiles the filter for default settings in advance, so that later forks of this process do not have to.
 pub(crate) fn compile_usual() {
@@ -38,19 +39,42 @@ pub(crate) fn compile_usual() {
 /// The error in a profile.
 pub(super) fn filter(spec: &Container, held: CapabilitySet) -> Result<Option<Filter>, String> {
     let arch = || {
-        table::Arch::OWN.ok_or_else(|| {
+        Arch::OWN.ok_or_else(|| {
             format!("there is no list of the system calls of {}", std::env::consts::ARCH)
         })
     };
-    let rules = match &spec.seccomp {
+    let program = match &spec.seccomp {
         _ if spec.privileged => return Ok(None),
         Seccomp::Unconfined => return Ok(None),
         Seccomp::Default if held == DEFAULT => {
             arch()?;
             return Ok(USUAL.as_deref().map(Cow::Borrowed));
         }
-        Seccomp::Default => rules::default(arch()?, held),
-        Seccomp::Profile(text) => profile::read(text, arch()?, held)?,
+        Seccomp::Default => default(arch()?, held),
+        Seccomp::Profile(text) => custom(text, arch()?, held)?,
     };
-    Ok(Some(Cow::Owned(compile::compile(&rules, arch()?))))
+    Ok(Some(Cow::Owned(program)))
+}
+
+/// The default filter for a machine of the architecture `arch`.
+fn default(arch: Arch, held: CapabilitySet) -> Vec<Instruction> {
+    let second = arch.second().map(|second| rules::default(second, held));
+    combine(arch, &rules::default(arch, held), second)
+}
+
+/// The filter for the profile `text`.
+fn custom(text: &str, arch: Arch, held: CapabilitySet) -> Result<Vec<Instruction>, String> {
+    let (own, second) = profile::read(text, arch, held)?;
+    Ok(combine(arch, &own, second))
+}
+
+/// Compiles the rules for 64-bit and 32-bit programs into one filter. Without `second`, all calls of the second
+/// architecture are refused.
+fn combine(arch: Arch, own: &Rules, second: Option<Rules>) -> Vec<Instruction> {
+    let first = compile::compile(own, arch);
+    let Some((other, mut rules)) = arch.second().zip(second) else { return first };
+    if other == Arch::X86 {
+        multiplexers::restrict(&mut rules, own);
+    }
+    compile::chain(first, compile::compile(&rules, other))
 }

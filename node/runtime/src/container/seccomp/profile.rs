@@ -14,8 +14,19 @@ use crate::container::capabilities;
 struct Profile {
     default_action: String,
     default_errno_ret: Option<u16>,
+    architectures: Option<Vec<String>>,
+    arch_map: Option<Vec<Family>>,
     #[serde(default)]
     syscalls: Vec<Entry>,
+}
+
+/// The further architectures whose programs may run on a machine of one architecture.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Family {
+    #[serde(default)]
+    architecture: String,
+    sub_architectures: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -54,16 +65,39 @@ struct Scope {
     arches: Vec<String>,
 }
 
-/// The rules of a profile for a program with these capabilities.
-pub(super) fn read(text: &str, arch: Arch, held: CapabilitySet) -> Result<Rules, String> {
+/// The rules of a profile for a program with these capabilities: those for the architecture `own`, and those for
+/// its second architecture if the profile lists that architecture.
+pub(super) fn read(
+    text: &str,
+    own: Arch,
+    held: CapabilitySet,
+) -> Result<(Rules, Option<Rules>), String> {
     let profile: Profile = serde_json::from_str(text)
         .map_err(|error| format!("it is not a valid profile: {error}"))?;
+    let families = profile.arch_map.iter().flatten().filter(|it| it.architecture == own.token());
+    let mapped = families.flat_map(|it| it.sub_architectures.iter().flatten());
+    let listed: Vec<&str> =
+        mapped.chain(profile.architectures.iter().flatten()).map(String::as_str).collect();
+    let second = own.second().filter(|second| listed.contains(&second.token()));
+    let second = second.map(|arch| rules_for(&profile, own, arch, held)).transpose()?;
+    Ok((rules_for(&profile, own, own, held)?, second))
+}
+
+/// The rules for programs of `arch`. As in Docker, the machine's architecture `own` selects the entries.
+fn rules_for(
+    profile: &Profile,
+    own: Arch,
+    arch: Arch,
+    held: CapabilitySet,
+) -> Result<Rules, String> {
+    // The kernel ignores the high half of an argument of a 32-bit call, but may show that half to the filter.
+    let is_int = matches!(arch, Arch::Arm | Arch::X86);
     let numbers: BTreeMap<_, _> =
         syscalls(arch).map(|syscall| (syscall.name, syscall.number)).collect();
     let mut by_number: BTreeMap<u32, Vec<Rule>> = BTreeMap::new();
-    for entry in profile.syscalls.iter().filter(|entry| entry.applies(arch, held)) {
+    for entry in profile.syscalls.iter().filter(|entry| entry.applies(own, held)) {
         let then = verdict(&entry.action, entry.errno_ret)?;
-        let when = entry.args.iter().flatten().map(Argument::condition);
+        let when = entry.args.iter().flatten().map(|argument| argument.condition(is_int));
         let alternatives = alternatives(when.collect::<Result<_, _>>()?);
         // Ignore unknown names: every profile lists calls that exist only on other architectures or newer kernels.
         for number in entry.names.iter().chain(&entry.name).filter_map(|it| numbers.get(&**it)) {
@@ -103,7 +137,7 @@ impl Entry {
 }
 
 impl Argument {
-    fn condition(&self) -> Result<Condition, String> {
+    fn condition(&self, is_int: bool) -> Result<Condition, String> {
         let Self { index, value, value_two, op } = self;
         let (test, value) = match op.as_str() {
             "SCMP_CMP_EQ" => (Test::Equal, *value),
@@ -118,7 +152,7 @@ impl Argument {
         if *index > 5 {
             return Err(format!("argument {index} does not exist: use an index from 0 to 5"));
         }
-        Ok(Condition { argument: *index, test, value, is_int: false })
+        Ok(Condition { argument: *index, test, value, is_int })
     }
 }
 
@@ -139,7 +173,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Rules, String> {
-        super::read(text, Arch::X86_64, capabilities::DEFAULT)
+        super::read(text, Arch::X86_64, capabilities::DEFAULT).map(|(own, _second)| own)
     }
 
     #[test]

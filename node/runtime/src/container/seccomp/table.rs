@@ -12,6 +12,8 @@ pub(super) enum Arch {
     Aarch64,
     /// 32-bit Arm with hardware floating point (EABI).
     Arm,
+    /// 32-bit x86. It occurs only as the second architecture of x86_64.
+    X86,
 }
 
 impl Arch {
@@ -26,12 +28,32 @@ impl Arch {
         None
     };
 
+    /// The architecture of the 32-bit programs that a kernel of this architecture can run too.
+    pub(super) fn second(self) -> Option<Self> {
+        match self {
+            Self::X86_64 => Some(Self::X86),
+            Self::Aarch64 => Some(Self::Arm),
+            Self::Arm | Self::X86 => None,
+        }
+    }
+
+    /// The architecture's name in the lists `architectures` and `archMap` of seccomp profiles.
+    pub(super) fn token(self) -> &'static str {
+        match self {
+            Self::X86_64 => "SCMP_ARCH_X86_64",
+            Self::Aarch64 => "SCMP_ARCH_AARCH64",
+            Self::Arm => "SCMP_ARCH_ARM",
+            Self::X86 => "SCMP_ARCH_X86",
+        }
+    }
+
     /// The kernel's identifier (`AUDIT_ARCH_*`).
     pub(super) fn audit(self) -> u32 {
         match self {
             Self::X86_64 => 0xC000_003E,
             Self::Aarch64 => 0xC000_00B7,
             Self::Arm => 0x4000_0028,
+            Self::X86 => 0x4000_0003,
         }
     }
 
@@ -41,6 +63,7 @@ impl Arch {
             Self::X86_64 => "amd64",
             Self::Aarch64 => "arm64",
             Self::Arm => "arm",
+            Self::X86 => "x86",
         }
     }
 }
@@ -57,13 +80,14 @@ pub(super) struct Syscall {
 /// All system calls of an architecture.
 pub(super) fn syscalls(arch: Arch) -> impl Iterator<Item = Syscall> {
     TABLE.lines().filter(|line| !line.starts_with('#')).filter_map(move |line| {
-        let mut fields = line.splitn(5, ' ');
+        let mut fields = line.splitn(6, ' ');
         let name = fields.next()?;
-        let numbers = [fields.next()?, fields.next()?, fields.next()?];
+        let numbers = [fields.next()?, fields.next()?, fields.next()?, fields.next()?];
         let number = match arch {
             Arch::X86_64 => numbers[0],
             Arch::Aarch64 => numbers[1],
             Arch::Arm => numbers[2],
+            Arch::X86 => numbers[3],
         };
         Some(Syscall { name, number: u32::from_str(number).ok()?, rule: fields.next()? })
     })
@@ -117,6 +141,7 @@ mod tests {
             (Arch::X86_64, "/usr/include/x86_64-linux-gnu/asm/unistd_64.h"),
             (Arch::Aarch64, "/usr/aarch64-linux-gnu/include/asm-generic/unistd.h"),
             (Arch::Arm, "/usr/arm-linux-gnueabihf/include/asm/unistd-eabi.h"),
+            (Arch::X86, "/usr/include/x86_64-linux-gnu/asm/unistd_32.h"),
         ];
         for (arch, header) in headers {
             let Some(theirs) = read(header) else {

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -26,15 +26,16 @@ use crate::process::supervisor;
 const FORK_DEADLINE: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
 /// Additional time to wait for a supervisor after the zygote was killed for missing `FORK_DEADLINE`. The zygote
 /// may have forked the supervisor just before it was killed.
-const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
+const LAST_DEADLINE: Timespec = Timespec { tv_sec: 600, tv_nsec: 0 };
+/// Number of supervisors that are executed directly after a zygote has missed its deadline.
+const DIRECT_STARTS: u32 = 32;
 
 /// The zygote of a runtime. The zygote is started when the first task starts.
 #[derive(Debug, Default)]
 pub(in crate::process) struct Zygote {
     process: Mutex<Option<Arc<Process>>>,
-    /// Whether a zygote has missed its deadline. If so, no further zygote is started, because on such a machine
-    /// every new zygote would delay the start of another task.
-    is_late: AtomicBool,
+    /// Number of starts until the next zygote. On a slow machine, every new zygote delays the start of a task.
+    direct_starts: AtomicU32,
 }
 
 #[derive(Debug)]
@@ -81,7 +82,7 @@ impl Zygote {
         }
         drop(theirs);
         if !is_readable(&report, &FORK_DEADLINE) {
-            self.is_late.store(true, Ordering::Relaxed);
+            self.direct_starts.store(DIRECT_STARTS, Ordering::Relaxed);
             kill_process(process.pid, Signal::KILL).ok();
             self.forget(&process);
             if !is_readable(&report, &LAST_DEADLINE) {
@@ -99,7 +100,9 @@ impl Zygote {
     }
 
     fn process(&self, home: &Home<'_>) -> Option<Arc<Process>> {
-        if self.is_late.load(Ordering::Relaxed) {
+        // Concurrent starts may be counted as one, which is harmless.
+        if let Some(left) = self.direct_starts.load(Ordering::Relaxed).checked_sub(1) {
+            self.direct_starts.store(left, Ordering::Relaxed);
             return None;
         }
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);

@@ -104,6 +104,40 @@ async fn capabilities_are_the_default_ones_with_changes() {
 }
 
 #[tokio::test]
+async fn a_32_bit_program_runs_but_creates_no_socket_through_socketcall() {
+    use std::os::unix::fs::PermissionsExt as _;
+    if !can_run() || !cfg!(target_arch = "x86_64") {
+        return;
+    }
+    // The header of an x86 ELF file, its one segment, and code for `exit(-socketcall(SYS_SOCKET, NULL))`.
+    let header: [u32; 13] =
+        [0x464C_457F, 0x1_0101, 0, 0, 0x3_0002, 1, 0x804_8054, 52, 0, 0, 0x20_0034, 1, 0];
+    let segment: [u32; 8] = [1, 0, 0x804_8000, 0x804_8000, 109, 109, 5, 0x1000];
+    let mut program: Vec<u8> =
+        header.into_iter().chain(segment).flat_map(u32::to_le_bytes).collect();
+    program.extend_from_slice(b"\xb8\x66\0\0\0\xbb\x01\0\0\0\x31\xc9\xcd\x80");
+    program.extend_from_slice(b"\xf7\xd8\x89\xc3\xb8\x01\0\0\0\xcd\x80");
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let file = image.layer().join("old");
+    fs::write(&file, program).unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+    let (script, efault, enosys) = ("/old; echo $?", "14", "38");
+    let unfiltered = bench.script(image.with(script, |it| it.seccomp = Seccomp::Unconfined)).await;
+    if unfiltered != [efault] {
+        return super::skip("this kernel runs no 32-bit programs");
+    }
+    assert_eq!(bench.script(image.shell(script)).await, [enosys]);
+}
+
+#[tokio::test]
+async fn dev_allows_execution() {
+    if !can_run() {
+        return;
+    }
+    assert_eq!(said("cp /bin/busybox /dev/echo && /dev/echo ran", |_| ()).await, ["ran"]);
+}
+
+#[tokio::test]
 async fn a_custom_profile_decides_about_system_calls() {
     if !can_run() {
         return;
@@ -418,4 +452,15 @@ async fn invalid_containers_are_refused_before_anything_is_created() {
         let failure = refused(&bench, image.with("true", |it| it.mounts.push(wrong))).await;
         assert!(failure.is_permanent() && failure.to_line().contains(expect), "{failure}");
     }
+}
+
+/// Only a kernel with `spec_store_bypass_disable=seccomp`, the default before Linux 5.16, can fail this test.
+#[tokio::test]
+async fn the_filter_forces_no_mitigation_of_speculation() {
+    if !can_run() {
+        return;
+    }
+    let script = "grep Speculation /proc/self/status || true";
+    let unfiltered = said(script, |it| it.seccomp = Seccomp::Unconfined).await;
+    assert_eq!(said(script, |_| ()).await, unfiltered);
 }

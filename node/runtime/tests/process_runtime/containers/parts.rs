@@ -302,6 +302,18 @@ async fn a_container_sees_its_memory_limit_and_is_ended_by_it() {
 }
 
 #[tokio::test]
+async fn a_container_with_a_memory_limit_sees_the_controllers_that_java_needs() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
+    let script = "cd /sys/fs/cgroup; ls cpu.max memory.max || \
+        ls cpu/cpu.shares cpuacct/cpuacct.usage cpuset/cpuset.cpus memory/memory.limit_in_bytes";
+    assert!(bench.script(Launch { limits, ..image.shell(script) }).await.len() >= 2);
+}
+
+#[tokio::test]
 async fn a_container_keeps_running_when_its_daemon_is_restarted() {
     if !can_run() {
         return;
