@@ -29,9 +29,10 @@ use crate::{Change, device};
 const SOCKET: &str = "socket";
 /// Maximum size of a message. This size is enough for a topology with tens of thousands of tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
-/// Maximum number of pauses between attempts to connect to the data plane's socket when a task starts. Together,
-/// the pauses and the wait for the response stay within the 10 s limit for a task's start.
+/// Maximum number of pauses between attempts to connect to the data plane's socket when a task starts.
 const PAUSES_MAX: u32 = 150;
+/// Time limit for a response when a task starts. It is shorter than the limit for the whole start.
+const START_PATIENCE: Duration = Duration::from_secs(60);
 /// Why a node cannot run the containers of networks with IPv6.
 pub(crate) const NO_IPV6: &str =
     "the kernel has no IPv6: it needs CONFIG_IPV6, and must not be started with ipv6.disable=1";
@@ -110,6 +111,8 @@ pub struct Status {
     pub taken_ports: Vec<TakenPort>,
     /// The networks of the cluster by name.
     pub networks: BTreeMap<String, Subnet>,
+    /// Whether the rules that isolate containers are missing. The data plane connects no task without them.
+    pub lacks_rules: bool,
 }
 
 /// A published port that another program of the host uses.
@@ -193,19 +196,13 @@ impl Client {
         &self.socket
     }
 
-    /// Whether a data plane listens on the socket. Waits up to three seconds for a data plane that is starting.
-    pub fn is_up(&self) -> bool {
-        self.comes_up(pause_before_connect)
-    }
-
-    fn comes_up(&self, mut pause: impl FnMut()) -> bool {
-        for _try in 0..PAUSES_MAX {
-            if UnixStream::connect(&self.socket).is_ok() {
-                return true;
-            }
-            pause();
+    /// The state of the data plane; `None` if no data plane answers. Waits up to three seconds for a data plane
+    /// that is starting.
+    pub fn status(&self) -> Option<Status> {
+        match self.ask_when_up(&Request::Status, START_PATIENCE, pause_before_connect) {
+            Ok(Response::Status(status)) => Some(status),
+            Ok(_) | Err(_) => None,
         }
-        false
     }
 
     /// Performs a request.
@@ -250,9 +247,8 @@ impl Client {
         task: TaskId,
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     ) -> Result<(), Error> {
-        const TIMEOUT: Duration = Duration::from_secs(6);
         let request = Request::Attach { task, addresses };
-        self.ask_when_up(&request, TIMEOUT, pause_before_connect).map(drop)
+        self.ask_when_up(&request, START_PATIENCE, pause_before_connect).map(drop)
     }
 
     /// Removes the interface of `task`, if the interface exists. Asks the data plane first. If that request fails,
@@ -318,16 +314,6 @@ mod tests {
     use std::thread;
 
     use super::*;
-
-    #[test]
-    fn a_data_plane_is_up_once_it_listens() {
-        let dir = tempfile::tempdir().unwrap();
-        let client = Client::new(dir.path());
-        assert!(!client.comes_up(|| {}));
-        let mut listeners = Vec::new();
-        assert!(client.comes_up(|| listeners.push(UnixListener::bind(client.socket()).unwrap())));
-        assert_eq!(listeners.len(), 1);
-    }
 
     #[test]
     fn a_request_waits_for_the_socket_but_not_forever() {

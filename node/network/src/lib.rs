@@ -27,9 +27,10 @@ pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Start, Ticket};
 pub use occupant::{Publisher, occupant};
 pub use plane::{
-    ARGUMENT, StandIn, interface, parse_mac, readdress, remove_leftovers, run_if_asked, set_mac,
+    ARGUMENT, StandIn, interface, is_running, parse_mac, readdress, remove_leftovers, run_if_asked,
+    set_mac,
 };
-pub use start::start;
+pub use start::{Started, start};
 pub use topology::hostname;
 
 /// The file in the data plane's directory with the reason for a failed start or a crash.

@@ -4,10 +4,22 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::thread::JoinHandle;
 
 use swarm_model::id::NodeId;
 
 use crate::plane::ARGUMENT;
+
+/// A data plane that this process has started. Dropping the value does not end the data plane.
+#[derive(Debug)]
+pub struct Started(JoinHandle<()>);
+
+impl Started {
+    /// Whether the data plane has exited.
+    pub fn has_exited(&self) -> bool {
+        self.0.is_finished()
+    }
+}
 
 /// Starts the data plane of a node. `program` is the binary whose `main` calls [`run_if_asked`]. `dir` is the data
 /// plane's directory. `listen` is the address at which the data plane receives encrypted frames from other nodes.
@@ -17,7 +29,7 @@ use crate::plane::ARGUMENT;
 /// request shows that.
 ///
 /// [`run_if_asked`]: crate::run_if_asked
-pub fn start(program: &Path, dir: &Path, node: NodeId, listen: SocketAddr) -> io::Result<()> {
+pub fn start(program: &Path, dir: &Path, node: NodeId, listen: SocketAddr) -> io::Result<Started> {
     let mut child = Command::new(program)
         .arg(ARGUMENT)
         .arg(dir)
@@ -31,6 +43,9 @@ pub fn start(program: &Path, dir: &Path, node: NodeId, listen: SocketAddr) -> io
         .spawn()?;
     // The thread reaps the data plane if it exits before this process.
     let wait = move || drop(child.wait());
-    std::thread::Builder::new().name("data-plane".to_owned()).stack_size(32 << 10).spawn(wait)?;
-    Ok(())
+    std::thread::Builder::new()
+        .name("data-plane".to_owned())
+        .stack_size(32 << 10)
+        .spawn(wait)
+        .map(Started)
 }

@@ -31,8 +31,8 @@ pub(crate) fn pause_before_connect() {
     std::thread::sleep(Duration::from_millis(20));
 }
 
-/// Waits before the next search of the conntrack table.
-#[expect(clippy::disallowed_methods, reason = "the calling thread does nothing but search")]
-pub(crate) fn pause_before_sweep(time: Duration) {
+/// Waits before the next search of the conntrack table, or the next attempt to take the lock.
+#[expect(clippy::disallowed_methods, reason = "the calling thread has nothing else to do")]
+pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }

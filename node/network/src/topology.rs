@@ -196,7 +196,8 @@ pub struct PublishedPort {
     pub protocol: Protocol,
     /// The port of the node.
     pub published: u16,
-    /// The node addresses that the port is bound to. An empty list means all addresses.
+    /// The node addresses that the port is bound to. An empty list means all addresses, and 0.0.0.0 means all IPv4
+    /// addresses.
     #[serde(default)]
     pub addresses: Vec<Ipv4Addr>,
     /// Whether other programs of the node must not take the port.
@@ -207,6 +208,13 @@ pub struct PublishedPort {
     pub balance: Balance,
     /// The addresses and listening ports of the containers that can serve this port, on any node.
     pub targets: Vec<SocketAddrV4>,
+}
+
+impl PublishedPort {
+    /// Whether the port is open on all IPv4 addresses of the node.
+    pub fn has_all_ipv4_addresses(&self) -> bool {
+        self.addresses.is_empty() || self.addresses.contains(&Ipv4Addr::UNSPECIFIED)
+    }
 }
 
 /// The default host name of a task.

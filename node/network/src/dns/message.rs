@@ -57,7 +57,8 @@ pub(super) struct Question {
     pub(super) has_options: bool,
 }
 
-fn word(message: &[u8], at: usize) -> Option<u16> {
+/// The 16-bit number at the offset `at`.
+pub(super) fn word(message: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes([*message.get(at)?, *message.get(at + 1)?]))
 }
 

@@ -9,6 +9,7 @@ mod message;
 mod quota;
 mod records;
 mod resolve;
+mod search;
 mod server;
 mod stream;
 mod upstream;

@@ -7,13 +7,13 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::answer::{Answer, Record};
-use super::message::{Question, Transport, refused};
+use super::message::{Question, Transport, code, refused};
 use super::quota::{Permit, Quota};
 use super::resolve::Source;
-use super::{DNS_SERVER, stream, upstream};
+use super::{DNS_SERVER, search, stream, upstream};
 use crate::shared::Shared;
 use crate::time::now;
 
@@ -157,11 +157,42 @@ impl Server {
             Source::Own(answer) => self.write(question, answer),
             Source::Unknown => question.answer(&Answer::Failed),
             Source::Upstream => {
-                let given = self.shared.resolvers(asker);
-                let servers = if given.is_empty() { upstream::of_host() } else { given };
-                let answer = upstream::ask(&servers, question, message, transport, until);
+                let given = self.shared.resolvers(asker).into_iter();
+                let given: Vec<_> = given.map(|it| SocketAddr::new(it, upstream::PORT)).collect();
+                let answer = if given.is_empty() {
+                    self.ask_like_host(question, message, transport, until)
+                } else {
+                    upstream::ask(&given, question, message, transport, until)
+                };
                 answer.unwrap_or_else(|| question.answer(&Answer::Failed))
             }
+        }
+    }
+
+    /// Asks the host's servers. As on the host, a short name is first looked up in the search domains.
+    fn ask_like_host(
+        &self,
+        question: &Question,
+        message: &[u8],
+        transport: Transport,
+        until: Instant,
+    ) -> Option<Vec<u8>> {
+        let list = upstream::of_host();
+        let servers = upstream::servers(&list);
+        // The search leaves some time for the unchanged name.
+        let search_until = until.min(now() + UPSTREAM_TIMEOUT * 3 / 4);
+        let ask = |long: &Question, query: &[u8]| {
+            upstream::ask(&servers, long, query, transport, search_until)
+        };
+        let unchanged = || upstream::ask(&servers, question, message, transport, until);
+        let found = |records| self.write(question, Answer::Found(records));
+        match search::addresses(question, &search::domains(&list), ask) {
+            None => unchanged(),
+            // The name exists, so the answer must not be "no such name".
+            Some(records) if records.is_empty() => {
+                unchanged().filter(|answer| code(answer) == 0).or_else(|| Some(found(records)))
+            }
+            Some(records) => Some(found(records)),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpStream, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -11,9 +11,10 @@ use swarm_file::system_text;
 
 use super::message::{Question, STREAM, Transport, code};
 use super::stream;
+use crate::kernel::Links;
 use crate::time::now;
 
-const PORT: u16 = 53;
+pub(super) const PORT: u16 = 53;
 /// The file that lists the host's DNS servers, and the maximum number of servers that the C library uses.
 const LIST: &str = "/etc/resolv.conf";
 const SERVERS_MAX: usize = 3;
@@ -21,36 +22,50 @@ const SERVERS_MAX: usize = 3;
 /// server, that server is asked again, because packets can get lost.
 const NEXT_AFTER: Duration = Duration::from_millis(450);
 
-/// The servers that this host uses.
-pub(super) fn of_host() -> Vec<IpAddr> {
-    listed_in(Path::new(LIST))
+/// The text of the host's `resolv.conf`.
+pub(super) fn of_host() -> String {
+    text_of(Path::new(LIST))
 }
 
-fn listed_in(file: &Path) -> Vec<IpAddr> {
-    servers(&system_text::read(file).unwrap_or_default())
+fn text_of(file: &Path) -> String {
+    system_text::read(file).unwrap_or_default()
 }
 
-fn servers(list: &str) -> Vec<IpAddr> {
+/// The servers in the text of a `resolv.conf`.
+pub(super) fn servers(list: &str) -> Vec<SocketAddr> {
     let server = |line: &str| {
         let mut words = line.split_whitespace();
         let address =
             words.next().filter(|word| *word == "nameserver").and_then(|_| words.next())?;
-        // A link-local address may be followed by `%` and an interface name.
-        address.split('%').next()?.parse().ok()
+        socket_address(address)
     };
     list.lines().filter_map(server).collect()
+}
+
+/// Parses the address of a server. A link-local address is followed by `%` and the name or index of its interface,
+/// and is unreachable without that interface.
+fn socket_address(text: &str) -> Option<SocketAddr> {
+    let (address, interface) = text.split_once('%').unwrap_or((text, "0"));
+    match address.parse::<IpAddr>().ok()? {
+        IpAddr::V4(address) => Some(SocketAddr::from((address, PORT))),
+        IpAddr::V6(address) => {
+            let index =
+                interface.parse::<u32>().ok().or_else(|| Links::here().ok()?.index(interface));
+            Some(SocketAddr::V6(SocketAddrV6::new(address, PORT, 0, index.unwrap_or(0))))
+        }
+    }
 }
 
 /// Forwards a question unchanged, and returns the first useful answer, or else a server's error response. `None`
 /// if no server responds before `until`.
 pub(super) fn ask(
-    servers: &[IpAddr],
+    servers: &[SocketAddr],
     question: &Question,
     message: &[u8],
     transport: Transport,
     until: Instant,
 ) -> Option<Vec<u8>> {
-    let servers = servers.iter().take(SERVERS_MAX).map(|server| SocketAddr::new(*server, PORT));
+    let servers = servers.iter().take(SERVERS_MAX).copied();
     match transport {
         Transport::Udp => by_udp(servers, question, message, until),
         Transport::Tcp => by_tcp(&servers.collect::<Vec<_>>(), question, message, until),
@@ -200,15 +215,20 @@ mod tests {
 
     #[test]
     fn servers_are_read_as_the_c_library_does() {
-        let list = "# nameserver 10.0.0.9\nsearch lan\nnameserver 10.0.0.1\n\tnameserver fe80::1%eth0 # x\nnameserver x";
-        let expect: [IpAddr; 2] = ["10.0.0.1".parse().unwrap(), "fe80::1".parse().unwrap()];
+        let list = "# nameserver 10.0.0.9\nsearch lan\nnameserver 10.0.0.1\n\tnameserver fe80::1%lo # x\nnameserver x";
+        let expect: [SocketAddr; 2] =
+            ["10.0.0.1:53".parse().unwrap(), "[fe80::1%1]:53".parse().unwrap()];
         assert_eq!(servers(list), expect);
+        assert_eq!(socket_address("fe80::1%7"), "[fe80::1%7]:53".parse().ok());
     }
 
     #[test]
     fn a_comment_in_latin_1_does_not_hide_the_servers() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), b"# B\xfcro\nnameserver 10.0.0.1\n").unwrap();
-        assert_eq!(listed_in(file.path()), [IpAddr::from(Ipv4Addr::new(10, 0, 0, 1))]);
+        assert_eq!(
+            servers(&text_of(file.path())),
+            [SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), PORT))]
+        );
     }
 }

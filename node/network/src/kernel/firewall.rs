@@ -1,7 +1,7 @@
 //! One nftables table. The table is either replaced as a whole or changed element by element. Each update is one
 //! transaction.
 //!
-//! Tables of other programs are never touched.
+//! This module never touches the tables of other programs.
 
 use std::collections::BTreeMap;
 use std::io;

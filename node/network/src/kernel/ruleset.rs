@@ -8,8 +8,8 @@ use super::verdict::{Verdicts, drops, unconditional};
 
 /// Kinds of requests, the number of the forward hook, and the verdict `drop`. From
 /// `include/uapi/linux/netfilter/nf_tables.h` and `netfilter.h`.
-const GET_CHAINS: u16 = 10 << 8 | 4;
-const GET_RULES: u16 = 10 << 8 | 7;
+pub(super) const GET_CHAINS: u16 = 10 << 8 | 4;
+pub(super) const GET_RULES: u16 = 10 << 8 | 7;
 const FORWARD: u32 = 2;
 const DROP: u32 = 0;
 /// `struct nfgenmsg` for all address families.
@@ -67,16 +67,16 @@ pub(crate) fn tables(
 }
 
 /// The table that a message is about, and the message's attributes.
-fn split(message: &[u8]) -> Option<((u8, String), &[u8])> {
+pub(super) fn split(message: &[u8]) -> Option<((u8, String), &[u8])> {
     let (header, attributes) = message.split_first_chunk::<{ ALL.len() }>()?;
     Some(((header[0], text(attributes, TABLE)), attributes))
 }
 
-fn word(attributes: &[u8], wanted: u16) -> Option<u32> {
+pub(super) fn word(attributes: &[u8], wanted: u16) -> Option<u32> {
     Some(u32::from_be_bytes(attribute(attributes, wanted)?.try_into().ok()?))
 }
 
-fn text(attributes: &[u8], wanted: u16) -> String {
+pub(super) fn text(attributes: &[u8], wanted: u16) -> String {
     let bytes = attribute(attributes, wanted).unwrap_or_default();
     String::from_utf8_lossy(bytes.strip_suffix(&[0]).unwrap_or(bytes)).into_owned()
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use super::expression::Expression;
 use super::family::Family;
 use super::firewall::{Chain, Hook, Map, Value};
 use super::key::{KeyField, key_type};
@@ -13,6 +14,7 @@ const DELETE_TABLE: u16 = 2;
 const NEW_CHAIN: u16 = 3;
 const DELETE_CHAIN: u16 = 5;
 const NEW_RULE: u16 = 6;
+const DELETE_RULE: u16 = 8;
 const NEW_SET: u16 = 9;
 pub(super) const NEW_ELEMENT: u16 = 12;
 pub(super) const DELETE_ELEMENT: u16 = 14;
@@ -56,16 +58,40 @@ impl<'a> Transaction<'a> {
         });
     }
 
+    /// Adds a rule in front of the rule with the handle `before`, or else at the end of the chain.
+    pub(super) fn insert_rule(&mut self, chain: &str, rule: &[Expression], before: Option<u64>) {
+        const POSITION: u16 = 6;
+        let (family, flags) =
+            (self.family, if before.is_some() { CREATE } else { CREATE | APPEND });
+        self.add_with(NEW_RULE, flags, |it| {
+            it.text(2, chain);
+            it.nest(4, |list| rule.iter().for_each(|part| part.add_to(family, list)));
+            if let Some(handle) = before {
+                it.bytes(POSITION, &handle.to_be_bytes());
+            }
+        });
+    }
+
+    /// Deletes one rule.
+    pub(super) fn delete_rule(&mut self, chain: &str, handle: u64) {
+        self.add(DELETE_RULE, |it| {
+            it.text(2, chain).bytes(3, &handle.to_be_bytes());
+        });
+    }
+
     fn add(&mut self, kind: u16, fill: impl FnOnce(&mut Attributes)) {
+        let flags = match kind {
+            DELETE_TABLE | DELETE_CHAIN | DELETE_RULE | DELETE_ELEMENT => 0,
+            _ => CREATE,
+        };
+        self.add_with(kind, flags, fill);
+    }
+
+    fn add_with(&mut self, kind: u16, flags: u16, fill: impl FnOnce(&mut Attributes)) {
         const TABLE: u16 = 1;
         let mut attributes = Attributes::default();
         attributes.text(TABLE, self.table);
         fill(&mut attributes);
-        let flags = match kind {
-            DELETE_TABLE | DELETE_CHAIN | DELETE_ELEMENT => 0,
-            NEW_RULE => CREATE | APPEND,
-            _ => CREATE,
-        };
         // `struct nfgenmsg`.
         let header = [self.family.number(), 0, 0, 0];
         self.requests.push(Request::new(NFTABLES << 8 | kind, flags, &header, &attributes));
@@ -124,12 +150,8 @@ impl<'a> Transaction<'a> {
     }
 
     pub(super) fn rules(&mut self, chain: &Chain) {
-        let family = self.family;
         for rule in &chain.rules {
-            self.add(NEW_RULE, |it| {
-                it.text(2, &chain.name);
-                it.nest(4, |list| rule.iter().for_each(|part| part.add_to(family, list)));
-            });
+            self.insert_rule(&chain.name, rule, None);
         }
     }
 

@@ -11,13 +11,22 @@ use swarm_file::system_text::process_name;
 use swarm_model::port::Protocol;
 
 use crate::control::TakenPort;
-use crate::kernel::{Connections, Family, Flows, Reservation, holder};
+use crate::kernel::{Connections, Family, Flows, Reservation, listeners, owner};
 use crate::topology::PublishedPort;
 
 /// Whether the program that has taken a port is still running.
 fn runs(taken: &TakenPort) -> bool {
     let name = taken.process.and_then(process_name);
     name.is_some() && name == taken.program
+}
+
+/// The socket addresses that reserve `port`. The unspecified address stands for all addresses.
+fn sockets(port: &PublishedPort) -> Vec<(Protocol, SocketAddrV4)> {
+    let at = |address| (port.protocol, SocketAddrV4::new(address, port.published));
+    if port.has_all_ipv4_addresses() {
+        return vec![at(Ipv4Addr::UNSPECIFIED)];
+    }
+    port.addresses.iter().copied().map(at).collect()
 }
 
 /// The addresses that each published UDP port is bound to. The unspecified address stands for all addresses.
@@ -50,7 +59,7 @@ pub(super) struct HostPorts {
     connections: Connections,
     /// The bindings of the published UDP ports at the last call of [`HostPorts::redirect`].
     datagrams: Bindings,
-    reserved: BTreeMap<(Protocol, u16), Reservation>,
+    reserved: BTreeMap<(Protocol, SocketAddrV4), Reservation>,
     taken: Vec<TakenPort>,
 }
 
@@ -69,7 +78,7 @@ impl HostPorts {
             port.protocol == Protocol::Udp && of_node.contains(&port.published)
         };
         let wanted = ports.iter().filter(|port| port.is_reserved && !is_of_node(port));
-        let wanted: BTreeSet<_> = wanted.map(|port| (port.protocol, port.published)).collect();
+        let wanted: BTreeSet<_> = wanted.flat_map(sockets).collect();
         self.reserved.retain(|port, _| wanted.contains(port));
         let before = std::mem::take(&mut self.taken);
         self.taken.extend(ports.iter().filter(is_of_node).map(|port| TakenPort {
@@ -79,20 +88,22 @@ impl HostPorts {
             process: None,
         }));
         let own = process_name(std::process::id()).unwrap_or_default();
-        for (protocol, port) in wanted {
-            if self.reserved.contains_key(&(protocol, port)) {
+        for (protocol, at) in wanted {
+            let port = at.port();
+            let is_same = |it: &TakenPort| (it.protocol, it.port) == (protocol, port);
+            if self.reserved.contains_key(&(protocol, at)) || self.taken.iter().any(is_same) {
                 continue;
             }
-            match Reservation::new(Family::Ipv4, protocol, port) {
-                Ok(reservation) => drop(self.reserved.insert((protocol, port), reservation)),
+            match Reservation::at(protocol, at.into()) {
+                Ok(reservation) => drop(self.reserved.insert((protocol, at), reservation)),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                     // Searching for the program is expensive, so reuse the last result.
-                    let known = before.iter().find(|it| (it.protocol, it.port) == (protocol, port));
+                    let known = before.iter().find(|it| is_same(it));
                     if let Some(known) = known.filter(|it| runs(it)) {
                         self.taken.push(known.clone());
                         continue;
                     }
-                    let holder = holder(Family::Ipv4, protocol, port);
+                    let holder = owner(&listeners(Family::Ipv4, protocol, at));
                     // If the process that holds the port has the same name as this process, it is the data plane
                     // of another node on this machine. The port then does not count as taken.
                     if holder.as_ref().is_none_or(|(name, _)| *name != own) {
@@ -170,5 +181,24 @@ mod tests {
                 [behind, one, two, remote].into_iter().filter(is_selected).collect();
             assert_eq!(stale, expected, "{before:?} to {now:?}");
         }
+    }
+
+    #[test]
+    fn a_bound_port_is_reserved_only_on_its_addresses() {
+        let resolver = UdpSocket::bind("127.0.0.53:0").expect("there is a free port");
+        let published = resolver.local_addr().expect("the socket is bound").port();
+        let own = Ipv4Addr::new(127, 0, 0, 54);
+        let port = PublishedPort {
+            protocol: Protocol::Udp,
+            published,
+            addresses: vec![own],
+            is_reserved: true,
+            balance: swarm_model::endpoint::Balance::Random,
+            targets: Vec::new(),
+        };
+        let mut ports = HostPorts::here().expect("the kernel has netfilter");
+        ports.set(&[port], &BTreeSet::new());
+        assert!(ports.taken().is_empty());
+        assert!(UdpSocket::bind((own, published)).is_err(), "the address is reserved");
     }
 }

@@ -13,6 +13,7 @@ mod host_ports;
 mod interface;
 mod ipv6;
 mod leftovers;
+mod lock;
 mod mac;
 mod network;
 mod path;
@@ -32,17 +33,16 @@ mod watcher;
 mod wire;
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, OpenOptions, Permissions};
+use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 
 use self::fatal::exit_on_panic;
@@ -50,6 +50,7 @@ use self::forward::Forwarder;
 pub use self::interface::readdress;
 pub use self::leftovers::remove_leftovers;
 use self::leftovers::undo_on_failure;
+pub use self::lock::is_running;
 pub use self::mac::{parse_mac, set_mac};
 use self::network::ContainerNetwork;
 pub use self::network::interface;
@@ -72,8 +73,6 @@ use crate::shared::Shared;
 pub const ARGUMENT: &str = "data-plane";
 /// The process name of a data plane.
 pub(crate) const NAME: &std::ffi::CStr = c"data-plane";
-/// The file that a running data plane locks.
-const LOCK: &str = "lock";
 /// The `oom_score_adj` of the data plane. It makes the out-of-memory killer choose tasks before the data plane.
 const OOM_SCORE: &str = "-500";
 
@@ -99,21 +98,13 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
 fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     setsid().ok();
     rustix::thread::set_name(NAME).ok();
-    ignore_termination_signals();
     fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
     // Each published port and each pending DNS query needs a file descriptor.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    let lock = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(dir.join(LOCK))?;
+    let _lock = lock::take(dir)?;
     exit_on_panic(&dir.join(crate::FAILURE));
-    // Wait for the lock, because the previous data plane may still be exiting.
-    flock(&lock, FlockOperation::LockExclusive)?;
     undo_on_failure(node, || start_and_serve(dir, node, listen))
 }
 
@@ -135,6 +126,8 @@ fn start_and_serve(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()>
     let names = network.within(|| Server::bind(shared.clone()));
     names.map_err(about("open the port of the DNS server"))?.start()?;
     forwarder.start(Listener::bind(dir).map_err(about("open the socket for relayed frames"))?)?;
+    // Until now, only a signal could end this process. From now on, a request does.
+    ignore_termination_signals();
     let socket = Client::new(dir).socket().to_owned();
     fs::remove_file(&socket).ok();
     let listener = UnixListener::bind(&socket)?;

@@ -24,7 +24,7 @@ use crate::control::TakenPort;
 use crate::device::{PREFIX, task_device};
 use crate::kernel::{
     Family, Links, Namespace, Route, SETTINGS, Table, Tap, Tun, VethPair, disable_ipv6,
-    ipv6_setting, set, within,
+    ipv6_setting, set, set_docker_rules, within,
 };
 use crate::topology::Topology;
 
@@ -440,6 +440,8 @@ impl ContainerNetwork {
     pub(super) fn remove(&mut self) -> io::Result<()> {
         self.host_ipv6.turn_off()?;
         self.host_table.remove()?;
+        // Ignore a failure: the rules match nothing once the interface is gone.
+        set_docker_rules(&self.device, false).ok();
         // This also removes the other end of the pair.
         self.host_links.remove(&self.device)?;
         Namespace::remove(&self.device)

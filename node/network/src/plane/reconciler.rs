@@ -21,7 +21,7 @@ use super::watcher::Watcher;
 use crate::Change;
 use crate::control::{NO_IPV6, TakenPort};
 use crate::dns::Zone;
-use crate::kernel::{LinkEvents, Wake, Watch, wait};
+use crate::kernel::{LinkEvents, Wake, Watch, set_docker_rules, wait};
 use crate::shared::Shared;
 use crate::topology::Topology;
 
@@ -135,6 +135,9 @@ impl Reconciler {
             }
             // Ignore a failure: the update is retried on the next event or topology.
             state.forwarding.update().ok();
+            // Any change of nftables ends the wait, so this also follows a start of Docker. `swarm doctor` reports
+            // missing rules.
+            set_docker_rules(state.network.name(), true).ok();
             let is_damaged = state.network.restore().unwrap_or(true);
             let has_failed =
                 !is_damaged && state.wanted.is_some() && state.network.update_host_ipv6().is_err();
@@ -236,6 +239,11 @@ impl Reconciler {
             problems.chain(state.network.host_ipv6().obstacles()).collect(),
             state.network.taken().to_vec(),
         )
+    }
+
+    /// Whether [`Self::attach`] refuses all containers because the firewall rules are missing.
+    pub(super) fn lacks_rules(&self) -> bool {
+        !self.lock().network.has_rules()
     }
 
     /// Creates the interface of a container. `inside` is its network namespace.

@@ -81,6 +81,7 @@ impl Plane {
             problems,
             taken_ports,
             networks: self.shared.networks(),
+            lacks_rules: self.reconciler.lacks_rules(),
         })
     }
 

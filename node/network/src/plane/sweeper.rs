@@ -15,7 +15,7 @@ use swarm_model::subnet::Subnet;
 
 use crate::ipv6::Prefix;
 use crate::kernel::{Connections, Family, Flows};
-use crate::time::pause_before_sweep;
+use crate::time::pause;
 use crate::topology::Topology;
 
 /// The minimum time between two searches.
@@ -66,7 +66,7 @@ impl Sweeper {
         let work = move || {
             loop {
                 let is_done = own.sweep(&mut both);
-                pause_before_sweep(if is_done { PAUSE } else { RETRY });
+                pause(if is_done { PAUSE } else { RETRY });
             }
         };
         thread::Builder::new().name("sweeper".to_owned()).spawn(work)?;

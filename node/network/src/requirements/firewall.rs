@@ -2,7 +2,9 @@
 
 use std::io;
 
-use crate::kernel::{Contents, tables};
+use swarm_model::port::HostPort;
+
+use crate::kernel::{Contents, is_ufw_active, tables};
 
 /// The address family of tables for IPv6.
 const IPV6: u8 = 10;
@@ -22,6 +24,45 @@ pub enum HostFirewall {
     Ip6tables(&'static str),
     /// A chain of nftables: address family, table and chain.
     Nftables(String),
+}
+
+/// A firewall that blocks the ports of the host's own programs, unless a rule allows them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortFilter {
+    /// firewalld.
+    Firewalld,
+    /// ufw.
+    Ufw,
+}
+
+impl PortFilter {
+    /// The filter of this host; `None` if there is none, or if this process may not read the rules.
+    pub fn here() -> Option<Self> {
+        tables(|_rule| false).ok()?.iter().find_map(|((_, name), table)| {
+            if name == "firewalld" && table.chains.contains("filter_INPUT") {
+                return Some(Self::Firewalld);
+            }
+            is_ufw_active(&table.chains).then_some(Self::Ufw)
+        })
+    }
+
+    /// Its name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Firewalld => "firewalld",
+            Self::Ufw => "ufw",
+        }
+    }
+
+    /// The command that allows `ports` permanently.
+    pub fn remedy(self, ports: &[HostPort]) -> String {
+        let allow = |port: &HostPort| match self {
+            Self::Firewalld => format!("firewall-cmd --permanent --add-port={port}"),
+            Self::Ufw => format!("ufw allow {port}"),
+        };
+        let reload = (self == Self::Firewalld).then(|| "firewall-cmd --reload".to_owned());
+        ports.iter().map(allow).chain(reload).collect::<Vec<_>>().join(" && ")
+    }
 }
 
 /// The firewalls that drop packets on `interface`, the host's link to the containers' network.
@@ -69,9 +110,9 @@ fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
     }
     let chain = table.dropping.as_ref()?;
     Some(match (name, &**chain) {
+        _ if is_ufw_active(&table.chains) => HostFirewall::Ufw,
         _ if has("DOCKER-USER") && family == "ip6" => HostFirewall::Ip6tables("DOCKER-USER"),
         _ if has("DOCKER-USER") => HostFirewall::Docker,
-        _ if has("ufw-before-forward") || has("ufw6-before-forward") => HostFirewall::Ufw,
         ("filter", "FORWARD") if family == "ip6" => HostFirewall::Ip6tables("FORWARD"),
         ("filter", "FORWARD") => HostFirewall::Iptables,
         _ => HostFirewall::Nftables(format!("{family} {name} {chain}")),
@@ -89,6 +130,36 @@ impl HostFirewall {
             Self::Ip6tables(_) => "ip6tables",
             Self::Nftables(chain) => chain,
         }
+    }
+
+    /// Whether the data plane adds its own rules to this firewall when it starts.
+    pub fn is_opened_by_node(&self) -> bool {
+        matches!(self, Self::Docker | Self::Ip6tables("DOCKER-USER"))
+    }
+
+    /// A sentence that says which traffic this firewall stops.
+    pub fn effect(&self) -> String {
+        // firewalld accepts all connections that NAT has redirected.
+        let effect = if *self == Self::Firewalld {
+            "refuses connections from containers to the outside, but leaves their published ports open"
+        } else {
+            "drops packets between containers and the outside, including those to published ports"
+        };
+        format!("{} {effect}", self.name())
+    }
+
+    /// The command of [`Self::remedy`], and how to keep its rules after a reboot.
+    pub fn advice(&self, interface: &str) -> String {
+        let lasting = match self {
+            Self::Docker | Self::Firewalld | Self::Ufw | Self::Ip6tables("DOCKER-USER") => "",
+            Self::Iptables | Self::Ip6tables(_) => {
+                ", and save the rules for the next boot, for example with `netfilter-persistent save`"
+            }
+            Self::Nftables(_) => {
+                ", and add both rules to the file that is loaded at boot, usually /etc/nftables.conf"
+            }
+        };
+        format!("run `{}`{lasting}", self.remedy(interface))
     }
 
     /// The command that makes this firewall accept packets from and to containers.
@@ -135,13 +206,14 @@ mod tests {
         for (family, name, contents, expect) in [
             (2, "filter", table(&["FORWARD", "DOCKER-USER"], drops), Some(Docker)),
             (2, "filter", table(&["ufw-before-forward", "DOCKER-USER"], drops), Some(Docker)),
-            (2, "filter", table(&["ufw-before-forward"], drops), Some(Ufw)),
+            (2, "filter", table(&["ufw-user-forward"], drops), Some(Ufw)),
+            (2, "filter", table(&["ufw-user-forward", "DOCKER-USER"], drops), Some(Ufw)),
             (2, "filter", table(&["FORWARD"], drops), Some(Iptables)),
             (2, "filter", table(&["FORWARD", "DOCKER-USER"], None), None),
             (1, "firewalld", table(&["filter_FORWARD"], None), Some(Firewalld)),
             (1, "own", table(&["forward"], Some("forward")), Some(own)),
             (10, "filter", table(&["FORWARD"], drops), Some(Ip6tables("FORWARD"))),
-            (10, "filter", table(&["ufw6-before-forward"], drops), Some(Ufw)),
+            (10, "filter", table(&["ufw6-user-forward"], drops), Some(Ufw)),
             (7, "filter", table(&["FORWARD"], drops), None),
             (1, "own", Contents { names_interface: true, ..table(&[], Some("forward")) }, None),
         ] {

@@ -4,6 +4,6 @@
 mod firewall;
 mod kernel;
 
-pub use firewall::{HostFirewall, closed_firewalls};
+pub use firewall::{HostFirewall, PortFilter, closed_firewalls};
 pub(crate) use kernel::with_missing_features;
 pub use kernel::{Missing, missing, missing_features};

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_network::requirements::closed_firewalls;
 
@@ -77,4 +77,42 @@ fn the_command_for_a_closed_firewall_lets_containers_connect() {
     assert!(!connects(DROPPED_AFTER));
     run(&host, &closed()[0].remedy(&interface), "");
     assert!(closed().is_empty() && connects(PATIENCE));
+}
+
+/// The rules of Docker, with the rule that ends its chain before version 28.
+const DOCKER: &str = "
+table ip filter {
+  chain DOCKER-USER { counter return; }
+  chain FORWARD { type filter hook forward priority 0; policy drop; jump DOCKER-USER; }
+}
+";
+
+#[test]
+fn the_node_keeps_its_own_rules_in_the_chain_of_docker() {
+    if !is_able() || !has(Path::new(NFT)) {
+        return;
+    }
+    let host = Host::new("k");
+    let machine = Machine::beside(&host);
+    let _server = machine.within(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).unwrap());
+    let container = host.container(&[]);
+    let interface = host.interface();
+    let wait_until = |is_open: bool| {
+        let began = Instant::now();
+        while host.within(|| closed_firewalls(&interface).unwrap()).is_empty() != is_open {
+            assert!(began.elapsed() < PATIENCE, "open: {is_open}");
+            std::thread::yield_now();
+        }
+    };
+    let flush = "flush chain ip filter DOCKER-USER\n";
+    for rules in [DOCKER, flush] {
+        run(&host, "nft -f -", rules);
+        wait_until(true);
+        let to = SocketAddr::from((OTHER, PORT));
+        assert!(container.within(|| TcpStream::connect_timeout(&to, PATIENCE).is_ok()));
+        run(&host, "test $(nft list chain ip filter DOCKER-USER | grep -c accept) = 2", "");
+    }
+    // The rules would bypass ufw, so the node removes them.
+    run(&host, "nft add chain ip filter ufw-user-forward", "");
+    wait_until(false);
 }

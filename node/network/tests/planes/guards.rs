@@ -211,3 +211,30 @@ fn a_data_plane_without_tun_devices_names_the_missing_feature() {
     a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
     a.wait_for_plane();
 }
+
+#[test]
+fn a_second_data_plane_does_not_wait_forever_and_ends_on_sigterm() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, _b] = two_hosts(home.path());
+    assert!(swarm_network::is_running(&a.dir));
+    let [mut ended, mut waiting] =
+        [(); 2].map(|()| Host::start_plane(&a.name, a.address, a.node, &a.dir));
+    // The process has set up its signals once it has the lock's file open.
+    let has_lock_open = || {
+        let files = std::fs::read_dir(format!("/proc/{}/fd", ended.id())).unwrap();
+        files.flatten().any(|fd| std::fs::read_link(fd.path()).is_ok_and(|to| to.ends_with("lock")))
+    };
+    let holds = |it: bool| if it { Ok(()) } else { Err("not yet".to_owned()) };
+    eventually("the second data plane waits for the lock", || holds(has_lock_open()));
+    let pid = rustix::process::Pid::from_child(&ended);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+    eventually("SIGTERM ends it", || holds(ended.try_wait().unwrap().is_some()));
+    assert_eq!(ended.wait().unwrap().code(), None, "it ended by the signal");
+    eventually("the third data plane gives up", || holds(waiting.try_wait().unwrap().is_some()));
+    a.client.ask(&Request::End, PATIENCE).unwrap();
+    a.plane.wait().unwrap();
+    assert!(!swarm_network::is_running(&a.dir));
+}

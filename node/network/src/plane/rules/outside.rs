@@ -24,11 +24,11 @@ pub(in crate::plane) fn outside<'a>(
     maps.add_set("bound-loopback", &[Protocol, Port, Address]);
     for it in ports {
         let key = port(it.protocol, it.published);
-        for address in &it.addresses {
+        for address in it.addresses.iter().filter(|address| !address.is_unspecified()) {
             let set = if address.is_loopback() { "bound-loopback" } else { "bound" };
             maps.put(set, [key.clone(), bytes(*address)].concat(), Value::None);
         }
-        if it.addresses.is_empty() {
+        if it.has_all_ipv4_addresses() {
             maps.put("published", key, Value::None);
         }
     }
