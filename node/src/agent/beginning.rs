@@ -1,5 +1,7 @@
 //! The state in which the agent finds a task when it creates the task's actor.
 
+use std::time::Duration;
+
 use swarm_runtime::{Exit, Started};
 
 /// The state from which the actor starts.
@@ -19,6 +21,8 @@ pub(super) enum Beginning {
     /// The task died when the machine went down. The task is started again under the same id, because there may be
     /// no leader to replace it.
     Rebooted,
+    /// The program has ended, and is restarted in its task after this delay.
+    Restart(Duration),
     /// Another program took a port of the task, so the task starts again with another port.
     Moved,
 }

@@ -10,7 +10,7 @@ use swarm_model::config::ConfigSpec;
 use swarm_model::id::TaskId;
 use swarm_model::object::Declaration as _;
 use swarm_model::outcome::Kind;
-use swarm_model::port::Port;
+use swarm_model::port::{HostPort, Port};
 use swarm_model::task::{Task, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
@@ -24,15 +24,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::beginning::Beginning;
 use super::devices;
+use super::hindrance::Awaited;
 use super::launch;
 use super::launch::Configs;
 use super::ports;
 use super::record::Record;
-use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, REWRITE};
+use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, Options, REWRITE};
 use crate::agent::node_settings::Devices;
 
-/// How long the agent waits for an assignment's configs to reach the replica. If the configs are late, the agent
-/// tries the assignment again after the same time. The configs usually arrive within a heartbeat or two.
+/// After this time, a new task says that it waits for its configs. They usually reach the replica within a
+/// heartbeat or two.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Waits until the agent may start its stored assignments without hearing from the leader. The wait does not end
@@ -53,6 +54,7 @@ impl Agent {
         tokio::pin!(patience);
         let mut patient = true;
         let mut rewrite_at = Instant::now();
+        let (mut views, mut late_at) = (self.options.views.clone(), Instant::now());
         loop {
             let mut ended = Vec::new();
             tokio::select! {
@@ -66,6 +68,9 @@ impl Agent {
                         continue;
                     }
                     generation = message.generation();
+                    if self.late.is_empty() {
+                        late_at = Instant::now();
+                    }
                     self.take(message).await;
                 }
                 _ = self.ended.1.recv_many(&mut ended, ENDED_MAX) => self.note_ended(ended).await,
@@ -73,9 +78,15 @@ impl Agent {
                     patient = false;
                     self.release(None).await;
                 }
-                () = tokio::time::sleep(CONFIG_PATIENCE), if !self.late.is_empty() => {
-                    let late = std::mem::take(&mut self.late);
-                    self.assign(late.into_values().collect()).await;
+                true = async { views.changed().await.is_ok() }, if !self.late.is_empty() => {
+                    let view = views.borrow_and_update().clone();
+                    let arrived = self.late.extract_if(.., |_, it| has_configs(&view, it));
+                    let arrived = arrived.map(|(_, assignment)| assignment).collect();
+                    self.assign(arrived).await;
+                }
+                () = tokio::time::sleep_until(late_at + CONFIG_PATIENCE), if !self.late.is_empty() => {
+                    self.announce_late();
+                    late_at = Instant::now();
                 }
                 () = tokio::time::sleep_until(rewrite_at), if !self.unwritten.is_empty() => {
                     self.rewrite().await;
@@ -89,8 +100,9 @@ impl Agent {
         match message {
             AssignmentMessage::Full { tasks, .. } => {
                 let named: BTreeSet<_> = tasks.into_iter().collect();
-                let mut missing =
-                    self.entries.keys().filter(|task| !named.contains(task)).copied().collect();
+                let known: BTreeSet<_> =
+                    self.entries.keys().chain(self.late.keys()).copied().collect();
+                let mut missing = known.difference(&named).copied().collect();
                 plant(Mistake::KeepUnnamed, &mut missing, Vec::new());
                 self.forget(missing).await;
                 let unclaimed = self.unclaimed.extract_if(.., |task, _| !named.contains(task));
@@ -119,7 +131,10 @@ impl Agent {
             .entries
             .iter()
             .filter(|(id, entry)| {
-                matches!(entry.life, Life::Held(_)) && task.is_none_or(|only| only == **id)
+                let is_stopped = entry.record.assignment.desired >= DesiredState::Shutdown;
+                matches!(entry.life, Life::Held(_))
+                    && task.is_none_or(|only| only == **id)
+                    && (is_stopped || !self.unstored.contains(*id))
             })
             .map(|(id, _)| *id)
             .collect();
@@ -134,14 +149,13 @@ impl Agent {
         let mut writes = Vec::new();
         let mut begin = Vec::new();
         let mut fresh = Vec::new();
-        self.await_configs(&changed).await;
         let there = self.devices_there(&changed).await;
         for assignment in changed {
             let task = assignment.task;
             let configs = self.configs(&assignment);
+            self.late.remove(&task);
             if let Some(entry) = self.entries.get_mut(&task) {
                 entry.forgotten = false;
-                self.late.remove(&task);
                 let late = entry.record.take(assignment, configs.clone().ok().flatten());
                 match (late, configs) {
                     (None, _) => {}
@@ -158,58 +172,96 @@ impl Agent {
                 begin.push(task);
                 continue;
             }
-            let state = self.unclaimed.remove(&task).map(|(_, state)| state);
-            let now = self.options.clock.now();
-            let given = configs.as_ref().map_err(String::clone).and_then(|_valid| {
-                let devices = self.hand_out(&assignment, &there)?;
-                Ok((devices, self.choose_ports(&assignment, state.is_some())?))
-            });
-            let ((devices, ports), ended) = match given {
-                Ok(given) => (given, None),
-                // A task that already runs is not rejected: it keeps the devices and ports that it has.
-                Err(_few) if state.is_some() => Default::default(),
-                Err(few) => (Default::default(), Some(refusal(now, ObservedState::Rejected, few))),
-            };
-            if !ports.is_empty() {
-                self.options.board.publish_ports(task, ports.clone());
+            if matches!(configs, Ok(None)) && assignment.desired <= DesiredState::Running {
+                self.late.insert(task, assignment);
+                continue;
             }
-            let life = match &ended {
-                None => Life::Held(self.beginning(&assignment, state)),
-                Some(end) => {
-                    self.options.board.post(task, end.clone());
-                    Life::Ended
-                }
-            };
-            let configs = configs.ok().flatten().unwrap_or_default();
-            let record = Record { assignment, configs, ended, devices, ports };
-            writes.push(AgentWrite::Put(task, record.encode()));
-            self.entries.insert(task, Entry { record, life, forgotten: false });
-            fresh.push(task);
+            let entry = self.accept(assignment, configs, &there);
+            writes.push(AgentWrite::Put(task, entry.record.encode()));
+            if matches!(entry.life, Life::Held(Beginning::Fresh)) {
+                fresh.push(task);
+            }
+            self.entries.insert(task, entry);
+            begin.push(task);
         }
         plant(Mistake::ForgetAssignments, &mut writes, Vec::new());
         if !self.write(writes).await {
-            self.refuse(fresh);
-            fresh = Vec::new();
+            self.unstored.extend(fresh);
+            self.announce_unstored();
         }
-        for task in begin.into_iter().chain(fresh) {
+        for task in begin {
             self.release(Some(task)).await;
         }
     }
 
-    /// Fails new tasks whose assignments cannot be stored on this node. The leader then places replacements on
-    /// other nodes.
-    fn refuse(&mut self, tasks: Vec<TaskId>) {
-        for task in tasks {
-            if let Some(entry) = self.entries.get_mut(&task) {
-                let error = "the node cannot store assignments: its disk is full or broken";
-                let now = self.options.clock.now();
-                let end = refusal(now, ObservedState::Failed, error.to_owned());
+    /// The entry of a new task, with its devices and ports. `there` has the devices that exist.
+    fn accept(
+        &mut self,
+        assignment: Assignment,
+        configs: Result<Option<Configs>, String>,
+        there: &BTreeSet<String>,
+    ) -> Entry {
+        let task = assignment.task;
+        let state = self.unclaimed.remove(&task).map(|(_, state)| state);
+        let given = configs.as_ref().map_err(String::clone).and_then(|_valid| {
+            let devices = self.hand_out(&assignment, there)?;
+            Ok((devices, self.choose_ports(&assignment, state.is_some())?))
+        });
+        let ((devices, ports), ended) = match given {
+            Ok(given) => (given, None),
+            // A task that already runs is not rejected: it keeps the devices and ports that it has.
+            Err(_few) if state.is_some() => Default::default(),
+            Err(few) => (Default::default(), Some(refusal(self.options.clock.now(), few))),
+        };
+        if !ports.is_empty() {
+            self.options.board.publish_ports(task, ports.clone());
+        }
+        let life = match &ended {
+            None => Life::Held(self.beginning(&assignment, state)),
+            Some(end) => {
+                self.options.board.post(task, end.clone());
+                Life::Ended
+            }
+        };
+        let configs = configs.ok().flatten().unwrap_or_default();
+        let record = Record { assignment, configs, ended, devices, ports, restarts: None };
+        Entry { record, life, forgotten: false }
+    }
+
+    /// Posts that new tasks wait for their configs.
+    fn announce_late(&self) {
+        for task in self.late.keys().filter(|task| !self.entries.contains_key(*task)) {
+            self.announce_wait(*task, Awaited::Node, "a config has not reached this node yet");
+        }
+    }
+
+    /// Posts that new tasks wait because their assignments cannot be stored. A task that another node can take is
+    /// rejected instead.
+    pub(super) fn announce_unstored(&mut self) {
+        const WHY: &str = "the node cannot store assignments: its disk is full or broken";
+        let (view, now) = (self.options.views.borrow().clone(), self.options.clock.now());
+        for task in self.unstored.clone() {
+            let is_held = |entry: &&mut Entry| matches!(entry.life, Life::Held(_));
+            let Some(entry) = self.entries.get_mut(&task).filter(is_held) else { continue };
+            if swarm_control::moves_if_rejected(&view, task, now) {
                 // The entry is kept until the leader removes the task, because part of its data may already be on
                 // the disk.
+                let end = refusal(now, WHY.to_owned());
                 entry.life = Life::Ended;
                 entry.record.ended = Some(end.clone());
                 self.options.board.post(task, end);
+            } else {
+                self.announce_wait(task, Awaited::Disk, WHY);
             }
+        }
+    }
+
+    /// Posts and logs why a task without an actor waits, unless that reason is already posted.
+    fn announce_wait(&self, task: TaskId, awaited: Awaited, why: &str) {
+        let Options { board, clock, .. } = &self.options;
+        if board.status(task).is_none_or(|status| status.error != why) {
+            tracing::warn!(task_id = %task, why, "the task waits for this node");
+            board.post(task, awaited.status(clock.now(), why.to_owned()));
         }
     }
 
@@ -230,16 +282,24 @@ impl Agent {
     }
 
     /// Chooses devices for a new task from the existing paths in `there`. Devices that other tasks hold are
-    /// skipped.
+    /// skipped. A task that waits for its predecessor to end may get the devices of that predecessor.
     fn hand_out(
         &self,
         assignment: &Assignment,
         there: &BTreeSet<String>,
     ) -> Result<Devices, String> {
-        let needs = needs(assignment);
-        let taken = self.holders(|record| !record.devices.is_empty());
-        let taken = taken.flat_map(|(_, record)| record.devices.values().flatten());
-        devices::choose(&self.options.devices, needs, &taken.cloned().collect(), there)
+        let choose = |inherits: bool| {
+            let holds =
+                |it: &Record| !(it.devices.is_empty() || inherits && follows(assignment, it));
+            let taken = self.holders(holds).flat_map(|(_, it)| it.devices.values().flatten());
+            devices::choose(
+                &self.options.devices,
+                needs(assignment),
+                &taken.cloned().collect(),
+                there,
+            )
+        };
+        choose(false).or_else(|_few| choose(true))
     }
 
     /// The records for which `uses` returns true. Records of tasks that have ended are left out.
@@ -265,7 +325,13 @@ impl Agent {
         let taken = taken.filter(|(task, _)| *task != assignment.task);
         let taken: BTreeSet<_> =
             taken.flat_map(|(_, record)| record.ports()).map(Port::host).collect();
-        let is_free = |port| runs || !taken.contains(&port) && runtime.can_listen(port);
+        // A task that waits for its predecessor to end takes over the ports of that predecessor.
+        let inherits =
+            self.holders(|it| follows(assignment, it) && it.ports == before).next().is_some();
+        let is_free = |port: HostPort| {
+            runs || inherits && before.iter().any(|it| it.host() == port)
+                || !taken.contains(&port) && runtime.can_listen(port)
+        };
         let first = ports::first(assignment);
         ports::choose(wanted, &before, first, &runtime.free_ports(), &is_free)
     }
@@ -291,6 +357,10 @@ impl Agent {
             let Life::Held(Beginning::Fresh | Beginning::Rebooted | Beginning::Moved) = life else {
                 continue;
             };
+            if record.assignment.desired == DesiredState::Ready {
+                // Its predecessor may still use the ports. The actor checks them before the start.
+                continue;
+            }
             let Some(runtime) = self.options.runtime_of(&record.assignment) else { continue };
             if record.chosen_ports().all(|port| runtime.can_listen(port)) {
                 continue;
@@ -305,16 +375,6 @@ impl Agent {
             }
         }
         self.write(writes).await;
-    }
-
-    /// Waits until the replica has all configs in `assignments`. One time limit covers all configs together,
-    /// because the agent handles nothing else in the meantime.
-    async fn await_configs(&self, assignments: &[Assignment]) {
-        let mut views = self.options.views.clone();
-        let complete = views.wait_for(|view| assignments.iter().all(|it| has_configs(view, it)));
-        if tokio::time::timeout(CONFIG_PATIENCE, complete).await.is_err() {
-            tracing::warn!("a config has not reached this node in time");
-        }
     }
 
     /// The contents of the configs in `assignment`; `None` if this node's replica lacks one of the configs.
@@ -365,9 +425,17 @@ fn needs(assignment: &Assignment) -> &BTreeMap<String, u64> {
     &assignment.template.resources.reservations.generic
 }
 
+/// Whether the task of `assignment` may not start yet, and `record` is another task of the same slot.
+fn follows(assignment: &Assignment, record: &Record) -> bool {
+    let other = &record.assignment;
+    assignment.desired == DesiredState::Ready
+        && other.task != assignment.task
+        && (other.service, other.slot) == (assignment.service, assignment.slot)
+}
+
 /// The status of a task that was not accepted.
-fn refusal(now: Timestamp, state: ObservedState, error: String) -> TaskStatus {
-    TaskStatus { error, ..TaskStatus::new(state, now, "not accepted") }
+fn refusal(now: Timestamp, error: String) -> TaskStatus {
+    TaskStatus { error, ..TaskStatus::new(ObservedState::Rejected, now, "not accepted") }
 }
 
 /// Whether `view` has every config of `assignment`, in the expected version or a newer one.

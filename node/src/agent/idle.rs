@@ -46,6 +46,7 @@ pub(crate) async fn launch(
     };
     let spec = expanded_spec(spec, &context).map_err(|error| error.to_string())?;
     let order = Order { spec, templated: Vec::new(), supply, volumes };
-    let ready = order.fill(&launch, &Probes::default(), Arc::new(|_text| {})).await?;
+    let ready = order.fill(&launch, &Probes::default(), Arc::new(|_text| {})).await;
+    let ready = ready.map_err(|why| why.to_string())?;
     Ok((ready.launch, ready.lease))
 }

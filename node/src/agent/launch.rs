@@ -11,6 +11,7 @@ use swarm_model::container::ContainerSpec;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::mount::{Mount, MountSource};
+use swarm_model::port::Protocol;
 use swarm_model::probe::{Check, Probe, START_PERIOD_MIN_LABEL};
 use swarm_model::runtime::SecretReference;
 use swarm_model::standalone::{Input, STDIN_LABEL};
@@ -364,7 +365,15 @@ pub(super) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes,
         ready: expand(&template.ready)?,
         only_report: template.standalone().is_some(),
         wait_for_ready: template.wait_for_ready,
+        ports: awaited_ports(assignment),
     })
+}
+
+/// The TCP ports that show that a task of a service is up, if the task has no readiness probe.
+fn awaited_ports(assignment: &Assignment) -> Vec<u16> {
+    let applies = assignment.template.ready.is_none() && assignment.slot.run().is_none();
+    let ports = assignment.template.ports.iter();
+    ports.filter(|port| applies && port.protocol == Protocol::Tcp).map(|port| port.target).collect()
 }
 
 #[cfg(test)]
@@ -376,7 +385,7 @@ mod tests {
 
     use swarm_model::id::{ServiceId, TaskId};
     use swarm_model::mount::VolumeSource;
-    use swarm_model::port::{ANY, Port, Protocol, PublishMode};
+    use swarm_model::port::{ANY, Port, PublishMode};
     use swarm_model::runtime::{ConfigReference, NetworkReference, Program};
     use swarm_model::slot::Slot;
     use swarm_model::task_state::DesiredState;
@@ -403,7 +412,14 @@ mod tests {
 
     fn record(process: Program) -> Record {
         let (configs, devices) = (Configs::new(), Devices::new());
-        Record { assignment: assignment(process), configs, ended: None, devices, ports: Vec::new() }
+        Record {
+            assignment: assignment(process),
+            configs,
+            ended: None,
+            devices,
+            ports: Vec::new(),
+            restarts: None,
+        }
     }
 
     fn here() -> Here<'static> {

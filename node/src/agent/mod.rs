@@ -7,18 +7,23 @@ pub mod companion_health;
 pub mod container;
 mod devices;
 mod event_loop;
+pub mod hindrance;
 mod host_ports;
 pub(crate) mod idle;
 mod launch;
+mod new_actor;
 pub mod node_settings;
+pub(crate) mod output;
 mod port_conflict;
 mod ports;
 mod probe;
 mod record;
 mod renewal;
 pub mod resources;
+pub mod restart;
 pub mod secrets;
 pub mod session;
+mod start;
 pub mod status_table;
 mod task;
 #[cfg(test)]
@@ -34,26 +39,22 @@ use std::time::Duration;
 use swarm_model::assignment::{Assignment, AssignmentMessage};
 use swarm_model::clock::Clock;
 use swarm_model::id::{NodeId, TaskId};
-use swarm_model::task::TaskStatus;
+use swarm_model::task::{Restarts, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
-use swarm_model::template;
 use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
 use swarm_state::store::{AgentTable, AgentWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::beginning::Beginning;
-use self::container::{ImageProvider, Order, VolumeDisk};
-use self::host_ports::HostPorts;
-use self::launch::Here;
+use self::container::{ImageProvider, VolumeDisk};
 use self::record::Record;
-use self::renewal::Renewer;
+use self::restart::LeaderCheck;
 use self::secrets::Secrets;
 use self::status_table::StatusTable;
-use self::task::{End, TaskActor};
-use self::volume_gate::VolumeGate;
+use self::task::End;
 use crate::agent::node_settings::Devices;
-use crate::proxy::{self, Proxy};
+use crate::proxy::Proxy;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{AdoptedState, Exit, Failure, Registry, Started, TaskRuntime};
 
@@ -63,6 +64,8 @@ const INPUTS_MAX: usize = 64;
 const ENDED_MAX: usize = 256;
 /// Delay before failed writes are repeated.
 const REWRITE: Duration = Duration::from_secs(5);
+/// Maximum number of attempts to remove an ended task. On a slow node, its processes may still be exiting.
+const REMOVALS_MAX: u32 = 5;
 /// Maximum number of ended tasks that are removed at the same time.
 const CLEARED_AT_ONCE: usize = 8;
 /// How long the agent waits for changes from the leader after the daemon has started. After this time, the agent
@@ -105,6 +108,8 @@ pub struct Options {
     /// Whether this node may have been excluded from its cluster. While this is true, the agent does not restart
     /// tasks from before a reboot without hearing from the leader.
     pub epoch_unclear: watch::Receiver<bool>,
+    /// Finds out whether a leader can replace a task that has ended.
+    pub leader: Arc<dyn LeaderCheck>,
 }
 
 /// Why an agent does not start.
@@ -156,10 +161,12 @@ type Pipe<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 pub struct Agent {
     options: Options,
     entries: BTreeMap<TaskId, Entry>,
-    /// Changed assignments of running tasks. Each assignment is held here until its new configs reach this node.
+    /// New and changed assignments. Each assignment is held here until its configs reach this node.
     late: BTreeMap<TaskId, Assignment>,
     /// Tasks whose record on disk is outdated because a write failed.
     unwritten: BTreeSet<TaskId>,
+    /// New tasks that wait because their record could not be written yet.
+    unstored: BTreeSet<TaskId>,
     /// Tasks that the runtimes reported at startup while the table of assignments was empty. The table may have
     /// been lost, so the leader decides what happens to these tasks.
     unclaimed: BTreeMap<TaskId, (Arc<dyn TaskRuntime>, AdoptedState)>,
@@ -181,6 +188,7 @@ impl Agent {
             entries: BTreeMap::new(),
             late: BTreeMap::new(),
             unwritten: BTreeSet::new(),
+            unstored: BTreeSet::new(),
             unclaimed: BTreeMap::new(),
             clearing: Arc::new(Semaphore::new(CLEARED_AT_ONCE)),
             ended: mpsc::channel(ENDED_MAX),
@@ -227,17 +235,47 @@ impl Agent {
         if !record.ports.is_empty() {
             self.options.board.publish_ports(task, record.ports.clone());
         }
+        if let Some(restarts) = record.restarts {
+            self.options.board.publish_restarts(task, restarts, ObservedState::New);
+        }
         if let Some(end) = record.ended.clone() {
             self.options.board.post(task, end);
             self.entries.insert(task, Entry { record, life: Life::Ended, forgotten: false });
             return;
         }
-        let beginning = self.beginning(&record.assignment, state);
-        let held = matches!(beginning, Beginning::Fresh | Beginning::Rebooted);
+        let now = self.options.clock.now();
+        let mut beginning = self.beginning(&record.assignment, state);
+        // The previous daemon may have counted this restart already.
+        if let (Beginning::Ended(exit), Some(restarts)) = (&beginning, record.restarts)
+            && exit.at == restarts.ended_at
+        {
+            beginning = Beginning::Restart(restart::rest_of_delay(&restarts, now));
+        }
+        // A task that has run may have no run directory: a wait or a power cut can leave none.
+        let recorded = self.options.views.borrow().tasks.get(&task).map(|it| it.status.state);
+        let has_run = record.restarts.is_some() || recorded == Some(ObservedState::Running);
+        if matches!(beginning, Beginning::Rebooted | Beginning::Restart(_))
+            || has_run && matches!(beginning, Beginning::Fresh)
+        {
+            let status = TaskStatus::new(ObservedState::Preparing, now, "starting again");
+            self.announce_restart(task, record.restarts.unwrap_or_default(), status);
+        }
+        let held = !matches!(
+            beginning,
+            Beginning::Starting | Beginning::Running(_) | Beginning::Outlives(_)
+        );
         self.entries.insert(task, Entry { record, life: Life::Held(beginning), forgotten: false });
         if !held {
             self.begin(task);
         }
+    }
+
+    /// Posts that the program of a task does not run, and is about to be started again.
+    fn announce_restart(&self, task: TaskId, restarts: Restarts, status: TaskStatus) {
+        let recorded = self.options.views.borrow().tasks.get(&task).map(|it| it.status.state);
+        let reached = recorded.filter(|state| !state.is_terminal()).unwrap_or_default();
+        self.options.board.publish_restarts(task, restarts, reached);
+        self.options.board.post(task, status);
     }
 
     /// The state that a task's actor starts from, given the task's state in the runtime.
@@ -289,7 +327,7 @@ impl Agent {
         let Life::Held(beginning) = std::mem::replace(&mut entry.life, live) else {
             return;
         };
-        let board = self.options.board.clone();
+        let is_stopped = assignment.desired >= DesiredState::Shutdown;
         let actor = self.options.actor(&entry.record, desired, record);
         let ended = self.ended.0.clone();
         let clock = self.options.clock.clone();
@@ -297,11 +335,13 @@ impl Agent {
         let life = async move {
             let end = match actor {
                 Ok(actor) => actor.run(beginning).await,
-                Err(reason) => {
+                Err(_reason) if is_stopped => {
+                    let message = "stopped before it started";
+                    End::Over(TaskStatus::new(ObservedState::Shutdown, clock.now(), message))
+                }
+                Err(error) => {
                     let status = TaskStatus::new(ObservedState::Rejected, clock.now(), "rejected");
-                    let status = TaskStatus { error: reason, ..status };
-                    board.post(task, status.clone());
-                    End::Over(status)
+                    End::Over(TaskStatus { error, ..status })
                 }
             };
             // The receiver is only closed when the daemon shuts down.
@@ -313,10 +353,10 @@ impl Agent {
         });
     }
 
-    /// Stores the results of ended tasks, then removes the tasks that are no longer assigned. Restarts tasks that
-    /// need other ports.
+    /// Stores the results of ended runs, and only then reports them: a later daemon must not restart a task that
+    /// the leader may have replaced. Then removes the tasks that are no longer assigned, and begins the next runs.
     async fn note_ended(&mut self, batch: Vec<(TaskId, End)>) {
-        let mut writes = Vec::new();
+        let (mut writes, mut reports) = (Vec::new(), Vec::new());
         let (mut forgotten, mut again) = (Vec::new(), Vec::new());
         for (task, end) in batch {
             let Some(entry) = self.entries.get_mut(&task) else { continue };
@@ -327,13 +367,36 @@ impl Agent {
                     entry.life = Life::Held(Beginning::Moved);
                     again.push(task);
                 }
-                End::Over(status) => {
-                    entry.record.ended = Some(status);
+                End::Restart(end, restarts) => {
+                    let now = self.options.clock.now();
+                    let delay = restart::rest_of_delay(&restarts, now);
+                    let Assignment { service_name: service, slot, .. } = &entry.record.assignment;
+                    tracing::warn!(
+                        task_id = %task, service, %slot, error = end.error, restarts = restarts.count, ?delay,
+                        "the task has ended and no leader answers: restarting it in place"
+                    );
+                    entry.life = Life::Held(Beginning::Restart(delay));
+                    entry.record.restarts = Some(restarts);
                     writes.push(AgentWrite::Put(task, entry.record.encode()));
+                    again.push(task);
+                    let status = TaskStatus::new(ObservedState::Preparing, end.since, "restarting");
+                    self.announce_restart(
+                        task,
+                        restarts,
+                        TaskStatus { error: end.error, ..status },
+                    );
+                }
+                End::Over(status) | End::Moves(status) => {
+                    entry.record.ended = Some(status.clone());
+                    writes.push(AgentWrite::Put(task, entry.record.encode()));
+                    reports.push((task, status));
                 }
             }
         }
         self.write(writes).await;
+        for (task, status) in reports {
+            self.options.board.post(task, status);
+        }
         self.clear(forgotten).await;
         for task in again {
             self.release(Some(task)).await;
@@ -346,6 +409,7 @@ impl Agent {
         // Remove the records first, so that a task that has ended does not start again after a daemon restart.
         self.write(tasks.iter().copied().map(AgentWrite::Remove).collect()).await;
         for task in tasks {
+            self.unstored.remove(&task);
             let Some(entry) = self.entries.remove(&task) else { continue };
             let Some(runtime) = self.options.runtime_of(&entry.record.assignment) else {
                 self.options.board.forget(task);
@@ -357,8 +421,12 @@ impl Agent {
                 // If this process exits first, the next daemon cleans up the leftovers, because the task is no
                 // longer assigned.
                 let clear = async {
-                    let _permit = clearing.acquire().await;
-                    if let Err(error) = runtime.remove(task).await {
+                    for pause in (0..REMOVALS_MAX).map(|earlier| REWRITE * earlier) {
+                        if !pause.is_zero() {
+                            tokio::time::sleep(pause).await;
+                        }
+                        let _permit = clearing.acquire().await;
+                        let Err(error) = runtime.remove(task).await else { break };
                         tracing::warn!(task_id = %task, %error, "cannot remove the ended task");
                     }
                     board.forget(task);
@@ -378,10 +446,12 @@ impl Agent {
         let table = self.options.table.clone();
         let written = self.options.work.run(move || table.apply(&writes)).await;
         for task in tasks {
-            match &written {
-                Ok(()) => self.unwritten.remove(&task),
-                Err(_) => self.unwritten.insert(task),
-            };
+            if written.is_ok() {
+                self.unwritten.remove(&task);
+                self.unstored.remove(&task);
+            } else {
+                self.unwritten.insert(task);
+            }
         }
         if let Err(error) = &written {
             tracing::error!(%error, "cannot store assignments on disk");
@@ -396,101 +466,20 @@ impl Agent {
             None => AgentWrite::Remove(*task),
         });
         let writes: Vec<_> = writes.collect();
-        let count = writes.len();
-        if self.write(writes).await {
-            tracing::info!(count, "assignments are stored on disk again");
+        let (count, waiting) = (writes.len(), self.unstored.clone());
+        if !self.write(writes).await {
+            return self.announce_unstored();
+        }
+        tracing::info!(count, "assignments are stored on disk again");
+        for task in waiting {
+            self.release(Some(task)).await;
         }
     }
-}
-
-/// How long the stop signal is delayed after a task stops getting new connections. A service's task in a network
-/// gets a minimum delay, because the other nodes need a moment to learn that the task is stopping.
-fn drain_delay(assignment: &Assignment) -> Duration {
-    const TOLD_WITHIN: Duration = Duration::from_millis(500);
-    let wanted = Duration::from_millis(assignment.template.drain_delay_ms);
-    let is_balanced =
-        !assignment.addresses.is_empty() && assignment.template.standalone().is_none();
-    if is_balanced { wanted.max(TOLD_WITHIN) } else { wanted }
 }
 
 /// The id of the task that `write` applies to.
 fn task_of(write: &AgentWrite) -> TaskId {
     match write {
         AgentWrite::Put(task, _) | AgentWrite::Remove(task) => *task,
-    }
-}
-
-impl Options {
-    fn runtime_of(&self, assignment: &Assignment) -> Option<Arc<dyn TaskRuntime>> {
-        self.runtimes.find(assignment.template.runtime.runtime())
-    }
-
-    fn actor(
-        &self,
-        record: &Record,
-        desired: watch::Receiver<DesiredState>,
-        renewals: watch::Receiver<Arc<Record>>,
-    ) -> Result<TaskActor, String> {
-        let assignment = &record.assignment;
-        let process = assignment.template.runtime.program();
-        for config in &process.configs {
-            if !record.configs.contains_key(&config.config) {
-                return Err(format!("config {} has not reached this node", config.name));
-            }
-        }
-        for network in &process.networks {
-            if !assignment.addresses.contains_key(&network.network) {
-                return Err(format!(
-                    "network {} has no free address: remove tasks, or create a network with a larger --subnet; \
-                     an update needs a spare address unless it has --update-order stop-first",
-                    network.name
-                ));
-            }
-        }
-        launch::check_options(&assignment.template)?;
-        let name = assignment.template.runtime.runtime();
-        let runtime =
-            self.runtimes.find(name).ok_or_else(|| format!("this node cannot run {name} tasks"))?;
-        let here = Here::new(self.node, &self.hostname, assignment, &*runtime);
-        if let Some(obstacle) = proxy::obstacle(&assignment.template).filter(|_| here.is_proxied) {
-            return Err(obstacle);
-        }
-        let invalid = |error: template::Error| error.to_string();
-        let launch = launch::launch(record, &here).map_err(invalid)?;
-        let probes = launch::probes(assignment, &here).map_err(invalid)?;
-        let order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
-            templated: launch::templated_subpaths(assignment, &spec),
-            spec,
-            supply: self.images.clone(),
-            volumes: self.volumes.clone(),
-        });
-        let renewer = Renewer {
-            records: renewals,
-            node: self.node,
-            hostname: self.hostname.clone(),
-            secrets: self.secrets.clone(),
-            runtime: runtime.clone(),
-        };
-        let Assignment { task, slot, template, .. } = assignment;
-        Ok(TaskActor {
-            launch: Arc::new(launch),
-            secrets: launch::secrets(assignment),
-            store: self.secrets.clone(),
-            renewer,
-            probes,
-            order,
-            proxy: here.is_proxied.then(|| self.proxy.clone()),
-            drain_delay: drain_delay(assignment),
-            chosen_ports: record.chosen_ports().collect(),
-            host_ports: HostPorts::of(assignment, self.publisher, self.work),
-            runtime,
-            board: self.board.clone(),
-            clock: self.clock.clone(),
-            views: self.views.clone(),
-            desired,
-            lease: None,
-            fresh: None,
-            volume_gate: VolumeGate::new(self.node, *task, *slot, template),
-        })
     }
 }

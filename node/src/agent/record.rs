@@ -5,7 +5,7 @@ use swarm_model::assignment::{Assignment, AssignmentMessage};
 use swarm_model::fuzz::{Target, sample};
 use swarm_model::id::ObjectId;
 use swarm_model::port::{HostPort, Port};
-use swarm_model::task::TaskStatus;
+use swarm_model::task::{Restarts, TaskStatus};
 use swarm_model::task_state::ObservedState;
 use swarm_model::task_template::OnChange;
 use swarm_net::frame::{self, FrameError};
@@ -31,6 +31,9 @@ pub(super) struct Record {
     /// All published ports of the task. Empty unless this node has chosen the number of at least one port.
     #[serde(default)]
     pub(super) ports: Vec<Port>,
+    /// The restarts in place. Each one is stored before it begins.
+    #[serde(default)]
+    pub(super) restarts: Option<Restarts>,
 }
 
 impl Record {
@@ -90,7 +93,7 @@ pub(crate) const RECORD: Target = Target::new("node.agent-record", message::<Rec
         let configs = Configs::from([(ObjectId::from_raw(4), vec![1, 2].into())]);
         let ended = Some(sample::status(ObservedState::Failed));
         let devices = Devices::from([("camera".to_owned(), vec!["/dev/video0".to_owned()])]);
-        Record { assignment, configs, ended, devices, ports: Vec::new() }.encode()
+        Record { assignment, configs, ended, devices, ports: Vec::new(), restarts: None }.encode()
     };
     changed.into_iter().map(record).collect()
 });

@@ -97,7 +97,7 @@ impl Renewer {
         }
         let (task, newest) = (launch.task, launch.files_version.clone());
         let of = |why: String| format!("task {task}: {why}");
-        let secrets = self.secrets.files(&secrets).await.map_err(of)?;
+        let secrets = self.secrets.files(&secrets).await.map_err(|why| of(why.to_string()))?;
         let renewed = self.runtime.renew(Arc::new(Launch { secrets, ..launch }), signal).await;
         renewed.map_err(|failure| of(failure.to_line()))?;
         *version = Some(newest);

@@ -16,12 +16,15 @@ use swarm_runtime::blocking::Blocking;
 use swarm_state::store::{SecretTable, SecretVersion, SecretWrite};
 use tokio::sync::watch;
 
+use super::hindrance::{Awaited, Hindrance};
 use super::launch::SecretFile;
 
 /// The purpose string from which the encryption key is derived.
 const PURPOSE: &str = "secrets of tasks";
-/// How long the start of a task waits for a secret from the leader.
+/// How long one attempt to start a task waits for a secret from the leader.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Why a secret is not available yet.
+const NOT_ARRIVED: &str = "it has not reached this node";
 
 /// The secrets of this node's tasks. Clones share the same secrets.
 #[derive(Debug, Clone)]
@@ -111,7 +114,7 @@ impl Secrets {
                 }
             }
         };
-        let late = || Err("it has not reached this node".to_owned());
+        let late = || Err(NOT_ARRIVED.to_owned());
         tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_late| late())
     }
 
@@ -119,11 +122,14 @@ impl Secrets {
     ///
     /// # Errors
     /// The name of a missing secret, and the reason.
-    pub(super) async fn files(&self, secrets: &[SecretFile]) -> Result<Vec<ConfigFile>, String> {
+    pub(super) async fn files(&self, secrets: &[SecretFile]) -> Result<Vec<ConfigFile>, Hindrance> {
         let mut files = Vec::new();
         for SecretFile { name, version, file } in secrets {
             let data = self.read(*version).await;
-            let data = data.map_err(|why| format!("no secret {name}: {why}"))?;
+            let data = data.map_err(|why| {
+                let text = format!("no secret {name}: {why}");
+                if why == NOT_ARRIVED { Hindrance::Waits(Awaited::Node, text) } else { text.into() }
+            })?;
             let content = Bytes::copy_from_slice(data.as_slice());
             files.push(ConfigFile { content, ..file.clone() });
         }

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use swarm_model::command::StatusReport;
 use swarm_model::id::TaskId;
 use swarm_model::port::Port;
-use swarm_model::task::TaskStatus;
-use swarm_model::task_state::ObservedState;
-use tokio::sync::Notify;
+use swarm_model::task::{Restarts, Task, TaskStatus};
+use swarm_model::task_state::{DesiredState, ObservedState};
+use swarm_model::view::View;
+use tokio::sync::{Notify, watch};
 
 /// Publishes statuses by gossip, so that they are known even if the leader cannot be reached.
 pub trait PublishStatus: std::fmt::Debug + Send + Sync {
@@ -16,6 +17,10 @@ pub trait PublishStatus: std::fmt::Debug + Send + Sync {
     fn publish(&self, task: TaskId, status: &TaskStatus);
     /// Removes the status of a task.
     fn retract(&self, task: TaskId);
+    /// The form of `status` that all members of the cluster can read.
+    fn readable(&self, status: TaskStatus) -> TaskStatus {
+        status
+    }
 }
 
 /// The newest status of each task on this node. The state of a task never goes back.
@@ -23,6 +28,7 @@ pub trait PublishStatus: std::fmt::Debug + Send + Sync {
 pub struct StatusTable {
     inner: Mutex<Inner>,
     news: Notify,
+    posts: watch::Sender<()>,
     gossip: Arc<dyn PublishStatus>,
 }
 
@@ -33,6 +39,8 @@ struct Inner {
     /// The ports that this node chose for each task. They are included in the task's statuses.
     ports: BTreeMap<TaskId, Vec<Port>>,
     stops: BTreeMap<TaskId, Stop>,
+    /// The tasks that are not in their first run, each with the state that an earlier run has reached.
+    restarts: BTreeMap<TaskId, (Restarts, ObservedState)>,
 }
 
 /// How a user wants a task to be stopped. Unset fields default to the task's template.
@@ -58,7 +66,7 @@ pub enum Urgency {
 impl StatusTable {
     /// An empty table.
     pub fn new(gossip: Arc<dyn PublishStatus>) -> Self {
-        Self { inner: Mutex::default(), news: Notify::new(), gossip }
+        Self { inner: Mutex::default(), news: Notify::new(), posts: watch::Sender::new(()), gossip }
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
@@ -68,6 +76,12 @@ impl StatusTable {
     /// Adds the ports that this node chose for `task` to its next statuses.
     pub fn publish_ports(&self, task: TaskId, ports: Vec<Port>) {
         self.lock().ports.insert(task, ports);
+    }
+
+    /// Adds `restarts` to the next statuses of `task`. From now on, a status with an earlier state than `reached`
+    /// or the recorded state describes a pending restart. Such a status is recorded with the later state.
+    pub fn publish_restarts(&self, task: TaskId, restarts: Restarts, reached: ObservedState) {
+        self.lock().restarts.insert(task, (restarts, reached));
     }
 
     /// Sets how `task` is stopped when the leader requests its shutdown. The setting is only kept in memory.
@@ -90,17 +104,25 @@ impl StatusTable {
         {
             let mut inner = self.lock();
             status.ports = inner.ports.get(&task).cloned().unwrap_or_default();
+            if let Some(&(restarts, reached)) = inner.restarts.get(&task) {
+                let pending = status.state < ObservedState::Running;
+                let recorded = inner.newest.get(&task).map_or(reached, |old| old.state);
+                status.state = status.state.max(reached).max(recorded);
+                let is_news = pending || restarts.count > 0;
+                status.restarts = is_news.then_some(Restarts { pending, ..restarts });
+            }
             let newer = inner.newest.get(&task).is_none_or(|old| {
                 !old.state.is_terminal() && status.state >= old.state && *old != status
             });
             if !newer {
                 return;
             }
-            self.gossip.publish(task, &status);
+            self.gossip.publish(task, &self.gossip.readable(status.clone()));
             inner.newest.insert(task, status);
             inner.unreported.insert(task);
         }
         self.news.notify_one();
+        self.posts.send_replace(());
     }
 
     /// Removes a task.
@@ -110,12 +132,38 @@ impl StatusTable {
         inner.unreported.remove(&task);
         inner.ports.remove(&task);
         inner.stops.remove(&task);
+        inner.restarts.remove(&task);
         self.gossip.retract(task);
     }
 
     /// The newest status of a task.
     pub fn status(&self, task: TaskId) -> Option<TaskStatus> {
         self.lock().newest.get(&task).cloned()
+    }
+
+    /// `view` with the statuses that the cluster has not recorded yet.
+    pub fn overlay(&self, view: &Arc<View>) -> Arc<View> {
+        let mut seen = view.clone();
+        for (id, status) in &self.lock().newest {
+            let Some(task) = view.tasks.get(id) else { continue };
+            let recorded = &task.status;
+            if recorded.state <= status.state && !recorded.state.is_terminal() && recorded != status
+            {
+                let mut task = Task::clone(task);
+                if status.state >= ObservedState::Starting {
+                    // This node may have ended a restart delay itself.
+                    task.desired = task.desired.max(DesiredState::Running);
+                }
+                task.observe(status.clone());
+                Arc::make_mut(&mut seen).put_task(task);
+            }
+        }
+        seen
+    }
+
+    /// A receiver that is notified of each recorded status.
+    pub fn posts(&self) -> watch::Receiver<()> {
+        self.posts.subscribe()
     }
 
     /// Marks all statuses as unreported, for a new leader.
@@ -149,7 +197,7 @@ impl StatusTable {
             && let Some(task) = inner.unreported.pop_first()
         {
             if let Some(status) = inner.newest.get(&task) {
-                taken.push(StatusReport { task, status: status.clone() });
+                taken.push(StatusReport { task, status: self.gossip.readable(status.clone()) });
             }
         }
         taken

@@ -1,7 +1,7 @@
-//! Runs one task on this node from its preparation to its end. Each task has its own actor.
+//! Runs one task on this node from its start to its end. Each task has its own actor.
 //!
 //! The actor posts the task's status to the status table (`board`), and receives the task's desired state through
-//! a watch channel. Only the leader decides whether to replace a task.
+//! a watch channel. An actor drives one run of the program; a restart in place gets a new actor.
 //!
 //! The *launch* is the description from which the runtime starts the task. A *pre hook* is a command that runs
 //! before the task's program, and a *post hook* runs after the program.
@@ -13,22 +13,24 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::lifecycle::{POST_FAILED, PRE_RUNS};
-use swarm_model::port::{HostPort, Port};
-use swarm_model::task::{ExitStatus, TaskStatus};
+use swarm_model::port::HostPort;
+use swarm_model::task::{ExitStatus, Restarts, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
+use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use tokio::sync::watch;
 
 use super::beginning::Beginning;
-use super::container::{FreshVolumes, Order, Progress, Ready};
+use super::container::{FreshVolumes, Order, Ready};
+use super::hindrance::Hindrance;
 use super::host_ports::HostPorts;
 use super::launch::SecretFile;
-use super::port_conflict;
 use super::probe::{Origin, Probes, Watcher};
-use super::renewal::{Newest, Renewer};
+use super::renewal::Renewer;
+use super::restart::{self, LeaderCheck};
 use super::secrets::Secrets;
 use super::status_table::StatusTable;
-use super::volume_gate::{AWAITS_RECORD, VolumeGate};
+use super::volume_gate::VolumeGate;
 use crate::proxy::Proxy;
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
@@ -38,8 +40,12 @@ const STOP_RETRY: Duration = Duration::from_secs(5);
 /// The result of an actor.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The task has ended. This status has been posted to the status table.
+    /// The run has ended with this status. The agent stores a final status before it reports it.
     Over(TaskStatus),
+    /// The task has waited for this node in vain, and another node can take it.
+    Moves(TaskStatus),
+    /// The run has ended with this status, and the program is restarted in its task.
+    Restart(TaskStatus, Restarts),
     /// The task does not run: another program took a port that this node chose for the task.
     PortTaken,
 }
@@ -58,7 +64,7 @@ pub(super) struct TaskActor {
     /// The task's probes.
     pub(super) probes: Probes,
     /// The image and the container's settings, if the task is a container.
-    pub(super) order: Option<Order>,
+    pub(super) order: Option<Arc<Order>>,
     /// The proxy, if it connects the task to its networks.
     pub(super) proxy: Option<Proxy>,
     /// How long the task gets no new traffic before it receives its stop signal.
@@ -83,15 +89,21 @@ pub(super) struct TaskActor {
     pub(super) fresh: Option<FreshVolumes>,
     /// Delays the start until the cluster knows where the task's data are.
     pub(super) volume_gate: VolumeGate,
+    /// Finds out whether a leader can replace the task.
+    pub(super) leader: Arc<dyn LeaderCheck>,
+    /// Why the previous attempt to start had to wait; empty during the first attempt.
+    pub(super) waited_for: String,
+    /// The time from which the run counted as running.
+    pub(super) healthy_since: Option<Timestamp>,
 }
 
 impl TaskActor {
-    /// Runs until the task has ended, or needs other ports.
+    /// Runs until the run has ended, or the task needs other ports.
     pub(super) async fn run(mut self, beginning: Beginning) -> End {
         let images = self.order.as_ref().map(|order| order.supply.clone());
         let end = match self.live(beginning).await {
             End::Over(end) => end,
-            End::PortTaken => return End::PortTaken,
+            other @ (End::Moves(_) | End::Restart(..) | End::PortTaken) => return other,
         };
         if let (Some(images), Some(container)) = (images, &self.launch.container)
             && matches!(end.state, ObservedState::Failed | ObservedState::Rejected)
@@ -99,90 +111,32 @@ impl TaskActor {
             let beside = self.launch.companions.values().flat_map(|companion| &companion.layers);
             images.suspect(container.layers.iter().chain(beside).cloned().collect());
         }
-        self.board.post(self.launch.task, end.clone());
-        End::Over(end)
-    }
-
-    fn status(&self, state: ObservedState, message: &str) -> TaskStatus {
-        TaskStatus::new(state, self.clock.now(), message)
-    }
-
-    fn post(&self, state: ObservedState, message: &str) {
-        self.board.post(self.launch.task, self.status(state, message));
-    }
-
-    fn ends_with(&self, state: ObservedState, failure: &Failure) -> TaskStatus {
-        TaskStatus { error: failure.to_line(), ..self.status(state, "did not start") }
-    }
-
-    /// Pulls the task's image, provides its volumes, and adds the image's defaults to the launch and the probes.
-    /// Returns early if the task is told to stop.
-    ///
-    /// # Errors
-    /// The reason why the task cannot run.
-    async fn fill(&mut self) -> Result<(), String> {
-        let Some(order) = self.order.take() else { return Ok(()) };
-        let progress: Progress = {
-            let (board, since, task) = (self.board.clone(), self.clock.now(), self.launch.task);
-            Arc::new(move |text: String| {
-                let status = TaskStatus::new(ObservedState::Preparing, since, &text);
-                board.post(task, status);
-            })
-        };
-        let (launch, probes) = (self.launch.clone(), self.probes.clone());
-        let ready = tokio::select! {
-            ready = Box::pin(order.fill(&launch, &probes, progress)) => ready?,
-            () = self.wait_for(DesiredState::Shutdown) => return Ok(()),
-        };
-        self.take(ready);
-        Ok(())
-    }
-
-    /// Waits until the proxy has opened the task's endpoints, and adds them to the task's environment. An endpoint
-    /// is a loopback address at which the task reaches a service in its networks. Returns early if the task is
-    /// told to stop.
-    async fn await_endpoints(&mut self) {
-        let (Some(proxy), task) = (self.proxy.clone(), self.launch.task) else { return };
-        self.post(ObservedState::Preparing, "waiting for the endpoints of its networks");
-        let variables = tokio::select! {
-            variables = proxy.variables_of(task) => variables,
-            () = self.wait_for(DesiredState::Shutdown) => return,
-        };
-        let env = &mut Arc::make_mut(&mut self.launch).env;
-        env.retain(|(name, _value)| !variables.contains_key(name));
-        env.extend(variables);
-    }
-
-    /// Puts the newest configs, and the contents of the task's secrets, into the launch.
-    ///
-    /// # Errors
-    /// The name of a missing secret, and the reason.
-    async fn unseal(&mut self) -> Result<(), String> {
-        loop {
-            // Pulling an image takes time. Meanwhile, the cluster may have removed older versions of configs and
-            // secrets.
-            if let Some(Newest { launch, secrets, .. }) = self.renewer.newest()? {
-                let Launch { configs, files_version, .. } = launch;
-                let launch = Launch::clone(&self.launch);
-                self.launch = Arc::new(Launch { configs, files_version, ..launch });
-                self.secrets = secrets;
-            }
-            if self.secrets.is_empty() {
-                return Ok(());
-            }
-            match self.store.files(&self.secrets).await {
-                Err(_outdated) if self.renewer.has_changed() => {}
-                Err(why) => return Err(why),
-                Ok(secrets) => {
-                    self.launch = Arc::new(Launch { secrets, ..Launch::clone(&self.launch) });
-                    return Ok(());
-                }
-            }
+        let known = (self.views.borrow().clone(), self.renewer.records.borrow().clone());
+        match restart::decide(&*self.leader, known, &end, self.healthy_since).await {
+            Some(restarts) => End::Restart(end, restarts),
+            None => End::Over(end),
         }
     }
 
+    pub(super) fn status(&self, state: ObservedState, message: &str) -> TaskStatus {
+        TaskStatus::new(state, self.clock.now(), message)
+    }
+
+    /// Posts a step of the start. The reason for a wait stays visible until a later attempt gets further.
+    pub(super) fn post(&self, state: ObservedState, message: &str) {
+        let posted = self.board.status(self.launch.task);
+        if self.waited_for.is_empty() || posted.is_none_or(|posted| posted.state < state) {
+            self.board.post(self.launch.task, self.status(state, message));
+        }
+    }
+
+    /// The end of a task that was told to stop before its start.
+    pub(super) fn unstarted(&self) -> End {
+        End::Over(self.status(ObservedState::Shutdown, "stopped before it started"))
+    }
+
     /// Removes the contents of secrets from the launch.
-    fn forget_secrets(&mut self) {
+    pub(super) fn forget_secrets(&mut self) {
         if !self.launch.secrets.is_empty() {
             self.launch = Arc::new(Launch { secrets: Vec::new(), ..Launch::clone(&self.launch) });
         }
@@ -191,7 +145,7 @@ impl TaskActor {
     /// Adds the image's defaults to the launch and the probes of a task that is already running. The image is not
     /// pulled. If it is missing from this node, the task continues with the settings of its service.
     async fn remember(&mut self) {
-        let Some(order) = self.order.take() else { return };
+        let Some(order) = self.order.clone() else { return };
         match order.again(&self.launch, &self.probes).await {
             Ok(ready) => self.take(ready),
             Err(error) => {
@@ -200,7 +154,7 @@ impl TaskActor {
         }
     }
 
-    fn take(&mut self, ready: Ready) {
+    pub(super) fn take(&mut self, ready: Ready) {
         self.launch = Arc::new(ready.launch);
         self.probes = ready.probes;
         self.lease = Some(ready.lease);
@@ -208,21 +162,19 @@ impl TaskActor {
     }
 
     async fn live(&mut self, beginning: Beginning) -> End {
-        // New ports are chosen at most once.
-        let may_move = !matches!(beginning, Beginning::Moved);
-        // A restart after a reboot must not need a leader.
-        let is_new = !matches!(beginning, Beginning::Rebooted);
+        let planned = (self.launch.clone(), self.probes.clone());
         match beginning {
-            Beginning::Fresh => {}
-            Beginning::Rebooted | Beginning::Moved => {
-                if let Err(failure) = self.runtime.remove(self.launch.task).await {
-                    return End::Over(self.ends_with(ObservedState::Failed, &failure));
-                }
+            Beginning::Fresh | Beginning::Rebooted | Beginning::Moved => {}
+            Beginning::Restart(delay) => {
+                // A stop ends the delay, and is noticed before the start.
+                tokio::time::timeout(delay, self.wait_for(DesiredState::Shutdown)).await.ok();
             }
             Beginning::Starting => {
                 self.resume().await;
                 self.post(ObservedState::Starting, PRE_RUNS);
-                return End::Over(self.starts(self.runtime.started(self.launch.task)).await);
+                if let Ok(end) = self.starts(self.runtime.started(self.launch.task)).await {
+                    return End::Over(end);
+                }
             }
             Beginning::Running(started) => {
                 self.resume().await;
@@ -234,44 +186,7 @@ impl TaskActor {
             }
             Beginning::Ended(exit) => return End::Over(self.ended(exit, None)),
         }
-        if let Some(end) = self.prepare().await {
-            return End::Over(end);
-        }
-        // Another program may have taken a port while the task waited for its image and its start.
-        if may_move && self.chosen_ports.iter().any(|port| !self.runtime.can_listen(*port)) {
-            return End::PortTaken;
-        }
-        if let Some(error) = self.host_ports.conflict(&*self.runtime).await {
-            let end = self.status(ObservedState::Rejected, "did not start");
-            return End::Over(TaskStatus { error, ..end });
-        }
-        if is_new && !self.await_volume_record().await {
-            return End::Over(self.status(ObservedState::Shutdown, "stopped before it started"));
-        }
-        let message = if self.launch.has_pre() { PRE_RUNS } else { "starting" };
-        self.post(ObservedState::Starting, message);
-        let start = self.clock.now();
-        let end = self.starts(self.runtime.start(self.launch.clone())).await;
-        let ports = self.launch.ports.iter().map(Port::host);
-        match port_conflict::find(&end, start, ports, |port| self.runtime.can_listen(port)) {
-            None => End::Over(end),
-            Some(port) if may_move && self.chosen_ports.contains(&port) => End::PortTaken,
-            Some(port) => End::Over(port_conflict::rejection(end, port)),
-        }
-    }
-
-    /// Waits until the task may write to its volumes. Returns false if the task is told to stop first.
-    async fn await_volume_record(&mut self) -> bool {
-        let (gate, views) = (self.volume_gate.clone(), self.views.clone());
-        if gate.is_open(&views.borrow()) {
-            return true;
-        }
-        self.post(ObservedState::Starting, AWAITS_RECORD);
-        tokio::select! {
-            biased;
-            () = self.wait_for(DesiredState::Shutdown) => false,
-            () = gate.wait(views) => true,
-        }
+        self.start(&beginning, planned).await
     }
 
     /// Takes over a task that an earlier daemon has started.
@@ -282,42 +197,14 @@ impl TaskActor {
         }
     }
 
-    /// Prepares the task and waits until it may start. Returns the final status if the task must not start.
-    async fn prepare(&mut self) -> Option<TaskStatus> {
-        if self.wanted() >= DesiredState::Shutdown {
-            return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
-        }
-        self.post(ObservedState::Preparing, "preparing");
-        self.await_endpoints().await;
-        let filled = match self.fill().await {
-            Ok(()) => self.unseal().await,
-            failed => failed,
-        };
-        if let Err(error) = filled {
-            self.wait_for(DesiredState::Running).await;
-            let end = self.status(ObservedState::Rejected, "did not start");
-            return Some(TaskStatus { error, ..end });
-        }
-        if self.wanted() >= DesiredState::Shutdown {
-            return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
-        }
-        if let Err(failure) = self.runtime.prepare(self.launch.clone()).await {
-            // Do not post the failure until the task is allowed to start. Otherwise the leader would replace the
-            // task at once, which would bypass the restart delay.
-            self.wait_for(DesiredState::Running).await;
-            return Some(self.ends_with(ObservedState::Rejected, &failure));
-        }
-        self.post(ObservedState::Ready, "prepared");
-        self.wait_for(DesiredState::Running).await;
-        let is_stopped = self.wanted() >= DesiredState::Shutdown;
-        is_stopped.then(|| self.status(ObservedState::Shutdown, "stopped before it started"))
-    }
-
     /// Waits for the start in progress, then runs the task to its end.
-    async fn starts(
+    ///
+    /// # Errors
+    /// When the start has to be repeated because the node was not ready.
+    pub(super) async fn starts(
         &mut self,
         mut start: BoxFuture<'static, Result<Started, Failure>>,
-    ) -> TaskStatus {
+    ) -> Result<TaskStatus, Hindrance> {
         let has_hook = self.launch.has_pre();
         let started = tokio::select! {
             biased;
@@ -325,7 +212,7 @@ impl TaskActor {
             // Only a start with a pre hook needs to be interrupted. Without a hook, the start completes within
             // moments.
             () = self.wait_for(DesiredState::Shutdown), if has_hook => {
-                return self.stop_start(start).await;
+                return Ok(self.stop_start(start).await);
             }
         };
         self.forget_secrets();
@@ -335,19 +222,22 @@ impl TaskActor {
                 if let Some(fresh) = fresh {
                     fresh.settle().await;
                 }
-                return self.supervise(started, Origin::Started).await;
+                return Ok(self.supervise(started, Origin::Started).await);
             }
             Err(failure) => failure,
         };
-        let permanent = failure.is_permanent();
-        let state = if permanent { ObservedState::Rejected } else { ObservedState::Failed };
-        let mut end = self.ends_with(state, &failure);
+        let mut error = failure.to_line();
         if let Some(fresh) = fresh
             && let Some(trouble) = fresh.trouble().await
         {
-            end.error = format!("{}; {trouble}", end.error);
+            error = format!("{error}; {trouble}");
         }
-        end
+        let state = match Hindrance::from(&failure) {
+            Hindrance::Waits(awaited, _why) => return Err(Hindrance::Waits(awaited, error)),
+            Hindrance::Rejects(_why) if failure.is_permanent() => ObservedState::Rejected,
+            Hindrance::Rejects(_why) => ObservedState::Failed,
+        };
+        Ok(TaskStatus { error, ..self.status(state, "did not start") })
     }
 
     /// Stops a task whose pre hook is running.
@@ -361,13 +251,13 @@ impl TaskActor {
         self.ended(self.runtime.wait(self.launch.task).await, Some(stopped))
     }
 
-    fn wanted(&self) -> DesiredState {
+    pub(super) fn wanted(&self) -> DesiredState {
         *self.desired.borrow()
     }
 
     /// Waits until the desired state is at least `state`. A closed channel means that the daemon is shutting down;
     /// the actor is then dropped.
-    async fn wait_for(&mut self, state: DesiredState) {
+    pub(super) async fn wait_for(&mut self, state: DesiredState) {
         if self.desired.wait_for(|wanted| *wanted >= state).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -375,13 +265,20 @@ impl TaskActor {
 
     /// Monitors a running task until it has ended.
     async fn supervise(&mut self, started: Started, origin: Origin) -> TaskStatus {
-        let (task, runtime) = (self.launch.task, self.runtime.clone());
         let watcher = Watcher::begin(
-            (task, runtime.clone()),
+            (self.launch.task, self.runtime.clone()),
             (self.board.clone(), self.clock.clone(), self.views.clone()),
             self.probes.clone(),
             (started, origin),
         );
+        let end = self.await_end(&watcher, origin).await;
+        self.healthy_since = watcher.healthy_since();
+        end
+    }
+
+    /// Waits for the end of the program, and stops the program if it is unwanted or unhealthy.
+    async fn await_end(&mut self, watcher: &Watcher, origin: Origin) -> TaskStatus {
+        let (task, runtime) = (self.launch.task, self.runtime.clone());
         let mut end = runtime.wait(task);
         let renewer = self.renewer.clone();
         let version = match origin {
@@ -402,7 +299,7 @@ impl TaskActor {
             never = renewer.run(version) => match never {},
         };
         let Some(why) = unhealthy else {
-            if let Some(exit) = self.drain(&watcher, &mut end).await {
+            if let Some(exit) = self.drain(watcher, &mut end).await {
                 return self.ended(exit, None);
             }
             let asked = self.clock.now();
@@ -413,7 +310,7 @@ impl TaskActor {
             return self.ended(exit, (!by_itself).then_some(stopped));
         };
         tracing::warn!(task_id = %task, error = why, "stopping the task: it is unhealthy");
-        let exit = self.drain(&watcher, &mut end).await;
+        let exit = self.drain(watcher, &mut end).await;
         let stopped = if exit.is_none() { Some(self.stop().await) } else { None };
         let exit = if let Some(exit) = exit { exit } else { end.await };
         TaskStatus {
@@ -491,6 +388,7 @@ impl TaskActor {
             }),
             health: None,
             ports: Vec::new(),
+            restarts: None,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use swarm_model::assignment::Generation;
 use swarm_model::id::ServiceId;
@@ -36,6 +37,24 @@ impl PublishStatus for Nobody {
     fn retract(&self, _: TaskId) {}
 }
 
+/// The link to a leader. A request over a cut link times out.
+#[derive(Debug, Default)]
+struct Link {
+    is_cut: AtomicBool,
+}
+
+impl LeaderCheck for Link {
+    fn answers(&self) -> futures::future::BoxFuture<'static, bool> {
+        let is_cut = self.is_cut.load(Ordering::Relaxed);
+        Box::pin(async move {
+            if is_cut {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+            !is_cut
+        })
+    }
+}
+
 /// A machine with its disk. Successive daemons run on the same machine.
 struct Machine {
     disk: MemDisk,
@@ -45,6 +64,7 @@ struct Machine {
     clock: Arc<Tokio>,
     views: watch::Sender<Arc<View>>,
     epoch_unclear: watch::Sender<bool>,
+    link: Arc<Link>,
 }
 
 /// One process of the daemon.
@@ -71,6 +91,7 @@ impl Machine {
             clock,
             views: watch::Sender::default(),
             epoch_unclear: watch::Sender::default(),
+            link: Arc::default(),
         }
     }
 
@@ -99,6 +120,7 @@ impl Machine {
             tasks: tasks.clone(),
             work: Blocking::Inline,
             epoch_unclear: self.epoch_unclear.subscribe(),
+            leader: self.link.clone(),
         })
         .await
         .expect("starts");
@@ -185,7 +207,10 @@ mod health;
 mod hooks;
 mod ports;
 mod renewal;
+mod restarts;
+mod waits;
 
+const PREPARING: Option<ObservedState> = Some(ObservedState::Preparing);
 const RUNNING: Option<ObservedState> = Some(ObservedState::Running);
 const SHUTDOWN: Option<ObservedState> = Some(ObservedState::Shutdown);
 const FAILED: Option<ObservedState> = Some(ObservedState::Failed);
@@ -208,7 +233,7 @@ async fn a_task_waits_ready_then_runs_then_stops_and_is_cleared_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_is_reported_and_the_agent_does_not_restart_the_task() {
+async fn with_a_leader_a_crash_is_reported_and_the_task_never_runs_again() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
@@ -217,6 +242,8 @@ async fn a_crash_is_reported_and_the_agent_does_not_restart_the_task() {
     let end = daemon.until(1, FAILED).await.expect("a status");
     assert_eq!(end.exit.and_then(|exit| exit.code), Some(3));
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
+    // The report may or may not have reached the leader.
+    machine.link.is_cut.store(true, Ordering::Relaxed);
     daemon.stop().await;
     let daemon = machine.boot().await;
     daemon.until(1, FAILED).await;
@@ -315,7 +342,7 @@ async fn a_task_that_was_removed_meanwhile_does_not_start_after_a_reboot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_refuses_new_tasks_and_still_stops_old_ones() {
+async fn on_a_full_disk_new_tasks_wait_and_old_ones_still_stop() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
@@ -325,12 +352,14 @@ async fn a_full_disk_refuses_new_tasks_and_still_stops_old_ones() {
     let mut large = assignment(2, "web", DesiredState::Running);
     large.service_labels.insert("large".to_owned(), "x".repeat(900_000));
     daemon.assign(vec![large]).await;
-    let refused = daemon.until(2, FAILED).await.expect("a status");
-    assert!(refused.error.contains("disk is full"), "{}", refused.error);
+    let waits = daemon.until(2, PREPARING).await.expect("a status");
+    assert!(waits.error.contains("disk is full"), "{}", waits.error);
+    tokio::time::sleep(REWRITE * 3).await;
     assert_eq!(machine.starts(2), 0);
     daemon.assign(vec![assignment(1, "web", DesiredState::Shutdown)]).await;
     daemon.until(1, SHUTDOWN).await;
     machine.disk.set_free(None);
+    daemon.until(2, RUNNING).await;
     daemon.full(&[]).await;
     daemon.until(2, None).await;
     daemon.until(1, None).await;
@@ -338,7 +367,7 @@ async fn a_full_disk_refuses_new_tasks_and_still_stops_old_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_whose_config_does_not_arrive_is_rejected_and_others_are_not() {
+async fn a_task_waits_for_its_config_and_does_not_delay_others() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     let config = swarm_model::id::ObjectId::from_raw(5);
@@ -359,9 +388,18 @@ async fn a_task_whose_config_does_not_arrive_is_rejected_and_others_are_not() {
     late.template = Arc::new(TaskTemplate { runtime, ..template });
     late.configs.insert(config, swarm_model::meta::Version(1));
     daemon.assign(vec![late, assignment(2, "web", DesiredState::Running)]).await;
-    let rejected = daemon.until(1, Some(ObservedState::Rejected)).await.expect("a status");
-    assert!(rejected.error.contains("conf has not reached"), "{}", rejected.error);
+    let assigned = Instant::now();
     daemon.until(2, RUNNING).await;
+    assert!(assigned.elapsed() < Duration::from_secs(1), "{:?}", assigned.elapsed());
+    let waits = daemon.until(1, PREPARING).await.expect("a status");
+    assert!(waits.error.contains("config has not reached"), "{}", waits.error);
+    let (name, data) = ("conf".parse().expect("valid"), Default::default());
+    let spec = swarm_model::config::ConfigSpec { name, labels: BTreeMap::new(), data };
+    let meta =
+        swarm_model::meta::Meta { version: swarm_model::meta::Version(1), ..Default::default() };
+    let object = swarm_model::object::Object { id: config, meta, spec: spec.into() };
+    machine.views.send_modify(|view| Arc::make_mut(view).put_object(object));
+    daemon.until(1, RUNNING).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use swarm_model::view::View;
 use tokio::sync::watch;
 
 /// The status message of a task that waits for the record.
-pub(super) const AWAITS_RECORD: &str = "waiting for the cluster to record the node of its volumes";
+pub(super) const AWAITS_RECORD: &str = "waiting for the cluster to record the node of its data";
 
 /// The record that one task needs before it may start.
 #[derive(Debug, Clone)]
@@ -47,6 +47,15 @@ impl VolumeGate {
                 && matches!(task.status.state, ObservedState::Starting | ObservedState::Running)
         });
         is_reported || self.volumes.iter().all(is_recorded)
+    }
+
+    /// The task's volumes that have data on this node, according to the cluster. The node creates a volume's
+    /// directory before the record is made, so a missing directory means lost data.
+    pub(super) fn recorded(&self, view: &View) -> Vec<ObjectId> {
+        let is_here = |id: &ObjectId| {
+            view.volume_data.get(id).is_some_and(|it| it.nodes.contains_key(&self.node))
+        };
+        self.volumes.iter().copied().filter(is_here).collect()
     }
 
     /// Waits until the task may start.

@@ -2,9 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use swarm_model::command::{REPORTS_MAX, StatusReport};
-use swarm_model::id::Incarnation;
+use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::node::NodeDescription;
 use swarm_model::spec_error::SpecError;
+use swarm_model::task::TaskStatus;
+use swarm_model::view::View;
+use swarm_state::readers::all_read;
 
 /// Maximum number of status reports in one message.
 pub const REPORTS_PER_MESSAGE: usize = REPORTS_MAX;
@@ -39,5 +42,13 @@ impl StatusBatch {
             return Err(SpecError::new("Reports", reason));
         }
         self.reports.iter().try_for_each(|report| report.status.validate())
+    }
+}
+
+/// The form of `status` that all members can read. `own` is this node.
+pub fn readable(view: &View, own: NodeId, status: TaskStatus) -> TaskStatus {
+    match status.restarts.is_none() || all_read(view, own, &status) {
+        true => status,
+        false => status.without_restarts(),
     }
 }

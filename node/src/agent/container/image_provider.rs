@@ -9,6 +9,8 @@ use futures::future::BoxFuture;
 use swarm_images::{Digest, ImageConfig};
 use swarm_runtime::Access;
 
+use crate::agent::hindrance::Hindrance;
+
 /// A callback that receives a short text about the progress of providing an image.
 pub type Progress = Arc<dyn Fn(String) + Send + Sync>;
 
@@ -26,7 +28,7 @@ pub trait ImageProvider: Debug + Send + Sync + 'static {
         &self,
         image: String,
         progress: Progress,
-    ) -> BoxFuture<'static, Result<Image, String>>;
+    ) -> BoxFuture<'static, Result<Image, Hindrance>>;
 
     /// Returns an image that is already on this node.
     ///
@@ -58,14 +60,14 @@ pub struct Image {
 pub struct NoImages;
 
 impl NoImages {
-    fn refuse() -> BoxFuture<'static, Result<Image, String>> {
+    fn refuse<E: From<String> + 'static>() -> BoxFuture<'static, Result<Image, E>> {
         let reason = "this node has no images: its disk is not writable";
-        Box::pin(async move { Err(reason.to_owned()) })
+        Box::pin(async move { Err(reason.to_owned().into()) })
     }
 }
 
 impl ImageProvider for NoImages {
-    fn provide(&self, _: String, _: Progress) -> BoxFuture<'static, Result<Image, String>> {
+    fn provide(&self, _: String, _: Progress) -> BoxFuture<'static, Result<Image, Hindrance>> {
         Self::refuse()
     }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use swarm_model::container::ContainerSpec;
 
+use super::hindrance::Hindrance;
 use super::probe::Probes;
 use swarm_runtime::Launch;
 
@@ -44,9 +45,9 @@ impl Order {
         launch: &Launch,
         probes: &Probes,
         progress: Progress,
-    ) -> Result<Ready, String> {
+    ) -> Result<Ready, Hindrance> {
         let provide = |name: String| self.supply.provide(name, progress.clone());
-        let mut ready = self.complete(launch, probes, &provide).await?;
+        let mut ready = self.complete::<Hindrance>(launch, probes, &provide).await?;
         let fresh = self.volumes.place(&self.spec, &self.templated, &mut ready.launch).await?;
         ready.fresh = Some(fresh);
         Ok(ready)
@@ -62,12 +63,12 @@ impl Order {
         self.complete(launch, probes, &find).await
     }
 
-    async fn complete(
+    async fn complete<E: From<String>>(
         &self,
         launch: &Launch,
         probes: &Probes,
-        get: &(dyn Fn(String) -> BoxFuture<'static, Result<Image, String>> + Send + Sync),
-    ) -> Result<Ready, String> {
+        get: &(dyn Fn(String) -> BoxFuture<'static, Result<Image, E>> + Send + Sync),
+    ) -> Result<Ready, E> {
         let image = get(self.spec.image.clone()).await?;
         let Ready { launch: mut made, probes, lease, fresh } =
             complete(&self.spec, launch, probes, image)?;

@@ -11,6 +11,9 @@ use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{Launch, Propagation, Source, is_half_filled};
 use swarm_volumes::{Volumes, create_subpath};
 
+use crate::agent::hindrance::{Awaited, Hindrance};
+use crate::disk::is_unwritable;
+
 /// Access to this node's volumes.
 #[derive(Debug, Clone)]
 pub struct VolumeDisk {
@@ -38,6 +41,22 @@ pub(in crate::agent) struct FreshVolumes {
 }
 
 impl VolumeDisk {
+    /// The name of the first of the volumes `ids` that `spec` mounts, and that has no directory on this node.
+    pub(in crate::agent) async fn first_missing(
+        &self,
+        spec: &ContainerSpec,
+        ids: Vec<ObjectId>,
+    ) -> Option<String> {
+        if ids.is_empty() {
+            return None;
+        }
+        let volumes = self.volumes.clone();
+        let missing =
+            self.work.run(move || ids.into_iter().find(|id| volumes.find(*id).is_none())).await?;
+        let mount = spec.program.volumes().find(|mount| mount.volume == Some(missing))?;
+        Some(mount.name.clone())
+    }
+
     /// Sets the directories of the volumes that `launch` mounts, and creates missing directories. Also creates the
     /// host directories of bind mounts, if the service requests their creation. `templated` has the targets
     /// of the mounts whose subpath is a template; these subpaths are created, too.
@@ -49,7 +68,7 @@ impl VolumeDisk {
         spec: &ContainerSpec,
         templated: &[String],
         launch: &mut Launch,
-    ) -> Result<FreshVolumes, String> {
+    ) -> Result<FreshVolumes, Hindrance> {
         let mut fresh = Vec::new();
         let Some(container) = &mut launch.container else {
             return Ok(FreshVolumes { disk: self.clone(), fresh });
@@ -60,14 +79,22 @@ impl VolumeDisk {
                 (asked.map(|asked| &asked.source), &mount.source)
                 && bind.create
             {
-                let path = path.clone();
-                self.work.run(move || create(&path)).await?;
+                let (path, target) = (path.clone(), mount.target.clone());
+                let layers = container.layers.clone();
+                self.work.run(move || create(&path, &target, &layers)).await?;
             }
             let Some(volume) = asked.and_then(|asked| asked.volume()) else { continue };
             let id = volume.volume.ok_or_else(|| format!("volume {} has no id", volume.name))?;
             let (volumes, name) = (self.volumes.clone(), volume.name.clone());
             let provided = self.work.run(move || volumes.provide(id, &name)).await;
-            let there = provided.map_err(|error| format!("volume {}: {error}", volume.name))?;
+            let there = provided.map_err(|error| {
+                let why = format!("volume {}: {error}", volume.name);
+                if is_unwritable(&error) {
+                    Hindrance::Waits(Awaited::Disk, why)
+                } else {
+                    why.into()
+                }
+            })?;
             if volume.writable_by_all {
                 let path = there.path.clone();
                 let opened = self.work.run(move || open_if_empty(&path)).await;
@@ -105,13 +132,26 @@ fn open_if_empty(path: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Creates a host directory, unless something already exists at its path.
-fn create(path: &Path) -> Result<(), String> {
-    if path.exists() {
-        return Ok(());
+/// Creates a host directory, unless something already exists at its path. The directory is for `target` in an
+/// image with these `layers`. If that is a file, the mount would fail, and the directory would tie the slot to
+/// this node.
+fn create(path: &Path, target: &str, layers: &[PathBuf]) -> Result<(), String> {
+    let in_image =
+        |layer: &PathBuf| layer.join(target.trim_start_matches('/')).symlink_metadata().ok();
+    if layers.iter().find_map(in_image).is_some_and(|it| it.is_file())
+        && (path.is_dir() || !path.exists())
+    {
+        return Err(format!(
+            "{} is not a file on this node, but {target} is one in the image",
+            path.display()
+        ));
     }
-    std::fs::create_dir_all(path)
-        .map_err(|error| format!("cannot create {}: {error}", path.display()))
+    if !path.exists() {
+        std::fs::create_dir_all(path)
+            .map_err(|error| format!("cannot create {}: {error}", path.display()))?;
+        crate::folders::marks::mark_created(path);
+    }
+    Ok(())
 }
 
 impl FreshVolumes {

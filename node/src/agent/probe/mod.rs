@@ -3,12 +3,14 @@
 //! task is *adopted* if an earlier daemon of this node started it.
 
 mod health;
+mod listening;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use swarm_model::clock::Clock;
 use swarm_model::id::TaskId;
+use swarm_model::lifecycle::NOT_LISTENING;
 use swarm_model::probe::{Health as Said, HealthState, Probe};
 use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
@@ -18,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::health::{Health, Pace, ProbeState};
+use self::listening::Listening;
 use super::companion_health::CompanionHealth;
 use super::status_table::StatusTable;
 use swarm_runtime::{Answer, Started, TaskRuntime};
@@ -48,6 +51,8 @@ pub(super) struct Probes {
     pub(super) only_report: bool,
     /// Whether the task only counts as running once its readiness probe has succeeded, too.
     pub(super) wait_for_ready: bool,
+    /// The task counts as running once it listens on one of these TCP ports, or after a short wait.
+    pub(super) ports: Vec<u16>,
 }
 
 impl Probes {
@@ -106,6 +111,7 @@ struct Seen {
     companions: CompanionHealth,
     health: Option<Health>,
     ready: Option<Health>,
+    listening: Listening,
     /// The time at which the task began to count as running.
     runs_since: Option<Timestamp>,
     /// Whether the cluster's last news of the task is that the task is ready.
@@ -130,7 +136,10 @@ impl Watcher {
             Origin::Started => Duration::ZERO,
             Origin::Adopted => clock.now().since(started.at),
         };
-        let waits = probes.health.is_some() || probes.wait_for_ready && probes.ready.is_some();
+        let awaits_port = origin == Origin::Started && !probes.ports.is_empty();
+        let waits = awaits_port
+            || probes.health.is_some()
+            || probes.wait_for_ready && probes.ready.is_some();
         let recorded = (origin == Origin::Adopted).then(|| {
             let running = || TaskStatus::new(ObservedState::Running, started.at, "");
             views.borrow().tasks.get(&task).map_or_else(running, |it| it.status.clone())
@@ -145,6 +154,7 @@ impl Watcher {
             health: fresh(&probes.health)
                 .map(|it| it.with_start_period_min(probes.start_period_min)),
             ready: fresh(&probes.ready),
+            listening: if awaits_port { Listening::Awaited } else { Listening::Done },
             runs_since: (!waits || probes.only_report).then_some(started.at),
             is_ready,
             ready_until: None,
@@ -182,7 +192,26 @@ impl Watcher {
             why = self.ask(Which::Health) => why,
             why = self.ask(Which::Ready) => why,
             never = self.watch_companions(), if !self.probes.companions.is_empty() => match never {},
+            never = self.watch_ports() => match never {},
         }
+    }
+
+    /// Checks the task's ports until the task listens.
+    async fn watch_ports(&self) -> std::convert::Infallible {
+        let patience = listening::patience(&self.views.borrow(), self.task);
+        let mut state = self.lock().listening;
+        while state != Listening::Done {
+            let listens = self.runtime.listens(self.task, self.probes.ports.clone()).await;
+            let waited = self.began.elapsed();
+            state = Listening::after(listens, waited, patience);
+            {
+                let mut seen = self.lock();
+                seen.listening = state;
+                self.advance(&mut seen);
+            }
+            tokio::time::sleep(state.pause(waited)).await;
+        }
+        std::future::pending().await
     }
 
     /// Checks the companions repeatedly. A crashing companion never stops its task.
@@ -248,14 +277,25 @@ impl Watcher {
             Which::Health => seen.health = Some(health.clone()),
             Which::Ready => seen.ready = Some(health.clone()),
         }
+        self.advance(&mut seen);
+    }
+
+    /// Counts the task as running if nothing is awaited any more, and posts its status.
+    fn advance(&self, seen: &mut Seen) {
         let passes = |it: &Health| it.state == ProbeState::Passing;
         if seen.runs_since.is_none()
+            && seen.listening != Listening::Awaited
             && seen.health.as_ref().is_none_or(passes)
             && (!self.waits_for_readiness() || seen.ready.as_ref().is_none_or(passes))
         {
             seen.runs_since = Some(self.runs_since());
         }
-        self.post(&mut seen);
+        self.post(seen);
+    }
+
+    /// The time from which the task has counted as running.
+    pub(super) fn healthy_since(&self) -> Option<Timestamp> {
+        self.lock().runs_since
     }
 
     /// Whether the task has to become ready before it counts as running. An adopted task does not have to wait if
@@ -323,7 +363,7 @@ impl Watcher {
             let gist = |status: &TaskStatus| {
                 let health = status.health.as_ref();
                 let gist = |health: &Said| (health.status, health.ready, health.message.is_empty());
-                (status.state, health.map(gist))
+                (status.state, status.error.is_empty(), health.map(gist))
             };
             let only_words = gist(before) == gist(&status);
             if *before == status || only_words && at.elapsed() < MESSAGE_PAUSE {
@@ -347,12 +387,18 @@ impl Watcher {
                 self.started.at,
                 "started, waiting for its other containers",
             ),
+            (Some(since), Origin::Started) if seen.listening == Listening::Overdue => {
+                (ObservedState::Running, since, NOT_LISTENING)
+            }
             (Some(since), Origin::Started) => (ObservedState::Running, since, "started"),
             (Some(since), Origin::Adopted) => (ObservedState::Running, since, "adopted"),
             (None, _) => {
                 let is_healthy =
                     seen.health.as_ref().is_none_or(|it| it.state == ProbeState::Passing);
                 let message = match is_healthy {
+                    true if seen.listening == Listening::Awaited => {
+                        "started, it does not listen yet"
+                    }
                     true => "started, its readiness probe has not succeeded yet",
                     false => "started, its health probe has not succeeded yet",
                 };
@@ -362,6 +408,7 @@ impl Watcher {
         TaskStatus {
             pid: (self.started.pid != 0).then_some(self.started.pid),
             health: self.health(seen),
+            error: seen.listening.warning(&self.probes.ports),
             ..TaskStatus::new(state, since, message)
         }
     }

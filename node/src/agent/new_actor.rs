@@ -1,0 +1,108 @@
+//! Creates the actor for one run of a task, from the task's record.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_model::assignment::Assignment;
+use swarm_model::task_state::DesiredState;
+use swarm_model::template;
+use swarm_runtime::TaskRuntime;
+use tokio::sync::watch;
+
+use super::Options;
+use super::container::Order;
+use super::host_ports::HostPorts;
+use super::launch::{self, Here};
+use super::record::Record;
+use super::renewal::Renewer;
+use super::task::TaskActor;
+use super::volume_gate::VolumeGate;
+use crate::proxy;
+
+/// How long the stop signal is delayed after a task stops getting new connections. A service's task in a network
+/// gets a minimum delay, because the other nodes need a moment to learn that the task is stopping.
+fn drain_delay(assignment: &Assignment) -> Duration {
+    const TOLD_WITHIN: Duration = Duration::from_millis(500);
+    let wanted = Duration::from_millis(assignment.template.drain_delay_ms);
+    let is_balanced =
+        !assignment.addresses.is_empty() && assignment.template.standalone().is_none();
+    if is_balanced { wanted.max(TOLD_WITHIN) } else { wanted }
+}
+
+impl Options {
+    pub(super) fn runtime_of(&self, assignment: &Assignment) -> Option<Arc<dyn TaskRuntime>> {
+        self.runtimes.find(assignment.template.runtime.runtime())
+    }
+
+    pub(super) fn actor(
+        &self,
+        record: &Record,
+        desired: watch::Receiver<DesiredState>,
+        renewals: watch::Receiver<Arc<Record>>,
+    ) -> Result<TaskActor, String> {
+        let assignment = &record.assignment;
+        let process = assignment.template.runtime.program();
+        for config in &process.configs {
+            if !record.configs.contains_key(&config.config) {
+                return Err(format!("config {} has not reached this node", config.name));
+            }
+        }
+        for network in &process.networks {
+            if !assignment.addresses.contains_key(&network.network) {
+                return Err(format!(
+                    "network {} has no free address: remove tasks, or create a network with a larger --subnet; \
+                     an update needs a spare address unless it has --update-order stop-first",
+                    network.name
+                ));
+            }
+        }
+        launch::check_options(&assignment.template)?;
+        let name = assignment.template.runtime.runtime();
+        let runtime =
+            self.runtimes.find(name).ok_or_else(|| format!("this node cannot run {name} tasks"))?;
+        let here = Here::new(self.node, &self.hostname, assignment, &*runtime);
+        if let Some(obstacle) = proxy::obstacle(&assignment.template).filter(|_| here.is_proxied) {
+            return Err(obstacle);
+        }
+        let invalid = |error: template::Error| error.to_string();
+        let launch = launch::launch(record, &here).map_err(invalid)?;
+        let probes = launch::probes(assignment, &here).map_err(invalid)?;
+        let order = launch::container(assignment, &here).map_err(invalid)?.map(|spec| Order {
+            templated: launch::templated_subpaths(assignment, &spec),
+            spec,
+            supply: self.images.clone(),
+            volumes: self.volumes.clone(),
+        });
+        let renewer = Renewer {
+            records: renewals,
+            node: self.node,
+            hostname: self.hostname.clone(),
+            secrets: self.secrets.clone(),
+            runtime: runtime.clone(),
+        };
+        let Assignment { task, slot, template, .. } = assignment;
+        Ok(TaskActor {
+            launch: Arc::new(launch),
+            secrets: launch::secrets(assignment),
+            store: self.secrets.clone(),
+            renewer,
+            probes,
+            order: order.map(Arc::new),
+            proxy: here.is_proxied.then(|| self.proxy.clone()),
+            drain_delay: drain_delay(assignment),
+            chosen_ports: record.chosen_ports().collect(),
+            host_ports: HostPorts::of(assignment, self.publisher, self.work),
+            runtime,
+            board: self.board.clone(),
+            clock: self.clock.clone(),
+            views: self.views.clone(),
+            desired,
+            lease: None,
+            fresh: None,
+            volume_gate: VolumeGate::new(self.node, *task, *slot, template),
+            leader: self.leader.clone(),
+            waited_for: String::new(),
+            healthy_since: None,
+        })
+    }
+}
