@@ -9,16 +9,18 @@ use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_net::transport::Transport;
 
-use super::{Cluster, garbage_collection, login, scrub};
+use super::{Cluster, copies, garbage_collection, login, scrub};
 use crate::core::Core;
 
 /// Connects this node's images with the images of the other nodes. Also starts the background work that removes
-/// unneeded images and verifies the remaining images. Only the first call has an effect.
+/// unneeded images, verifies the remaining images, and copies those that too few nodes have.
+/// Only the first call has an effect.
 pub(crate) fn join(core: &Arc<Core>) {
     let Some(images) = &core.images else { return };
     let cluster: Weak<Core> = Arc::downgrade(core);
     if images.connect(cluster) && !images.here().is_read_only() {
         core.tasks.spawn("images", garbage_collection::run(core.clone(), images.clone()));
+        core.tasks.spawn("image copies", copies::run(core.clone(), images.clone()));
         core.tasks.spawn("image scrub", scrub::run(core.clone(), images.clone()));
     }
 }

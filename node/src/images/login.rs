@@ -31,8 +31,8 @@ struct LoginAsk {
     registry: String,
 }
 
-/// Finds the cluster's login for the registry of `image`. If there is none, the node uses its local `docker login`
-/// credentials.
+/// Finds the cluster's login for the registry of `image`. If there is none, or the registry refuses it, the node
+/// uses its local `docker login` credentials.
 pub(super) async fn find(core: &Core, image: &Reference) -> Option<Credentials> {
     let registry = image.registry();
     let (id, sealed) = stored(&core.consensus.view(), registry)?;

@@ -9,10 +9,15 @@
 mod build;
 pub(crate) mod cluster;
 mod conflicts;
+mod copies;
+mod copy_order;
+mod declared_volumes;
 mod garbage_collection;
 pub(crate) mod login;
+mod lookup;
 mod messages;
 mod mirrors;
+mod only_copies;
 mod peer;
 pub(crate) mod platforms;
 mod provider;
@@ -23,10 +28,9 @@ mod suspect_layers;
 mod tasks;
 mod workers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, Weak};
 
 use futures::future::{BoxFuture, join_all};
 use swarm_build::Builder;
@@ -41,7 +45,6 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::late::Late;
 use swarm_net::transport::Transport;
-use tokio::time::timeout;
 
 pub(crate) use garbage_collection::needed;
 
@@ -50,8 +53,6 @@ use self::suspect_layers::SuspectLayers;
 use self::tasks::RunDirs;
 use crate::clock::SystemClock;
 
-/// How long to wait for a registry when a node already has a copy of the image.
-const REGISTRY_PATIENCE: Duration = Duration::from_secs(5);
 /// The folder for images in a data directory.
 pub(crate) const DIR: &str = "images";
 /// The folder for running builds and their cache mounts.
@@ -98,6 +99,8 @@ struct Inner {
     builder: Builder,
     cluster: Connection,
     suspects: SuspectLayers,
+    /// The `VOLUME` directories of the images in the last report, by name. A name with a digest never changes.
+    declared: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
 fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
@@ -142,7 +145,13 @@ impl NodeImages {
     ) -> Result<Self, Box<Error>> {
         let images = opened.map_err(Box::new)?;
         let builder = Builder::new(data_dir.join(BUILDS), images.clone(), Arc::new(SystemClock));
-        Ok(Self(Arc::new(Inner { images, builder, cluster, suspects: SuspectLayers::default() })))
+        Ok(Self(Arc::new(Inner {
+            images,
+            builder,
+            cluster,
+            suspects: SuspectLayers::default(),
+            declared: Mutex::default(),
+        })))
     }
 
     /// Connects this node's images with the images of the other nodes. Returns true for the first call; later
@@ -228,52 +237,6 @@ impl NodeImages {
         tagged.map(|()| pulled.digest).map_err(|error| *error)
     }
 
-    /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
-    /// this node or a manager takes precedence. Otherwise the registry is asked, with the login in `how`. If the
-    /// registry fails or does not respond in time, a known image is used, and a warning is returned too.
-    ///
-    /// `running` is the image that the service to be updated runs under this name. If the registry fails, the
-    /// service keeps that image, unless a user has set the tag on this node since the service got the image. Other
-    /// tags may be outdated, because tasks pull by digest and do not move them.
-    ///
-    /// # Errors
-    /// The registry's error, if no node has the image.
-    pub async fn resolve(
-        &self,
-        name: &Reference,
-        how: &Pull,
-        running: Option<Running>,
-    ) -> Result<(Digest, Option<String>), Error> {
-        if let Some(digest) = name.digest() {
-            return Ok((digest, None));
-        }
-        let known = self.known(name).await;
-        if let Some(Named { digest, is_pulled: false }) = known {
-            return Ok((digest, None));
-        }
-        let asked = self.here().resolve(name, how);
-        let tagged_at = self.here().tagged_at(name);
-        let kept = running.filter(|running| tagged_at.is_none_or(|at| at <= running.since));
-        let fallback = kept.map(|kept| kept.digest).or(known.map(|named| named.digest));
-        let Some(digest) = fallback.or_else(|| self.in_services(name)) else {
-            return Ok((asked.await?.digest, None));
-        };
-        let why = match timeout(REGISTRY_PATIENCE, asked).await {
-            Ok(Ok(resolved)) => return Ok((resolved.digest, None)),
-            Ok(Err(error)) => error.to_string(),
-            Err(_elapsed) => format!("no answer within {} s", REGISTRY_PATIENCE.as_secs()),
-        };
-        let outcome = if running.is_some_and(|running| running.digest == digest) {
-            "the service keeps the image that it runs"
-        } else {
-            "the service uses a node's copy, which may be outdated"
-        };
-        tracing::warn!(image = %name, error = %why, %digest, outcome, "cannot resolve the tag");
-        let warning =
-            format!("cannot look up {} in its registry ({why}): {outcome}", name.familiar());
-        Ok((digest, Some(warning)))
-    }
-
     /// The image that a service of the cluster runs under this name.
     fn in_services(&self, name: &Reference) -> Option<Digest> {
         let view = self.cluster()?.view();
@@ -292,6 +255,11 @@ impl NodeImages {
         let loaded = there.clone().find(|named| !named.is_pulled);
         loaded.or(here).or_else(|| there.min())
     }
+}
+
+/// The short form of an image's name, for messages.
+pub(crate) fn familiar(name: &str) -> String {
+    name.parse::<Reference>().map_or_else(|_| name.to_owned(), |name| name.familiar())
 }
 
 /// Explains why an image is available neither from a node nor from the registry.

@@ -9,14 +9,16 @@ use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
 use swarm_images::{Chunks, Digest, Held, Reference, Source};
 use swarm_model::id::NodeId;
-use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::Transport;
+use swarm_net::{allowance, frame};
 
 use super::messages::{Ask, Has, Named};
 
 /// Time limit for the other node's answer.
 const DEADLINE: Duration = Duration::from_secs(2);
+/// A node with a longer round trip may have a slow link. A nearer node that sends nothing is given up early.
+const NEAR: Duration = Duration::from_millis(50);
 
 /// Another node as a source of image blobs.
 #[derive(Debug)]
@@ -78,6 +80,12 @@ impl Source for Peer {
             })
         }
         .boxed()
+    }
+
+    fn link_time(&self, bytes: usize) -> Duration {
+        let round_trip = self.transport.round_trip(self.node);
+        let is_far = round_trip.is_some_and(|time| time > NEAR);
+        allowance::for_exchange(round_trip) + allowance::for_bytes(if is_far { bytes } else { 0 })
     }
 
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>> {

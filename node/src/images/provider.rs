@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::{NodeImages, not_provided};
 use crate::agent::container::{Image, ImageProvider, Progress};
+use crate::agent::hindrance::{Awaited, Hindrance};
 use swarm_runtime::Access;
 
 /// Minimum time between two progress messages of a download.
@@ -23,7 +24,7 @@ impl ImageProvider for NodeImages {
         &self,
         image: String,
         progress: Progress,
-    ) -> BoxFuture<'static, Result<Image, String>> {
+    ) -> BoxFuture<'static, Result<Image, Hindrance>> {
         let images = self.clone();
         async move {
             // Check first that the daemon's user can run containers, so that an image is not downloaded only to
@@ -49,7 +50,7 @@ impl ImageProvider for NodeImages {
                     pulled = images.here().pull(&name, &how).await;
                 }
             }
-            let pulled = pulled.map_err(|error| not_provided(&name, &error))?;
+            let pulled = pulled.map_err(|error| hindrance(&error, not_provided(&name, &error)))?;
             unpacked(images.here(), &name, pulled.digest).await
         }
         .boxed()
@@ -60,7 +61,7 @@ impl ImageProvider for NodeImages {
         async move {
             let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
             let digest = images.find(&name).map_err(|error| error.to_string())?;
-            unpacked(&images, &name, digest).await
+            unpacked(&images, &name, digest).await.map_err(|why| why.to_string())
         }
         .boxed()
     }
@@ -80,9 +81,22 @@ async fn is_offered(sources: &[Arc<dyn Source>], name: &Reference) -> bool {
     join_all(asked).await.contains(&Some(Held::Whole))
 }
 
-async fn unpacked(images: &Images, name: &Reference, digest: Digest) -> Result<Image, String> {
+/// Whether a task waits after `error`, or is rejected. `why` is the text for users.
+fn hindrance(error: &Error, why: String) -> Hindrance {
+    match error {
+        Error::Unreachable { .. } | Error::Busy { .. } | Error::Cut { .. } => {
+            Hindrance::Waits(Awaited::Image, why)
+        }
+        // A client that waits for the service has to learn of a full disk, too.
+        _ if error.is_unwritable() => Hindrance::Waits(Awaited::Image, why),
+        _ => Hindrance::Rejects(why),
+    }
+}
+
+async fn unpacked(images: &Images, name: &Reference, digest: Digest) -> Result<Image, Hindrance> {
     let (images, name) = (images.clone(), name.clone());
-    let unpack = move || images.image_as(&name, digest).map_err(|error| error.to_string());
+    let failed = |error: Error| hindrance(&error, error.to_string());
+    let unpack = move || images.image_as(&name, digest).map_err(failed);
     let image = tokio::task::spawn_blocking(unpack).await.map_err(|error| error.to_string())??;
     let Root { mode, uid, gid } = image.root;
     Ok(Image {

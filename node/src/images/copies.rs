@@ -1,0 +1,172 @@
+//! Keeps the images that services use and that no registry has on several nodes.
+//!
+//! Each node reports which of these images it holds, and copies one when its turn has come ([`copy_order`]). A
+//! round runs only after a service has got a new image, or after a change of the nodes, the holders or this node's
+//! images.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_images::{Digest, Images, Login, Reference};
+use swarm_model::command::Op;
+use swarm_model::event::Subject;
+use swarm_model::id::NodeId;
+use swarm_model::image_copies::{ImageCopies, images_of, loaded_images};
+use swarm_model::service::Service;
+use swarm_model::view::View;
+use swarm_raft::News;
+use swarm_state::readers::{SETTLED, all_read};
+use tokio::sync::broadcast::error::RecvError;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{NodeImages, copy_order, needed};
+use crate::core::Core;
+use crate::volumes::propose_own;
+
+/// Pause before a round, so that one round covers a burst of changes.
+const DEBOUNCE: Duration = Duration::from_millis(200);
+/// The first and the longest pause after a round that has failed.
+const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
+
+/// What a node remembers between two rounds.
+#[derive(Default)]
+struct Keeper {
+    /// The digests of the services' images in the last round; `None` before the first round.
+    used: Option<BTreeSet<String>>,
+    /// The holders in the last round.
+    copies: Arc<ImageCopies>,
+    /// Since when each image has lacked a copy that this node could make.
+    lacking: BTreeMap<String, Instant>,
+    /// From when on this node may make the cluster's first report; `None` while a member cannot read reports.
+    may_report: Option<Instant>,
+}
+
+/// Runs until the daemon exits.
+pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
+    core.tasks.token().run_until_cancelled(Box::pin(keep(&core, &images))).await;
+}
+
+async fn keep(core: &Core, images: &NodeImages) {
+    let (mut news, mut keeper, mut retry) = (core.consensus.news(), Keeper::default(), RETRY.0);
+    loop {
+        let due = match keeper.round(core, images).await {
+            Ok(due) => {
+                retry = RETRY.0;
+                due
+            }
+            Err(error) => {
+                tracing::warn!(error, "cannot keep a copy of an image yet");
+                let due = Instant::now() + retry;
+                retry = RETRY.1.min(retry * 2);
+                Some(due)
+            }
+        };
+        loop {
+            let heard = tokio::select! {
+                biased;
+                heard = news.recv() => heard,
+                () = images.here().added() => break,
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => break,
+            };
+            match heard {
+                Ok(news) if !keeper.hear(core, &news) => {}
+                Ok(_) | Err(RecvError::Lagged(_)) => break,
+                Err(RecvError::Closed) => return,
+            }
+        }
+        sleep(DEBOUNCE).await;
+    }
+}
+
+impl Keeper {
+    /// Whether `news` needs a round. Looks only at the objects that have changed.
+    fn hear(&self, core: &Core, news: &News) -> bool {
+        let News::Applied { events, .. } = news else { return true };
+        let view = core.consensus.view();
+        let is_relevant = |subject: Subject| {
+            let Subject::Service(id) = subject else { return matches!(subject, Subject::Node(_)) };
+            view.services.get(&id).is_some_and(|service| self.has_new_image(service))
+        };
+        !Arc::ptr_eq(&view.image_copies, &self.copies)
+            || events.iter().any(|it| is_relevant(it.subject))
+    }
+
+    fn has_new_image(&self, service: &Service) -> bool {
+        self.used
+            .as_ref()
+            .is_some_and(|used| images_of(service).any(|(_name, digest)| !used.contains(digest)))
+    }
+
+    /// Reports this node's copies, and makes the copies that are due. Returns when the next round is due.
+    async fn round(&mut self, core: &Core, images: &NodeImages) -> Result<Option<Instant>, String> {
+        let (view, now) = (core.consensus.view(), Instant::now());
+        if view.services.values().any(|service| self.has_new_image(service)) {
+            // A deployment shows that a user relies on the new version, so there is no upgrade to wait for.
+            self.may_report = Some(now);
+        }
+        let used = view.services.values().flat_map(|service| images_of(service));
+        self.used = Some(used.map(|(_name, digest)| digest.to_owned()).collect());
+        self.copies = view.image_copies.clone();
+        let (store, seen) = (images.here().clone(), view.clone());
+        let digests = core.work.run(move || held(&store, &seen)).await;
+        let is_reported = digests.iter().eq(reported(&view, core.id));
+        let report = Op::ReportImages { node: core.id, digests: digests.into_iter().collect() };
+        if !all_read(&view, core.id, &report) {
+            self.may_report = None;
+            return Ok(None);
+        }
+        let may_report = *self.may_report.get_or_insert(now + SETTLED);
+        if !is_reported {
+            if view.image_copies.is_empty() && now < may_report {
+                return Ok(Some(may_report));
+            }
+            propose_own(core, report, None).await?;
+        }
+        let (before, mut next, mut failure) = (std::mem::take(&mut self.lacking), None, None);
+        for image in loaded_images(&view) {
+            let Some(delay) = copy_order::delay(&view, &image, core.id) else { continue };
+            let since = before.get(image.digest).copied().unwrap_or(now);
+            self.lacking.insert(image.digest.to_owned(), since);
+            if since + delay > now {
+                next = next.into_iter().chain([since + delay]).min();
+            } else if let Err(error) = copy(core, images, image.name, image.digest).await {
+                failure = Some(format!("{}: {error}", image.name));
+            }
+        }
+        failure.map_or(Ok(next), Err)
+    }
+}
+
+/// The digests of the images that the state lists for `node`, in ascending order.
+fn reported(view: &View, node: NodeId) -> impl Iterator<Item = &String> {
+    let own = view.image_copies.iter().filter(move |(_, holders)| holders.contains(&node));
+    own.map(|(digest, _)| digest)
+}
+
+/// The digests of the complete images in `store` that are in no registry, and that services use or have used.
+fn held(store: &Images, view: &View) -> BTreeSet<String> {
+    let used = view.services.values().flat_map(|service| images_of(service));
+    let is_loaded =
+        |(name, digest): &(&str, &str)| match (name.parse::<Reference>(), digest.parse::<Digest>())
+        {
+            (Ok(name), Ok(digest)) => store.is_loaded(&name, digest),
+            _ => false,
+        };
+    let loaded = used.collect::<BTreeSet<_>>().into_iter().filter(is_loaded);
+    let mut digests: BTreeSet<String> = view.image_copies.keys().cloned().collect();
+    digests.extend(loaded.map(|(_name, digest)| digest.to_owned()));
+    digests.retain(|digest| digest.parse::<Digest>().is_ok_and(|it| store.is_complete(it)));
+    digests
+}
+
+/// Copies an image from other nodes, and protects it from garbage collection.
+async fn copy(core: &Core, images: &NodeImages, name: &str, digest: &str) -> Result<(), String> {
+    let name = format!("{name}@{digest}").parse::<Reference>().map_err(|it| it.to_string())?;
+    let how = images.pull_as(&name, Login::Nobody);
+    let _leased = Box::pin(images.here().pull(&name, &how)).await.map_err(|it| it.to_string())?;
+    let (store, needed) = (images.here().clone(), needed(&core.consensus.view()));
+    core.work.run(move || store.pin(&needed).map_err(|it| it.to_string())).await?;
+    tracing::info!(image = %name, "this node keeps a copy of an image that is in no registry");
+    Ok(())
+}
