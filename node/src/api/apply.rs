@@ -5,7 +5,6 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use futures::future::join_all;
 use http::StatusCode;
 use serde_json::Value;
 
@@ -22,20 +21,21 @@ use swarm_model::name::Name;
 use swarm_model::object::{NEWEST, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::secret::SecretSpec;
-use swarm_model::service::{Service, ServiceSpec};
+use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
 use swarm_state::codec::{COMMAND_BYTES_MAX, CodecError, encode_command};
+use swarm_state::readers::all_read;
 
 use super::answer;
 use super::consistency::Read;
 use super::errors::ApiError;
 use super::guards::IfRevision;
 use super::request::{GUARD, Json, Params, Write};
-use super::state::{Api, write_deadline};
+use super::state::Api;
 use super::types::{AppliedObject, ApplyAnswer, ApplyRequest, ErrorBody, ObjectChange};
 use super::updates::differences;
-use super::{admission, image_pins, new_subnets, node_ids, plan, services};
+use super::{admission, image_pins, new_subnets, node_ids, plan, services, warnings};
 use crate::api::backend::ProposeError;
 use crate::clock::RandomIds;
 
@@ -46,12 +46,16 @@ const TRIES: usize = 5;
 /// The label in which Docker Compose records the project of an object.
 const COMPOSE_LABEL: &str = "com.docker.compose.project";
 
+/// The warning for IPv4-only ports that an older member could not read.
+const NEEDS_UPGRADE: &str = "in a network with IPv6, ports on 0.0.0.0 are open over IPv6, too: \
+    upgrade all nodes, and deploy again";
+
 /// A validated request. Its services have been converted to the form in which the cluster stores them.
 struct Complete {
     declared: Declared,
     /// The secrets, not encrypted yet. How a secret is encrypted depends on whether it already exists.
     secrets: Vec<SecretSpec>,
-    /// Warnings about image names that their registries failed to resolve.
+    /// Warnings about settings that could not be stored as declared.
     fallbacks: Vec<String>,
 }
 
@@ -106,14 +110,16 @@ pub(super) async fn apply(
         let steps = declare(&read.view, &declared, &mut RandomIds)?;
         check_size(&api, &write, &steps, complete.new_secret_bytes(&read.view))?;
         let ops = Vec::from_iter(op(&steps));
-        let forecast = read.found(plan::forecast_of(&api, &read.view, ops).await)?;
+        let mut forecast =
+            read.found(plan::forecast_of(&api, &write.caller, &read.view, ops).await)?;
         let mut answer = describe(&read.view, &steps, read.view.revision, None)?;
+        answer.warnings.append(&mut forecast.warnings);
         answer.plan = Some(forecast);
         answer.warnings.extend(complete.fallbacks);
         return Ok(read.answer(&answer));
     }
     // Time spent on registry requests does not count towards the change's deadline.
-    let write = Write { deadline: write_deadline(), ..write };
+    let write = Write { deadline: api.write_deadline(), ..write };
     let mut answer = make(&api, &write, &read, &complete).await?;
     answer.warnings.extend(complete.fallbacks);
     Ok(answer::json(StatusCode::OK, &answer))
@@ -160,11 +166,14 @@ async fn make(
             return describe(&view, &steps, view.revision, None);
         };
         admission::check(&*api.backend, &op).await?;
-        match api.try_propose(write, request, op).await {
+        match api.try_propose(write, request, op.clone()).await {
             Ok(applied) => {
                 let version = Version::from(applied.revision);
                 let mut answer = describe(&view, &steps, applied.revision, Some(version))?;
-                answer.warnings.extend(warnings(api, &steps, applied.revision).await);
+                let after = api.view_at(applied.revision).await;
+                answer.warnings.extend(of_networks(api, &after, &steps).await);
+                let views = [&*view, &*after];
+                answer.warnings.extend(warnings::of_op(api, &write.caller, views, &op).await);
                 return Ok(answer);
             }
             Err(ProposeError::Rejected(refused))
@@ -257,6 +266,8 @@ impl Complete {
             } else {
                 Data::default()
             };
+            super::kube_secrets::check_immutable(view, &secret.name, &data)
+                .map_err(ApiError::invalid)?;
             declared.objects.push(SecretSpec { data, ..secret.clone() }.into());
         }
         Ok(declared)
@@ -346,15 +357,16 @@ async fn service(
     pull: bool,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let there = view.service_named(&spec.name);
-    let mut spec = match there {
-        Some(_) => services::declared(spec)?,
-        None => services::declared_new(spec)?,
-    };
+    let mut spec = services::declared(view, spec, there.map(|there| &**there))?;
     if let Some(there) = there.filter(|_| !pull) {
         image_pins::keep_pins(&mut spec, &there.spec);
     }
     let before = there.map(|there| &**there);
-    let (spec, warnings) = image_pins::pin(api, caller, spec, before).await?;
+    let (mut spec, mut warnings) = image_pins::pin(api, caller, spec, before).await?;
+    if !spec.ipv4_only_ports.is_empty() && !all_read(view, api.backend.node_id(), &spec) {
+        spec.ipv4_only_ports.clear();
+        warnings.push(NEEDS_UPGRADE.to_owned());
+    }
     let name = there.map(|there| there.spec.name.as_str());
     Ok((node_ids::completed(view, api.backend.node_id(), spec, name)?, warnings))
 }
@@ -439,29 +451,12 @@ fn current_version(view: &View, step: &Step) -> Option<Version> {
     service.map(|service| service.meta.version).or_else(object)
 }
 
-/// Warnings about known problems of the changed services.
-async fn warnings(api: &Api, steps: &Steps, revision: Revision) -> Vec<String> {
-    let view = api.view_at(revision).await;
-    let (mut asked, mut created) = (Vec::new(), Vec::new());
-    for step in &steps.steps {
-        if let Some(Edit::CreateObject { id, .. }) = step.edit {
-            created.push(id);
-        }
-        if let Some(Edit::CreateService { id, .. } | Edit::UpdateService { id, .. }) = step.edit
-            && let Some(service) = view.services.get(&id)
-        {
-            asked.push(warnings_of(api, &view, service));
-        }
-    }
-    let mut warnings = new_subnets::warnings(&*api.backend, &view, &created).await;
-    warnings.extend(join_all(asked).await.concat());
-    warnings
-}
-
-/// The warnings about one service. Each warning includes the service's name.
-async fn warnings_of(api: &Api, view: &View, service: &Service) -> Vec<String> {
-    let mut warnings = services::warnings(view, service);
-    warnings.extend(image_pins::warnings(api, &service.spec).await);
-    let name = &service.spec.name;
-    warnings.iter().map(|warning| format!("service {name}: {warning}")).collect()
+/// The warnings about the networks that `steps` have created, given the `view` after the change.
+async fn of_networks(api: &Api, view: &View, steps: &Steps) -> Vec<String> {
+    let created = |step: &Step| match step.edit {
+        Some(Edit::CreateObject { id, .. }) => Some(id),
+        _ => None,
+    };
+    let created: Vec<ObjectId> = steps.steps.iter().filter_map(created).collect();
+    new_subnets::warnings(&*api.backend, view, &created).await
 }

@@ -24,10 +24,12 @@ use swarm_model::meta::{Revision, Term};
 use swarm_model::node::Role;
 use swarm_model::outcome::{Done, Rejection};
 use swarm_model::port::HostPort;
+use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
 use swarm_network::control::PeerStatus;
+use swarm_network::requirements::{HostFirewall, PortFilter};
 use swarm_state::feed::Gone;
 
 use crate::doctor::peer_clocks::PeerClock;
@@ -38,7 +40,7 @@ use swarm_runtime::logs::{LogLine, LogQuery};
 
 use super::types::{RecoveryReport, TokenRequest};
 
-/// Maximum duration of a change, including all waiting.
+/// Maximum duration of a change on a LAN, including all waiting.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// How long the node keeps trying a change before it tells the client that there is no quorum.
 pub const PATIENCE: Duration = Duration::from_secs(8);
@@ -77,8 +79,18 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The state of consensus, as far as this node knows.
     fn consensus(&self) -> Consensus;
 
+    /// This node's step of the timing, which lengthens the time limits of changes and reads.
+    fn timing(&self) -> Timing {
+        Timing::Lan
+    }
+
     /// The nodes that gossip can reach now, including this one.
     fn heard(&self) -> BTreeSet<NodeId>;
+
+    /// `view` with the newest statuses of this node's tasks, which may not have reached a leader.
+    fn with_own_statuses(&self, view: Arc<View>) -> Arc<View> {
+        view
+    }
 
     /// The nodes whose replicas do not take part in consensus, with the reason, as far as this node knows.
     fn quarantined(&self) -> BTreeMap<NodeId, String> {
@@ -113,6 +125,12 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { None }.boxed()
     }
 
+    /// The firewalls of this node's host: those that stop the traffic of containers in networks, and the one that
+    /// filters the host's own ports.
+    fn firewalls(&self) -> BoxFuture<'_, (Vec<HostFirewall>, Option<PortFilter>)> {
+        async { (Vec::new(), None) }.boxed()
+    }
+
     /// The wall clocks of the other members that respond. The call takes at most about two seconds.
     fn clocks(&self) -> BoxFuture<'_, Vec<PeerClock>> {
         async { Vec::new() }.boxed()
@@ -144,7 +162,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
         request: RequestId,
         op: Op,
     ) -> BoxFuture<'_, Result<Applied, ProposeError>> {
-        self.propose_if(None, caller, request, op, PATIENCE)
+        self.propose_if(None, caller, request, op, self.timing().stretch(PATIENCE))
     }
 
     /// Waits until [`Backend::view`] contains everything that was committed before this call. The caller limits

@@ -13,10 +13,11 @@ use super::answer;
 use super::consistency::Read;
 use super::errors::ApiError;
 use super::guards::{IfRevision, IfVersion};
-use super::request::{GUARD, Json, Params, Write};
+use super::request::{GUARD, Json, JsonWithFields, Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, LeaveRequest, Written};
 use super::write_response;
+use crate::lost_data;
 
 fn cluster(view: &View) -> Result<&Cluster, ApiError> {
     view.cluster.as_deref().ok_or_else(|| {
@@ -34,7 +35,7 @@ pub(super) async fn inspect(read: Read, params: Params) -> Result<Response, ApiE
     Ok(read.answer(cluster(&read.view)?))
 }
 
-/// Changes the cluster's settings.
+/// Changes the cluster's settings. `Timing` and `DefaultNetwork` keep their values if they are omitted.
 #[utoipa::path(post, path = "/v1/cluster/update", tag = "cluster", request_body = ClusterSpec,
     params(IfVersion, IfRevision),
     responses((status = 200, description = "changed", body = Written),
@@ -43,9 +44,12 @@ pub(super) async fn update(
     State(api): State<Api>,
     params: Params,
     write: Write,
-    Json(spec): Json<ClusterSpec>,
+    JsonWithFields(mut spec, fields): JsonWithFields<ClusterSpec>,
 ) -> Result<Response, ApiError> {
     let version = params.allow(&["version", GUARD])?.version()?;
+    let stored = cluster(&api.backend.view())?.spec.clone();
+    fields.keep_if_omitted("Timing", &mut spec.timing, &stored.timing);
+    fields.keep_if_omitted("DefaultNetwork", &mut spec.default_network, &stored.default_network);
     let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Cluster, error });
     spec.validate().map_err(invalid)?;
     let applied = api.propose(&write, Op::UpdateCluster { version, spec }).await?;
@@ -73,6 +77,21 @@ pub(super) async fn leave(
             "node {node} has data of {}: save the data with `swarm volume export`, or discard it with --force",
             lost.join(", ")
         )));
+    }
+    if !request.force
+        && let Some(why) = lost_data::forgets_folders(&view, node, node)
+    {
+        return Err(ApiError::conflict(format!("node {node} {why}")));
+    }
+    if let Some(images) = api.backend.images().filter(|_| !request.force && view.nodes.len() > 1) {
+        let only = Box::pin(images.only_here(api.backend.views())).await;
+        if !only.is_empty() {
+            return Err(ApiError::conflict(format!(
+                "node {node} has the only copy of image {}: move it with `swarm image save` and `load`, \
+                 remove it with `swarm image rm`, or discard it with --force",
+                only.join(", image ")
+            )));
+        }
     }
     let left = api.backend.leave(write.caller, request.force).await;
     left.map_err(|error| api.refused(error))?;

@@ -23,7 +23,7 @@ use super::answer;
 use super::errors::ApiError;
 use super::headers::{LEADER_SILENT, REVISION, STALE};
 use super::request::Params;
-use super::state::{Api, ELECTING};
+use super::state::Api;
 use crate::api::backend::Consensus;
 
 /// The state for a read. With `?stale=true`, the local replica is used at once. Without the parameter, the local
@@ -63,10 +63,10 @@ impl Read {
         let silent = if stale { api.backend.consensus().leader_silent } else { None };
         // A read that asked for stale data has not contacted a majority. For such a read, the quorum counts as
         // lost only if the leader has been silent for too long.
-        let lost = stale && (!asked || silent.is_some_and(|silent| silent > ELECTING));
+        let lost = stale && (!asked || api.outlasts_election(silent));
         let mut view = api.backend.view();
         if lost {
-            view = Arc::new(as_heard(&view, &api.backend.heard()));
+            view = api.backend.with_own_statuses(Arc::new(as_heard(&view, &api.backend.heard())));
         }
         Ok(Self { view, stale, lost, silent })
     }

@@ -143,8 +143,12 @@ impl From<Rejection> for ApiError {
 }
 
 impl ApiError {
-    /// The response to a change that failed. `standing` describes which voters are reachable.
-    pub(super) fn of_proposal(error: ProposeError, standing: impl FnOnce() -> String) -> Self {
+    /// The response to a change that failed. `standing` describes which voters are reachable, and gives the
+    /// remedy.
+    pub(super) fn of_proposal(
+        error: ProposeError,
+        standing: impl FnOnce() -> (String, &'static str),
+    ) -> Self {
         match error {
             ProposeError::Rejected(rejection) => rejection.into(),
             ProposeError::NoQuorum { waited, may_apply } => {
@@ -154,11 +158,9 @@ impl ApiError {
                     "nothing was changed"
                 };
                 let waited = waited.as_secs_f32();
+                let (standing, remedy) = standing();
                 Self::no_quorum(format!(
-                    "no quorum: {}; tried for {waited:.1} s, {fate}; restart the unreachable voters or \
-                     repair the network between them. If they are permanently lost, run `swarm recover` on a \
-                     manager to continue without them",
-                    standing(),
+                    "no quorum: {standing}; tried for {waited:.1} s, {fate}; {remedy}"
                 ))
             }
             ProposeError::Unknown => Self::unknown_outcome(format!(
@@ -201,7 +203,7 @@ mod tests {
     use swarm_model::meta::Version;
 
     fn proposal(error: ProposeError) -> (u16, &'static str) {
-        let error = ApiError::of_proposal(error, || "1 of 3 voters is heard".to_owned());
+        let error = ApiError::of_proposal(error, || ("1 of 3 voters is heard".to_owned(), ""));
         (error.status.as_u16(), error.code)
     }
 
@@ -225,7 +227,7 @@ mod tests {
     fn the_error_for_a_lost_quorum_names_the_reachable_nodes_and_the_outcome() {
         let error = ApiError::of_proposal(
             ProposeError::NoQuorum { waited: Duration::from_secs(10), may_apply: false },
-            || "1 of 3 voters is heard".to_owned(),
+            || ("1 of 3 voters is heard".to_owned(), ""),
         );
         assert_eq!((error.status.as_u16(), error.code), (503, "no_quorum"));
         assert!(error.message.contains("1 of 3 voters"), "{}", error.message);

@@ -83,8 +83,12 @@ pub(super) fn failed(error: Error) -> ApiError {
         | Error::Damaged { .. }
         | Error::NoImage { .. }
         | Error::Mismatch { .. } => ApiError::invalid(message),
-        Error::Unknown { .. } | Error::NotThere { .. } => ApiError::no_route(message),
-        Error::Login { .. } | Error::Forbidden { .. } => ApiError::forbidden(message),
+        Error::Unknown { .. } | Error::NotThere { .. } | Error::NoRepository { .. } => {
+            ApiError::no_route(message)
+        }
+        Error::Login { .. } | Error::Forbidden { .. } | Error::Redirected { .. } => {
+            ApiError::forbidden(message)
+        }
         Error::InUse { .. } => ApiError::in_use(message),
         _other => ApiError::unavailable(message),
     }

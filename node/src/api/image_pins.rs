@@ -15,7 +15,7 @@ use super::errors::ApiError;
 use super::image_names::{failed, images};
 use super::registry_access::Access;
 use super::state::Api;
-use crate::images::{Running, not_provided};
+use crate::images::{NodeImages, Running, not_provided};
 
 /// Time limit for resolving a name. The limit must stay below 20 s, because the CLI reports after 20 s that the
 /// node does not respond.
@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(12);
 /// returns a warning for each name that its registry failed to resolve.
 ///
 /// # Errors
-/// When a name is invalid, or neither a node nor the registry has the image.
+/// When a name is invalid, the registry refuses the lookup, or neither a node nor the registry has the image.
 pub(super) async fn pin(
     api: &Api,
     caller: &Actor,
@@ -34,6 +34,8 @@ pub(super) async fn pin(
     before: Option<&Service>,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let mut warnings = Vec::new();
+    let container = spec.task_template.runtime.container();
+    let is_standalone = container.is_some_and(|container| container.standalone.is_some());
     for image in spec.task_template.runtime.images_mut() {
         let name: Reference = image.parse().map_err(failed)?;
         if name.digest().is_none() {
@@ -41,26 +43,48 @@ pub(super) async fn pin(
             let running = before.and_then(|before| running_in(&api.backend.view(), before, &name));
             let resolve =
                 async { images.resolve(&name, &access.pull(&images, &name).await, running).await };
-            let resolved = timeout(PATIENCE, resolve).await;
-            let resolved = resolved.unwrap_or(Err(silent(&name)));
-            let resolved = resolved.map_err(|error| match error {
-                Error::Unreachable { .. } => ApiError::unavailable(not_provided(&name, &error)),
-                error => access.failed(&name, error),
-            });
-            let (digest, warning) = match resolved {
+            let resolved = timeout(PATIENCE, Box::pin(resolve)).await;
+            let (digest, warning) = match resolved.unwrap_or(Err(silent(&name))) {
                 Ok(resolved) => resolved,
-                Err(mut error) => {
-                    if let Some(hint) = Box::pin(images.on_worker(&name)).await {
-                        error.message = format!("{}; {hint}", error.message);
+                Err(error) => match images.here().find(&name) {
+                    // `docker run` sends no login. It runs what `docker pull` has fetched with the client's.
+                    Ok(digest) if is_standalone && error.is_refusal() => {
+                        let name = name.familiar();
+                        (digest, Some(format!("using this node's copy of {name}: {error}")))
                     }
-                    return Err(error);
-                }
+                    here => {
+                        let at_hand = running.map(|running| running.digest).or(here.ok());
+                        return Err(Box::pin(refusal(&images, access, &name, error, at_hand)).await);
+                    }
+                },
             };
             *image = name.pinned(digest).familiar();
             warnings.extend(warning);
         }
     }
     Ok((spec, warnings))
+}
+
+/// The response to a failed lookup of `name`. `at_hand` is an image that could run without the registry.
+async fn refusal(
+    images: &NodeImages,
+    access: Access,
+    name: &Reference,
+    error: Error,
+    at_hand: Option<Digest>,
+) -> ApiError {
+    let mut response = match error {
+        Error::Unreachable { .. } => ApiError::unavailable(not_provided(name, &error)),
+        error => access.failed(name, error),
+    };
+    let by_digest = at_hand.map(|digest| {
+        let image = name.pinned(digest).familiar();
+        format!("to use the image that the cluster has, which may be outdated, name it {image}")
+    });
+    if let Some(hint) = images.on_worker(name).await.or(by_digest) {
+        response.message = format!("{}; {hint}", response.message);
+    }
+    response
 }
 
 /// The image that `service` runs under `name`.

@@ -8,7 +8,9 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::{FutureExt as _, stream};
 use http::{HeaderValue, StatusCode, header};
-use swarm_images::{Credentials, Digest, ImageConfig, Login, Progress, Pull, Reference, Report};
+use swarm_images::{
+    Credentials, Digest, ImageConfig, Login, Progress, Pull, Push, Reference, Report,
+};
 use tokio::sync::mpsc;
 
 use super::answer;
@@ -26,7 +28,7 @@ use super::types::{ErrorBody, ImageLine, ImageName, ImageProgress, ImageRequest}
 const LINES: usize = 256;
 
 fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
-    ImageName { name: name.map(Reference::familiar), id: digest.to_string() }
+    ImageName { name: name.map(Reference::familiar), id: digest.to_string(), warning: None }
 }
 
 /// Pulls an image to this node, from its registry or from other nodes that have it.
@@ -79,11 +81,13 @@ pub(super) async fn push(
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
     Ok(with_progress(&api, |report| async move {
         let login = match own_login(wanted, &name) {
-            Some(login) => Some(login),
-            None => images.login(&name).await,
+            Some(login) => Login::Given(login),
+            None => images.login(&name).await.into(),
         };
-        let digest = images.here().push(&name, login, Some(report)).await.map_err(failed)?;
-        Ok(image(Some(&name), digest))
+        let source = images.pull(&images.here().source_of(&name)).await;
+        let how = Push { login, progress: Some(report), source };
+        let pushed = images.here().push(&name, &how).await.map_err(failed)?;
+        Ok(ImageName { warning: pushed.warning, ..image(Some(&name), pushed.digest) })
     }))
 }
 

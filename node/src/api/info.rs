@@ -29,6 +29,7 @@ use super::state::Api;
 use super::tasks;
 use super::types::{
     ClusterStatus, ErrorBody, FullDisk, Info, QuarantinedNode, ReplicaStatus, ShortService,
+    TimingStatus,
 };
 
 /// The version of the routes and their JSON.
@@ -133,7 +134,9 @@ pub(super) async fn status(
     let quorum = !read.stale || (params.text("stale").is_some() && api.barrier().await.is_ok());
     let lag = if quorum { api.backend.lag().await } else { BTreeMap::new() };
     let consensus = Consensus { leader: read.leader(&consensus), ..consensus };
-    Ok(read.answer(&gather_status(&api, &read.view, &consensus, quorum, &lag)))
+    let risks = Box::pin(super::risks::all(&api, &read.view)).await;
+    let status = gather_status(&api, &read.view, &consensus, quorum, &lag);
+    Ok(read.answer(&ClusterStatus { risks, ..status }))
 }
 
 /// Shows the offsets of the other members' clocks. Members that do not respond are left out.
@@ -172,7 +175,14 @@ fn gather_status(
     };
     let nodes = |state| view.nodes.values().filter(move |it| it.status.reachability == state);
     let disk_writes = &api.disk_writes;
+    let step = api.backend.timing();
+    let pinned = view.cluster.as_ref().is_some_and(|cluster| cluster.spec.timing == Some(step));
     ClusterStatus {
+        timing: Some(TimingStatus {
+            step,
+            pinned,
+            failover_ms: swarm_model::units::millis(step.failover()),
+        }),
         quorum,
         voters: count(consensus.voters.iter()),
         voters_reachable: count(consensus.voters.intersection(&heard)),
@@ -183,6 +193,7 @@ fn gather_status(
         services: count(view.service_names.iter()),
         quarantined: api.backend.quarantined().into_iter().map(quarantined).collect(),
         full_disks: api.backend.full_disks().into_iter().map(full_disk).collect(),
+        risks: Vec::new(),
         services_short: short_services(view, api.backend.now()),
         disk_bytes_per_day: disk_writes.per_day(Instant::now(), info.disk_bytes_written),
         info,

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use swarm_model::id::TaskId;
 
-use swarm_runtime::logs::{LogQuery, LogStore, merge_by_time};
+use swarm_runtime::logs::{Error, LogLine, merge_by_time};
 
 use crate::api::backend::{LogsError, TaskLine};
 
@@ -16,16 +16,14 @@ use crate::api::backend::{LogsError, TaskLine};
 /// a task's log is polled.
 const WINDOW: Duration = Duration::from_millis(150);
 
-/// The log lines of `tasks` from `store`, merged by time; `query.tail` limits the lines of each task.
+/// The lines that `lines_of` returns for each of `tasks`, merged by time.
 pub fn local_logs(
-    store: &LogStore,
     tasks: &[TaskId],
-    query: LogQuery,
+    lines_of: impl Fn(TaskId) -> BoxStream<'static, Result<LogLine, Error>>,
 ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
     let lanes = tasks.iter().map(|task| {
         let task = *task;
-        store
-            .query(task, query)
+        lines_of(task)
             .map(move |line| match line {
                 Ok(line) => Ok(TaskLine { task, line }),
                 Err(error) => Err(LogsError { reason: describe(&error) }),

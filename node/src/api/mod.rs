@@ -3,6 +3,7 @@
 //! [`Server`] accepts connections, `routes` lists all routes, and each noun has its own file. The API accesses the
 //! node only through [`Backend`].
 
+mod accepted_loss;
 mod admission;
 mod answer;
 mod apply;
@@ -14,6 +15,7 @@ mod cluster;
 mod connection;
 mod consistency;
 mod containers;
+mod disk_usage;
 mod disk_writes;
 mod endpoints;
 mod errors;
@@ -31,7 +33,6 @@ mod image_builds;
 mod image_names;
 mod image_pins;
 mod image_transfers;
-mod image_volumes;
 mod images;
 mod info;
 pub mod json;
@@ -39,7 +40,6 @@ mod kube_secrets;
 mod last_line;
 mod local_logs;
 mod logs;
-mod name_clashes;
 mod new_ports;
 mod new_subnets;
 mod node_ids;
@@ -60,6 +60,7 @@ mod replace;
 mod replica;
 mod request;
 mod resolve;
+mod risks;
 mod route;
 mod routes;
 mod runs;
@@ -79,6 +80,7 @@ mod updates;
 mod upgrade;
 mod volume_deletion;
 mod volumes;
+mod warnings;
 mod write_response;
 
 pub use backend::Backend;

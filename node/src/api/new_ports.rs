@@ -41,9 +41,20 @@ pub(super) async fn check(backend: &dyn Backend, op: &Op) -> Result<(), ApiError
     }
     let Some((port, program)) = backend.first_taken_port(new).await else { return Ok(()) };
     let node = view.nodes.get(&id).map_or_else(|| id.short(), |it| it.description.hostname.clone());
+    let remedy = remedy(&program);
     Err(ApiError::in_use(format!(
-        "port {port} is in use by {program} on node {node}: stop that program, or publish another port"
+        "port {port} is in use by {program} on node {node}: {remedy}, or publish another port"
     )))
+}
+
+/// How to make `program` release its port.
+fn remedy(program: &str) -> &'static str {
+    // The kernel cuts the name of a process after 15 bytes.
+    if program.starts_with("systemd-resolve") {
+        "set DNSStubListener=no in /etc/systemd/resolved.conf and run `systemctl restart systemd-resolved`"
+    } else {
+        "stop that program"
+    }
 }
 
 /// The first of `ports` that a node with the address `mesh` needs for the mesh or for frames. The port for frames
@@ -92,4 +103,15 @@ fn without_known(view: &View, mut ports: BTreeSet<HostPort>) -> Vec<HostPort> {
         }
     }
     ports.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_resolver_of_the_host_is_reconfigured_and_not_stopped() {
+        assert!(remedy("systemd-resolve (process 312)").contains("DNSStubListener=no"));
+        assert_eq!(remedy("nginx (process 812)"), "stop that program");
+    }
 }

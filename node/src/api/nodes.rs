@@ -6,6 +6,7 @@ use http::StatusCode;
 
 use swarm_model::command::Op;
 use swarm_model::id::{NodeId, RequestId};
+use swarm_model::image_copies::loaded_images;
 use swarm_model::meta::Version;
 use swarm_model::node::{Availability, Node, NodeSpec, Role};
 use swarm_model::outcome::{Kind, Rejection};
@@ -23,6 +24,8 @@ use super::state::Api;
 use super::types::{ErrorBody, ManagerStatus, NodeEntry, NodeUpdate, Written};
 use super::write_response;
 use crate::api::backend::{Applied, ProposeError};
+use crate::images::familiar;
+use crate::lost_data;
 
 /// Filters of the list; `name` and `id` match prefixes, and `label` matches both node labels and engine labels.
 const FILTERS: &[&str] =
@@ -170,10 +173,9 @@ pub(super) async fn update(
     Err(ApiError::internal("no attempt was made"))
 }
 
-/// Warnings about tasks that a drain stops but cannot move, because the tasks' data is on `node`.
+/// Warnings about tasks that a drain cannot move, because the tasks' data is on `node`.
 fn stranded(view: &View, node: NodeId) -> Vec<String> {
-    let tell =
-        |(task, why)| format!("{task} stops and waits until the node accepts tasks again: {why}");
+    let tell = |(task, why)| format!("{task} cannot move, and only a deadline stops it: {why}");
     swarm_control::bound_to(view, node).into_iter().map(tell).collect()
 }
 
@@ -247,7 +249,7 @@ pub(super) async fn remove(
     let find = |view: &View| -> Result<_, ApiError> {
         let node = resolve::node(view, &reference, this)?;
         resolve::certain(Kind::Node, &reference, &node.description.hostname)?;
-        Ok((node.id, keeps_keys(node), volumes_of(view, node.id)))
+        Ok((node.id, keeps_keys(node), data_of(view, node.id)))
     };
     let (id, warning, volumes) = api.settle(&reference, find).await?;
     if id == this {
@@ -255,6 +257,24 @@ pub(super) async fn remove(
                        another node";
         return Err(ApiError::conflict(message));
     }
+    let view = api.backend.view();
+    let images = only_copies_on(&view, id);
+    if let Some(images) = images.as_ref().filter(|_| !force) {
+        return Err(ApiError::conflict(format!(
+            "node {reference} has the only copy of {images}: keep the node up until others have copied it, \
+             load it on another node, or discard it with --force"
+        )));
+    }
+    if !force && let Some(why) = lost_data::forgets_folders(&view, this, id) {
+        return Err(ApiError::conflict(format!("node {reference} {why}")));
+    }
+    let op = lost_data::removal(&view, this, id, force);
+    let outcome = match op {
+        Op::AbandonNode { .. } => {
+            "wait for the data or for `swarm service accept-loss`; see `swarm status`"
+        }
+        _ => "now start empty on other nodes, because a node runs a version before 0.7.0",
+    };
     let refused = |error: ProposeError| {
         let is_running = matches!(error, ProposeError::Rejected(Rejection::NodeNotDown { .. }));
         let mut refusal = api.refused(error);
@@ -265,20 +285,30 @@ pub(super) async fn remove(
         }
         refusal
     };
-    let proposed = api.try_propose(&write, write.request, Op::RemoveNode { id, force }).await;
+    let proposed = api.try_propose(&write, write.request, op).await;
     let applied = proposed.map_err(refused)?;
     let mut answer = write_response::of(&applied, id);
     answer.warnings.extend(warning);
-    let lost =
-        volumes.map(|volumes| format!("the cluster has lost the data of {volumes} on {reference}"));
-    answer.warnings.extend(lost);
+    answer.warnings.extend(volumes.map(|volumes| {
+        format!("the cluster has lost the data of {volumes} on {reference}: their tasks {outcome}")
+    }));
+    answer.warnings.extend(images.map(|images| {
+        format!("the cluster has lost {images}: load it again with `swarm image load`")
+    }));
     Ok(answer::json(StatusCode::OK, &answer))
 }
 
-/// The volumes that have data on `node`, as a list for messages; `None` if there are none.
-fn volumes_of(view: &View, node: NodeId) -> Option<String> {
-    let names: Vec<_> =
-        view.volumes_on(node).map(|it| format!("volume {}", it.spec.name())).collect();
+/// The images of services that only `node` has, as a list for messages; `None` if there are none.
+fn only_copies_on(view: &View, node: NodeId) -> Option<String> {
+    let only = loaded_images(view).into_iter().filter(|image| image.holders == [node]);
+    let names: Vec<_> = only.map(|image| format!("image {}", familiar(image.name))).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// The volumes and folders that have data on `node`, as a list for messages; `None` if there are none.
+fn data_of(view: &View, node: NodeId) -> Option<String> {
+    let volumes = view.volumes_on(node).map(|it| format!("volume {}", it.spec.name()));
+    let names: Vec<_> = volumes.chain(lost_data::folders_on(view, node)).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }
 

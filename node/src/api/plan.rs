@@ -25,11 +25,12 @@ use super::errors::ApiError;
 use super::node_ids;
 use super::nodes;
 use super::objects::ask_for_newest;
-use super::request::{Json, Params};
+use super::request::{Json, Params, Write};
 use super::resolve;
-use super::services::{declared, declared_new};
+use super::services::declared;
 use super::state::Api;
 use super::types::{ErrorBody, Forecast, PlanRequest, Planned};
+use super::warnings;
 use crate::clock::RandomIds;
 
 /// Maximum number of changes in one request.
@@ -69,6 +70,7 @@ pub(super) async fn plan(
     State(api): State<Api>,
     params: Params,
     read: Read,
+    write: Write,
     Json(request): Json<PlanRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
@@ -80,29 +82,41 @@ pub(super) async fn plan(
     let ops: Result<Vec<Op>, _> =
         request.changes.into_iter().map(|change| op(&api, &read.view, change)).collect();
     let ops = read.found(ops)?;
-    let made = read.found(forecast_of(&api, &read.view, ops).await)?;
+    let made = read.found(forecast_of(&api, &write.caller, &read.view, ops).await)?;
     Ok(read.answer(&made))
 }
 
-/// Forecasts the effects of applying `ops` to `view` now.
+/// Forecasts the effects of applying `ops` to `view` now, and the warnings that `caller` would get.
 ///
 /// # Errors
 /// When `ops` would be refused, or the wait for other forecasts takes too long. A node computes one forecast at a
 /// time.
 pub(super) async fn forecast_of(
     api: &Api,
+    caller: &Actor,
     view: &View,
     ops: Vec<Op>,
 ) -> Result<Forecast, ApiError> {
     for op in &ops {
         admission::check(&*api.backend, op).await?;
     }
-    let (machine, now) = (Machine::trial(view.clone()), api.backend.now());
+    let (before, planned, now) = (view.clone(), ops.clone(), api.backend.now());
     let make = move || {
-        let mut trial = Trial { machine, until: Instant::now() + PATIENCE };
-        forecast(&mut trial, ops, now, &mut RandomIds)
+        let until = Instant::now() + PATIENCE;
+        let trial = || Trial { machine: Machine::trial(before.clone()), until };
+        // The warnings are about the state right after the change, before any task has moved.
+        let mut changed = trial();
+        for op in &planned {
+            let _checked_by_the_forecast = changed.apply(now, op.clone());
+        }
+        let made = forecast(&mut trial(), planned, now, &mut RandomIds);
+        made.map(|made| (made, changed.view().clone()))
     };
-    api.planning.alone(make).await?.map_err(ApiError::from)
+    let (mut made, after) = api.planning.alone(make).await?.map_err(ApiError::from)?;
+    for op in &ops {
+        made.warnings.extend(warnings::of_op(api, caller, [view, &after], op).await);
+    }
+    Ok(made)
 }
 
 /// The command for the change.
@@ -111,16 +125,18 @@ fn op(api: &Api, view: &View, change: Planned) -> Result<Op, ApiError> {
     let this = api.backend.node_id();
     Ok(match change {
         Planned::CreateService { spec } => {
-            let spec = node_ids::completed(view, this, declared_new(*spec)?, None)?;
+            let spec = node_ids::completed(view, this, declared(view, *spec, None)?, None)?;
             let spec = node_ids::with_objects(view, spec)?;
             let spec = Box::new(ask_for_newest(view, None, spec));
             Op::CreateService { id: ServiceId::from_raw(api.backend.draw_id()), spec }
         }
         Planned::UpdateService { service: reference, version, spec } => {
-            let spec = declared(*spec)?;
+            let before = resolve::service(view, &reference)?;
+            let spec = declared(view, *spec, Some(&**before))?;
             let spec = node_ids::completed(view, this, spec, Some(&reference))?;
             let spec = node_ids::with_objects(view, spec)?;
-            let spec = Box::new(ask_for_newest(view, Some(&reference), spec));
+            let mut spec = Box::new(ask_for_newest(view, Some(&reference), spec));
+            swarm_control::keep_order(view, &before.spec, &mut spec);
             Op::UpdateService { id: service(&reference)?, version, spec, steered: true }
         }
         Planned::RollbackService { service: reference, to } => {

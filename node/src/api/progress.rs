@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use swarm_control::progress::{
-    Ending, Expect, Phase, Progress, Reason, Seen, Unread, drain, progress, replacement,
+    Ending, Expect, Phase, Progress, Reason, Seen, Unread, drain, progress, removal, replacement,
 };
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::kind::Kind;
@@ -31,7 +31,7 @@ use super::errors::ApiError;
 use super::last_line::{LINES_READ, LastLine};
 use super::request::{Params, VERSION};
 use super::resolve;
-use super::state::{Api, ELECTING};
+use super::state::Api;
 use super::types::{ErrorBody, ProgressEntry, ProgressReason, ProgressState};
 
 /// The message that is sent if the progress has not been evaluated yet.
@@ -59,6 +59,8 @@ const MONITOR_MS_MAX: usize = 24 * 3600 * 1000;
                 change started; 0: wait for the newest update; default: wait only until the tasks run"),
         ("rollback" = Option<bool>, Query,
             description = "the change is a rollback; otherwise a rollback counts as a failure"),
+        ("removed" = Option<bool>, Query,
+            description = "wait until the removed service with this id is gone, with all its tasks"),
         ("monitor-ms" = Option<u64>, Query,
             description = "time for which every task has to run, 1000 by default")),
     responses((status = 200, description = "one state per line; after an error, the last line is an ErrorBody",
@@ -70,8 +72,14 @@ pub(super) async fn of_service(
     params: Params,
     read: Read,
 ) -> Result<Response, ApiError> {
-    params.allow(&["monitor-ms", "rollback", VERSION])?;
+    params.allow(&["monitor-ms", "removed", "rollback", VERSION])?;
     let since = params.version()?;
+    let after = since.map_or(Revision(0), |Version(version)| Revision(version));
+    if params.switch("removed")? == Some(true) {
+        let invalid = |_name| ApiError::invalid("parameter removed needs the id of the service");
+        let subject = Subject::Removal(reference.parse().map_err(invalid)?);
+        return Ok(read.mark(answer::lines(Watch::new(&api, subject, after).lines(), &api.ending)));
+    }
     let monitor = params.count("monitor-ms", 0..=MONITOR_MS_MAX)?.unwrap_or(MONITOR_MS);
     let service = read.found(resolve::service(&read.view, &reference))?;
     let (service, name) = (service.id, service.spec.name.to_string());
@@ -80,7 +88,6 @@ pub(super) async fn of_service(
         back: params.switch("rollback")?.unwrap_or(false),
         monitor: Duration::from_millis(u64::try_from(monitor).unwrap_or(u64::MAX)),
     };
-    let after = since.map_or(Revision(0), |Version(version)| Revision(version));
     let watch = Watch { name, ..Watch::new(&api, Subject::Service(service, expect), after) };
     Ok(read.mark(answer::lines(watch.lines(), &api.ending)))
 }
@@ -131,6 +138,8 @@ pub(super) async fn of_ca(
 enum Subject {
     /// Wait until a service runs.
     Service(ServiceId, Expect),
+    /// Wait until a removed service is gone.
+    Removal(ServiceId),
     /// Wait until a node is drained.
     Node(NodeId),
     /// Wait until the CA replacement with this number has finished.
@@ -209,7 +218,7 @@ impl Watch {
         let silence = self.api.backend.consensus().leader_silent;
         // Silence alone does not prove that the quorum is lost: a leader that is the only voter hears from no
         // other node. The quorum counts as lost only if a linearizable read fails too.
-        let is_silent = silence.is_some_and(|silence| silence > ELECTING);
+        let is_silent = self.api.outlasts_election(silence);
         if is_silent && self.api.barrier().await.is_err() {
             return Ok((self.without_quorum(), LOOK_PAUSE_MAX));
         }
@@ -237,6 +246,7 @@ impl Watch {
                     })?;
                 Ok(progress(view, service, expect, &mut self.seen, now))
             }
+            Subject::Removal(id) => Ok(removal(view, id)),
             Subject::Node(id) => {
                 let gone = || ApiError::not_found(Kind::Node, &id.to_string());
                 Ok(drain(view, view.nodes.get(&id).ok_or_else(gone)?, now))
@@ -259,7 +269,7 @@ impl Watch {
 
     fn last_known(&self) -> ProgressEntry {
         let (state, message) = match self.subject {
-            Subject::Service(..) => (ProgressState::Starting, UNKNOWN),
+            Subject::Service(..) | Subject::Removal(_) => (ProgressState::Starting, UNKNOWN),
             Subject::Node(_) => (ProgressState::Draining, UNKNOWN),
             Subject::Ca(_) => {
                 (ProgressState::Updating, "the state of the new certificates is not known yet")
@@ -287,7 +297,7 @@ impl Watch {
                 let mut last = LastLine::default();
                 while let Some(Ok(line)) = lines.next().await {
                     let text = String::from_utf8_lossy(&line.line.text);
-                    last.push(line.line.stream == LogStream::Stderr, &text);
+                    last.push(line.line.at, line.line.stream == LogStream::Stderr, &text);
                 }
                 last.into_text()
             };

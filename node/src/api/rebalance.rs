@@ -12,7 +12,7 @@ use super::consistency::Read;
 use super::errors::ApiError;
 use super::guards::IfRevision;
 use super::request::{GUARD, Params, Write};
-use super::state::{Api, write_deadline};
+use super::state::Api;
 use super::types::{ErrorBody, Move, Rebalanced};
 use crate::api::backend::Applied;
 
@@ -44,7 +44,7 @@ pub(super) async fn rebalance(
     let relocation = |it: &Move| Relocation { task: it.task, version: it.version, to: it.to.id };
     let op = Op::Evict { moves: moves.iter().map(relocation).collect() };
     // Reset the deadline, so that the time spent on planning the moves, and on waiting to plan, does not count.
-    let write = Write { deadline: write_deadline(), ..write };
+    let write = Write { deadline: api.write_deadline(), ..write };
     let Applied { done, .. } = api.propose(&write, op).await?;
     let (applied, refused) = match done {
         Done::Plan { applied, refused } => (applied, refused),

@@ -17,7 +17,7 @@ use swarm_model::units::Timestamp;
 
 use super::errors::ApiError;
 use super::json;
-use super::state::{Api, write_deadline};
+use super::state::Api;
 
 /// Size limit of a request's body.
 pub(super) const BODY_MAX: usize = 2 << 20;
@@ -61,7 +61,7 @@ impl FromRequestParts<Api> for Write {
         };
         let params = Params::from_request_parts(parts, api).await?;
         let if_revision = params.revision_of(GUARD)?;
-        Ok(Self { caller, request, deadline: write_deadline(), if_revision })
+        Ok(Self { caller, request, deadline: api.write_deadline(), if_revision })
     }
 }
 
@@ -72,12 +72,39 @@ pub(super) struct Json<T, const MAX: usize = BODY_MAX>(pub(super) T);
 impl<T: DeserializeOwned, const MAX: usize> FromRequest<Api> for Json<T, MAX> {
     type Rejection = ApiError;
 
+    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+        Ok(Self(JsonWithFields::<T, MAX>::from_request(request, api).await?.0))
+    }
+}
+
+/// The names of the outermost fields in a body.
+#[derive(Debug)]
+pub(super) struct Fields(Vec<String>);
+
+impl Fields {
+    /// Sets `value` to `stored` if the body omits the field `name`. A client that is older than a field then does
+    /// not reset it.
+    pub(super) fn keep_if_omitted<T: Clone>(&self, name: &str, value: &mut T, stored: &T) {
+        if !self.0.iter().any(|given| given == name) {
+            value.clone_from(stored);
+        }
+    }
+}
+
+/// Like [`Json`], for a route that tells an omitted field from one with its default value.
+#[derive(Debug)]
+pub(super) struct JsonWithFields<T, const MAX: usize = BODY_MAX>(pub(super) T, pub(super) Fields);
+
+impl<T: DeserializeOwned, const MAX: usize> FromRequest<Api> for JsonWithFields<T, MAX> {
+    type Rejection = ApiError;
+
     async fn from_request(request: Request, _api: &Api) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
         let announced = parts.headers.get(header::CONTENT_LENGTH);
         let announced = announced.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
         let bytes = read(body, announced, MAX).await?;
-        json::strict(&bytes).map(Self).map_err(|error| {
+        let parsed = json::strict_with_names(&bytes);
+        parsed.map(|(value, names)| Self(value, Fields(names))).map_err(|error| {
             ApiError::invalid(match error.classify() {
                 serde_json::error::Category::Eof if bytes.is_empty() => {
                     "the request needs a JSON body".to_owned()

@@ -43,7 +43,7 @@ fn of_images() -> Vec<Route> {
     ]
 }
 
-/// The routes for the containers of this node.
+/// The routes for the containers and the disk of this node.
 fn of_containers() -> Vec<Route> {
     use containers::{access, cgroups, layer, lifecycle};
     vec![
@@ -63,6 +63,7 @@ fn of_containers() -> Vec<Route> {
         route("post", "/v1/containers/{ref}/limit", post(cgroups::limit)),
         route("get", "/v1/containers/{ref}/changes", get(layer::changes)),
         route("get", "/v1/containers/{ref}/size", get(layer::size)),
+        route("get", "/v1/system/df", get(super::disk_usage::show)),
         route("get", "/v1/containers/{ref}/export", get(layer::export)),
         route("post", "/v1/containers/{ref}/commit", post(layer::commit)),
     ]
@@ -104,6 +105,7 @@ pub(super) fn all() -> Vec<Route> {
         route("post", "/v1/services/{ref}/rollback", post(updates::rollback)),
         route("post", "/v1/services/{ref}/pause", post(updates::pause)),
         route("post", "/v1/services/{ref}/promote", post(updates::promote)),
+        route("post", "/v1/services/{ref}/accept-loss", post(super::accepted_loss::accept)),
         route("get", "/v1/services/{ref}/history", get(updates::history)),
         route("get", "/v1/services/{ref}/diff", get(updates::diff)),
         route("get", "/v1/services/{ref}/endpoints", get(endpoints::list)),

@@ -1,6 +1,4 @@
-//! `/v1/services`: lists, shows, creates, updates and removes services, and warns about their known problems.
-
-use std::sync::Arc;
+//! `/v1/services`: lists, shows, creates, updates and removes services.
 
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -8,17 +6,12 @@ use http::StatusCode;
 
 use swarm_control::Counts;
 use swarm_control::schedule::next_run;
-use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::container::Network;
-use swarm_model::encoding::Format;
 use swarm_model::id::ServiceId;
-use swarm_model::meta::Revision;
-use swarm_model::node::Node;
 use swarm_model::normalization::check_hostname;
 use swarm_model::outcome::{Kind, Rejection};
-use swarm_model::resources::DEVICE_PREFIX;
-use swarm_model::service::{Service, ServiceMode, ServiceSpec};
+use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
 use swarm_runtime as runtime;
@@ -30,17 +23,16 @@ use super::errors::ApiError;
 use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
 use super::image_pins;
-use super::image_volumes;
-use super::name_clashes;
 use super::node_ids;
 use super::objects::ask_for_newest;
 use super::published;
-use super::request::{GUARD, Json, Params, Write};
+use super::request::{GUARD, Json, JsonWithFields, Params, Write};
 use super::resolve;
 use super::runs;
 use super::state::Api;
 use super::types::{ErrorBody, ServiceCounts, ServiceEntry, Written};
 use super::updates;
+use super::warnings;
 use super::write_response;
 
 /// Filters of the list; `name` and `id` match prefixes.
@@ -137,11 +129,21 @@ pub(super) fn find(api: &Api, read: &Read, reference: &str) -> Result<ServiceEnt
     Ok(entries(api, &read.view)(service))
 }
 
-/// The stored form of a spec.
+/// The stored form of a spec. `before` is the service that the spec updates.
 ///
 /// # Errors
 /// When a field is invalid; the error names the first such field.
-pub(super) fn declared(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
+pub(super) fn declared(
+    view: &View,
+    mut spec: ServiceSpec,
+    before: Option<&Service>,
+) -> Result<ServiceSpec, ApiError> {
+    if before.is_none() {
+        let hostname = spec.task_template.runtime.program().hostname.as_deref();
+        hostname.map_or(Ok(()), check_hostname).map_err(invalid)?;
+    }
+    let default = view.cluster.as_ref().map(|it| it.spec.default_network).unwrap_or_default();
+    spec.task_template.choose_network(before.map(|it| &it.spec.task_template), default);
     let spec = spec.declared().map_err(invalid)?;
     runs::check_zone(&spec).map_err(invalid)?;
     check_container(&spec).map_err(invalid)?;
@@ -170,17 +172,6 @@ fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
     checked.map_err(|why| SpecError::new("TaskTemplate.Runtime.Container", why))
 }
 
-/// The stored form of a new service's spec.
-///
-/// # Errors
-/// When a field is invalid; the error names the first such field. Rules that apply only to new services are
-/// checked too.
-pub(super) fn declared_new(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
-    let process = spec.task_template.runtime.program();
-    process.hostname.as_deref().map_or(Ok(()), check_hostname).map_err(invalid)?;
-    declared(spec)
-}
-
 fn invalid(error: SpecError) -> ApiError {
     ApiError::from(Rejection::Invalid { kind: Kind::Service, error })
 }
@@ -197,17 +188,19 @@ pub(super) async fn create(
     Json(spec): Json<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;
-    let (spec, fallbacks) = image_pins::pin(&api, &write.caller, declared_new(spec)?, None).await?;
+    let spec = declared(&api.backend.view(), spec, None)?;
+    let (spec, fallbacks) = image_pins::pin(&api, &write.caller, spec, None).await?;
     let spec = node_ids::complete(&api, spec, None).await?;
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
     let applied = api.propose(&write, Op::CreateService { id, spec: Box::new(spec) }).await?;
-    let mut answer = with_warnings(&api, &write.caller, write_response::of(&applied, id)).await;
+    let mut answer = write_response::of(&applied, id);
+    warnings::add(&api, &write.caller, None, &mut answer).await;
     answer.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::CREATED, &answer))
 }
 
-/// Updates a service.
+/// Updates a service. `Failover` and `IPv4OnlyPorts` keep their values if they are omitted.
 #[utoipa::path(post, path = "/v1/services/{ref}/update", tag = "services",
     request_body = ServiceSpec,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
@@ -218,115 +211,27 @@ pub(super) async fn update(
     State(api): State<Api>,
     change: Change,
     params: Params,
-    Json(spec): Json<ServiceSpec>,
+    JsonWithFields(mut spec, fields): JsonWithFields<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     let version = params.allow(&["version", GUARD])?.version()?;
     let caller = change.write().caller.clone();
     let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
-    let (spec, fallbacks) =
-        image_pins::pin(&api, &caller, declared(spec)?, before.as_deref()).await?;
+    if let Some(stored) = before.as_ref().map(|before| &before.spec) {
+        fields.keep_if_omitted("Failover", &mut spec.failover, &stored.failover);
+        fields.keep_if_omitted("IPv4OnlyPorts", &mut spec.ipv4_only_ports, &stored.ipv4_only_ports);
+    }
+    let spec = declared(&api.backend.view(), spec, before.as_deref())?;
+    let (spec, fallbacks) = image_pins::pin(&api, &caller, spec, before.as_deref()).await?;
     let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
-    let spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
+    let mut spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
+    if let Some(before) = &before {
+        swarm_control::keep_order(&api.backend.view(), &before.spec, &mut spec);
+    }
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };
-    let mut answer = with_warnings(&api, &caller, change.service(op).await?).await;
+    let mut answer = change.service(op).await?;
+    warnings::add(&api, &caller, before.as_deref(), &mut answer).await;
     answer.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::OK, &answer))
-}
-
-/// Adds warnings about known problems of the service that was just created or updated.
-async fn with_warnings(api: &Api, caller: &Actor, mut answer: Written) -> Written {
-    let view = api.view_at(Revision(answer.version.0)).await;
-    let service = answer.id.parse().ok().and_then(|id: ServiceId| view.services.get(&id));
-    if let Some(service) = service {
-        answer.warnings.extend(warnings(&view, service));
-        answer.warnings.extend(published::warnings(api, &service.spec).await);
-        let of_names = image_pins::warnings(api, &service.spec);
-        let of_volumes = image_volumes::warning(api, caller, &service.spec);
-        let (of_names, of_volumes) = futures::future::join(of_names, of_volumes).await;
-        answer.warnings.extend(of_names.into_iter().chain(of_volumes));
-    }
-    answer
-}
-
-/// Warnings about known problems of a service.
-pub(super) fn warnings(view: &View, service: &Service) -> Vec<String> {
-    let spec = &service.spec;
-    let own = [obstacle(view, service), stalemate(spec)];
-    let missing = spec.depends_on.iter().filter(|name| view.service_named(name).is_none());
-    let missing = missing.map(|name| {
-        format!(
-            "the dependency {name} does not exist: the tasks wait until that service is created"
-        )
-    });
-    let files = spec.missing_files();
-    let files = files.iter().map(|(kind, path)| {
-        format!("{path} will not exist: the service has no such {kind}, see --{kind}")
-    });
-    let old = out_of_date(view, spec);
-    let rootless = crate::proxy::warnings(view, spec);
-    let own = own.into_iter().flatten().chain(name_clashes::warnings(view, service));
-    own.chain(missing).chain(files).chain(old).chain(rootless).collect()
-}
-
-/// A warning if the service uses `{{.Configs}}` or `{{.Secrets}}`, and a node runs a version without these fields.
-fn out_of_date(view: &View, spec: &ServiceSpec) -> Option<String> {
-    let is_old = |node: &&Arc<Node>| Format::of_program(&node.description.version) < Format::Fifth;
-    let node = view.nodes.values().find(is_old).filter(|_| !spec.file_paths().is_empty())?;
-    let (hostname, version) = (&node.description.hostname, &node.description.version);
-    Some(format!(
-        "{hostname} runs version {version}, which leaves {{{{.Configs}}}} and {{{{.Secrets}}}} \
-         empty: upgrade the node"
-    ))
-}
-
-/// A warning if no node is suitable for a task of the service.
-fn obstacle(view: &View, service: &Service) -> Option<String> {
-    let constraints = &service.template.placement.constraints;
-    let allowed = |node: &&Arc<Node>| constraints.iter().all(|constraint| constraint.allows(node));
-    let reserved = &service.template.resources.reservations;
-    let mut fitting = view.nodes.values().filter(allowed).peekable();
-    if fitting.peek().is_none() {
-        let rules: Vec<_> = constraints.iter().map(ToString::to_string).collect();
-        return Some(format!("no node meets the constraints ({})", rules.join(", ")));
-    }
-    let offered = |kind: &String| {
-        view.nodes.values().any(|node| node.description.resources.generic(kind) > 0)
-    };
-    if let Some(kind) = reserved.generic.keys().find(|kind| !offered(kind)) {
-        let option = match kind.strip_prefix(DEVICE_PREFIX) {
-            Some(class) => format!("--device {class}=PATH"),
-            None => format!("--generic-resource {kind}=N"),
-        };
-        return Some(format!("no node offers {kind}: start a node with `swarm daemon {option}`"));
-    }
-    let mut fitting = fitting.filter(|node| node.description.resources.covers(reserved)).peekable();
-    if fitting.peek().is_none() {
-        let cpu = (reserved.cpu.0 > 0).then(|| format!("{} CPUs", reserved.cpu));
-        let memory = (reserved.memory.0 > 0).then(|| format!("{} of memory", reserved.memory));
-        let generic = reserved.generic.iter().map(|(kind, count)| format!("{count} of {kind}"));
-        let amounts: Vec<String> = cpu.into_iter().chain(memory).chain(generic).collect();
-        return Some(format!("no node is large enough for {}", amounts.join(", ")));
-    }
-    if !fitting.any(|node| node.takes_tasks()) {
-        return Some("every suitable node is paused, drained or unreachable".to_owned());
-    }
-    None
-}
-
-/// A warning if the service's minimum of running tasks is so high that no task can ever be replaced.
-fn stalemate(spec: &ServiceSpec) -> Option<String> {
-    let (share, ServiceMode::Replicated { replicas }) = (spec.min_available?, spec.mode) else {
-        return None;
-    };
-    let most = spec.autoscale.map_or(replicas, |bounds| bounds.max);
-    let all = usize::try_from(most).unwrap_or(usize::MAX);
-    (most > 0 && share.of(all) > all).then(|| {
-        format!(
-            "--min-available {share} is more than the maximum of {most} tasks, so no task can ever be \
-             stopped before its replacement runs. Stop-first updates and drains that are past their deadline \
-             will wait forever. Lower --min-available, or run more tasks"
-        )
-    })
 }
 
 /// Removes a service: its tasks are stopped, then the service is deleted. The name can be used again at once.

@@ -191,6 +191,9 @@ pub(super) async fn reach(
 /// without being healthy. If the program is not running, the task's node reports the error.
 pub(super) fn running<'a>(api: &Api, view: &View, task: &'a Task) -> Result<&'a Task, ApiError> {
     match task.status.state {
+        _ if task.status.is_restarting() && task.status.pid.is_none() => {
+            Err(not_running(api, view, task))
+        }
         ObservedState::Starting | ObservedState::Running => Ok(task),
         ObservedState::New
         | ObservedState::Pending
@@ -209,6 +212,11 @@ pub(super) fn running<'a>(api: &Api, view: &View, task: &'a Task) -> Result<&'a 
 fn not_running(api: &Api, view: &View, task: &Task) -> ApiError {
     let (name, state) = (task_name(view, task), task.status.state);
     let since = api.backend.now().since(task.status.since).as_secs();
+    if task.status.is_restarting() {
+        let why =
+            if task.status.error.is_empty() { &task.status.message } else { &task.status.error };
+        return ApiError::conflict(format!("task {name} ({}) is being restarted: {why}", task.id));
+    }
     if !state.is_terminal() {
         let why = format!("it is {state}: {}", task.status.message);
         return ApiError::conflict(format!("task {name} ({}) does not run yet: {why}", task.id));

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use swarm_model::command::Op;
 use swarm_model::id::{ID_LEN, NodeId, RequestId};
 use swarm_model::meta::Revision;
+use swarm_model::timing::Timing;
 use swarm_model::view::View;
 use swarm_net::task::TaskGroup;
 
@@ -21,6 +22,7 @@ use super::new_subnets::Proposer;
 use super::planning::Planning;
 use super::request::Write;
 use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeError, ReadError};
+use crate::recovery::advice::remedy_without_quorum;
 
 /// How long a read waits for a majority before it falls back to the local replica.
 const READ_PATIENCE: Duration = Duration::from_millis(1800);
@@ -32,7 +34,7 @@ const READ_PATIENCE_LOST: Duration = Duration::from_millis(150);
 const LOST_AFTER: Duration = Duration::from_secs(5);
 /// If the leader has been silent for this long, an election may be in progress. An election takes up to a second
 /// on an idle machine, and longer on a busy one.
-pub(super) const ELECTING: Duration = Duration::from_secs(3);
+const ELECTING: Duration = Duration::from_secs(3);
 /// How long a user waits until a change fails because there is no quorum. This includes the read before the
 /// change.
 const WRITE_BUDGET: Duration = Duration::from_secs(9);
@@ -94,7 +96,7 @@ impl Api {
         op: Op,
     ) -> Result<Applied, ProposeError> {
         let silence = self.backend.consensus().leader_silent.unwrap_or_default();
-        let patience = patience(silence);
+        let patience = patience(silence, self.backend.timing());
         let (guard, caller) = (write.if_revision, write.caller.clone());
         let proposer = Proposer { backend: &*self.backend, guard, caller, request, patience };
         in_time(write.deadline, Box::pin(proposer.propose(op))).await
@@ -102,7 +104,26 @@ impl Api {
 
     /// The error response for a failed proposal.
     pub(super) fn refused(&self, error: ProposeError) -> ApiError {
-        ApiError::of_proposal(error, || self.standing())
+        ApiError::of_proposal(error, || (self.standing(), self.remedy()))
+    }
+
+    /// What the user can do about a missing quorum. A recovery loses changes if the other voters still have a
+    /// leader, so it is advised only if gossip finds no majority either.
+    fn remedy(&self) -> &'static str {
+        let voters = self.backend.consensus().voters;
+        let (heard, quarantined) = (self.backend.heard(), self.backend.quarantined());
+        let able = voters.intersection(&heard).filter(|id| !quarantined.contains_key(*id));
+        remedy_without_quorum(able.count() * 2 > voters.len())
+    }
+
+    /// Whether a leader's `silence` is too long for an election.
+    pub(super) fn outlasts_election(&self, silence: Option<Duration>) -> bool {
+        silence.is_some_and(|silence| silence > self.backend.timing().stretch(ELECTING))
+    }
+
+    /// The deadline for the response to a write that starts now.
+    pub(super) fn write_deadline(&self) -> Instant {
+        Instant::now() + self.backend.timing().stretch(PROPOSE_DEADLINE)
     }
 
     /// Describes which voters are reachable.
@@ -117,7 +138,7 @@ impl Api {
         let silent: Vec<_> = voters.difference(&heard).map(name).collect();
         let count = voters.len() - silent.len();
         if silent.is_empty() {
-            return format!("all {count} voters are reachable, but there is no leader");
+            return format!("all {count} voters are reachable, but this node hears no leader");
         }
         format!(
             "{count} of {} voters are reachable; unreachable: {}",
@@ -130,11 +151,14 @@ impl Api {
     /// for a short election.
     pub(super) async fn barrier(&self) -> Result<Revision, ReadError> {
         let silence = || self.backend.consensus().leader_silent;
-        let lost = silence().is_some_and(|silence| silence > LOST_AFTER);
-        let patience = if lost { READ_PATIENCE_LOST } else { READ_PATIENCE };
+        let stretch = |limit| self.backend.timing().stretch(limit);
+        let lost = silence().is_some_and(|silence| silence > stretch(LOST_AFTER));
+        let patience = if lost { READ_PATIENCE_LOST } else { stretch(READ_PATIENCE) };
         match self.barrier_within(patience).await {
-            Err(ReadError::NoQuorum) if silence().is_some_and(|silence| silence < ELECTING) => {
-                self.barrier_within(READ_PATIENCE).await
+            Err(ReadError::NoQuorum)
+                if silence().is_some_and(|silence| silence < stretch(ELECTING)) =>
+            {
+                self.barrier_within(stretch(READ_PATIENCE)).await
             }
             settled => settled,
         }
@@ -185,7 +209,8 @@ impl Api {
         // If the wait times out or the node is stopping, the newest available view is good enough. Drop the result
         // before the next line. The result holds a read lock, and taking a second read lock could deadlock with a
         // waiting writer.
-        drop(timeout(CATCH_UP, views.wait_for(|view| view.revision >= revision)).await);
+        let patience = self.backend.timing().stretch(CATCH_UP);
+        drop(timeout(patience, views.wait_for(|view| view.revision >= revision)).await);
         self.backend.view()
     }
 }
@@ -195,19 +220,18 @@ pub(super) async fn in_time<T>(
     deadline: Instant,
     steps: impl Future<Output = Result<T, ProposeError>>,
 ) -> Result<T, ProposeError> {
-    let late = ProposeError::NoQuorum { waited: PROPOSE_DEADLINE, may_apply: true };
+    let waited = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_DEADLINE);
+    let late = ProposeError::NoQuorum { waited, may_apply: true };
     timeout_at(deadline, steps).await.unwrap_or(Err(late))
 }
 
 /// How long to keep trying a change when the leader has been silent for `silence`. `silence` is deducted from the
 /// budget, because the caller has probably spent that time waiting for reads.
-fn patience(silence: Duration) -> Duration {
-    WRITE_BUDGET.saturating_sub(silence).clamp(WRITE_LEAST, PATIENCE)
-}
-
-/// The deadline for the response to a write that starts now.
-pub(super) fn write_deadline() -> Instant {
-    Instant::now() + PROPOSE_DEADLINE
+fn patience(silence: Duration, timing: Timing) -> Duration {
+    timing
+        .stretch(WRITE_BUDGET)
+        .saturating_sub(silence)
+        .clamp(WRITE_LEAST, timing.stretch(PATIENCE))
 }
 
 #[cfg(test)]
@@ -225,11 +249,12 @@ mod tests {
             if silence < ELECTING {
                 silence += READ_PATIENCE;
             }
-            let all = silence - began + patience(silence);
+            let all = silence - began + patience(silence, Timing::Lan);
             assert!(all <= Duration::from_millis(9_200), "{began:?}: {all:?}");
         }
-        assert_eq!(patience(Duration::ZERO), PATIENCE);
-        assert_eq!(patience(Duration::from_secs(60)), WRITE_LEAST);
+        assert_eq!(patience(Duration::ZERO, Timing::Lan), PATIENCE);
+        assert!(patience(Duration::ZERO, Timing::Satellite) > Timing::Satellite.failover());
+        assert_eq!(patience(Duration::from_secs(60), Timing::Lan), WRITE_LEAST);
     }
 
     #[tokio::test(start_paused = true)]
@@ -240,9 +265,9 @@ mod tests {
             Ok(())
         };
         let began = Instant::now();
-        let ended = in_time(write_deadline(), steps).await;
+        let ended = in_time(began + PROPOSE_DEADLINE, steps).await;
         assert!(matches!(ended, Err(ProposeError::NoQuorum { may_apply: true, .. })), "{ended:?}");
         assert_eq!(began.elapsed(), PROPOSE_DEADLINE);
-        assert_eq!(in_time(write_deadline(), async { Ok(7) }).await, Ok(7));
+        assert_eq!(in_time(Instant::now() + PROPOSE_DEADLINE, async { Ok(7) }).await, Ok(7));
     }
 }

@@ -5,6 +5,7 @@
 mod apply;
 mod ca;
 mod containers;
+mod disk_usage;
 mod endpoints;
 mod events;
 mod fields;
@@ -13,6 +14,7 @@ mod networks;
 mod plan;
 mod progress;
 mod recovery;
+mod risks;
 mod runs;
 mod tokens;
 mod updates;
@@ -30,6 +32,7 @@ use swarm_model::node::{Availability, Node, Role};
 use swarm_model::port::Port;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
+use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 
 pub use apply::{AppliedObject, ApplyAnswer, ApplyRequest, ObjectChange};
@@ -37,6 +40,7 @@ pub use ca::{CaNode, CaStatus};
 pub use containers::{
     CommitRequest, ContainerEnd, ContainerEntry, ContainerRequest, ContainerState, FileChange,
 };
+pub use disk_usage::{DiskGroup, DiskItem, DiskUsage, DiskUse};
 pub use endpoints::EndpointEntry;
 pub use events::{EventEntry, EventLine};
 pub use fields::{Field, Form};
@@ -48,6 +52,7 @@ pub use networks::NetworkAddresses;
 pub use plan::{PlanRequest, Planned, Rebalanced};
 pub use progress::{ProgressEntry, ProgressReason, ProgressState};
 pub use recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
+pub use risks::{Risk, RiskKind};
 pub use runs::RunEntry;
 pub use swarm_build::ChangeKind;
 pub use swarm_build::{Event as BuildEvent, Options as BuildOptions};
@@ -197,6 +202,9 @@ pub struct ClusterStatus {
     pub voters: u32,
     /// Number of voters that gossip can reach.
     pub voters_reachable: u32,
+    /// How long this node waits for the leader; `None` if the node's version does not report it.
+    #[serde(default)]
+    pub timing: Option<TimingStatus>,
     /// Each replica of the state.
     pub replicas: Vec<ReplicaStatus>,
     /// Number of reachable nodes.
@@ -216,9 +224,24 @@ pub struct ClusterStatus {
     /// Nodes whose disk is full.
     #[serde(default)]
     pub full_disks: Vec<FullDisk>,
+    /// Lost data and images, and single points of loss.
+    #[serde(default)]
+    pub risks: Vec<Risk>,
     /// Bytes that this node wrote to disk in the last hour, extrapolated to a day; `None` if the daemon has not
     /// run long enough.
     pub disk_bytes_per_day: Option<u64>,
+}
+
+/// The timing of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct TimingStatus {
+    /// The current step.
+    pub step: Timing,
+    /// Whether the cluster's settings name this step. Otherwise it follows from the round trips to the voters.
+    pub pinned: bool,
+    /// The usual time for replacing a lost leader in this step.
+    pub failover_ms: u64,
 }
 
 /// A node whose disk is full. Such a node does not lead the cluster.

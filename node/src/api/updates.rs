@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
@@ -24,7 +24,9 @@ use super::errors::ApiError;
 use super::guards::{IfRevision, IfVersion};
 use super::request::{GUARD, Params};
 use super::resolve;
+use super::state::Api;
 use super::types::{Difference, ErrorBody, HistoryEntry, SpecDiff, UpdateStatus, Written};
+use super::warnings;
 
 /// The state of an update in Docker's terms.
 pub(super) fn status(update: &UpdateState) -> UpdateStatus {
@@ -45,10 +47,16 @@ pub(super) fn status(update: &UpdateState) -> UpdateStatus {
         IfVersion, IfRevision),
     responses((status = 200, description = "the rollback has started", body = Written),
         (status = "default", description = "failed", body = ErrorBody)))]
-pub(super) async fn rollback(change: Change, params: Params) -> Result<Response, ApiError> {
+pub(super) async fn rollback(
+    State(api): State<Api>,
+    change: Change,
+    params: Params,
+) -> Result<Response, ApiError> {
     let version = params.allow(&["to", "version", GUARD])?.version()?;
     let to = params.version_of("to")?;
-    let done = change.service(|id| Op::RollbackService { id, version, to }).await?;
+    let before = resolve::service(&api.backend.view(), change.reference()).ok().cloned();
+    let mut done = change.service(|id| Op::RollbackService { id, version, to }).await?;
+    warnings::add(&api, &change.write().caller, before.as_deref(), &mut done).await;
     Ok(answer::json(StatusCode::OK, &done))
 }
 

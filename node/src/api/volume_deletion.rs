@@ -21,10 +21,10 @@ use super::errors::ApiError;
 use super::request::{Params, Write};
 use super::state::Api;
 use super::types::ErrorBody;
-use super::{registry_access, resolve, session};
+use super::{accepted_loss, registry_access, resolve, session};
 use crate::api::backend::ProposeError;
 use crate::remote::request::{Reach, VolumeAsk, VolumeOperation};
-use crate::{volume_users, volumes};
+use crate::{lost_data, volume_users, volumes};
 
 /// How many times a removal is evaluated again if other users change the cluster at the same time. The limit is
 /// high because Compose removes all volumes and networks of a project at once.
@@ -37,7 +37,8 @@ const DELETE: &str = "delete the data of a volume";
 #[utoipa::path(delete, path = "/v1/volumes/{ref}/data", tag = "volumes",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("node" = Option<String>, Query, description = "id, host name, or `self`, which is the default"),
-        ("slot" = Option<u32>, Query, description = "delete only this slot's subpath `{{.Task.Index}}`")),
+        ("slot" = Option<u32>, Query, description = "delete only this slot's subpath `{{.Task.Index}}`"),
+        ("keep" = Option<bool>, Query, description = "with `slot`: keep the files under another name")),
     responses((status = 204, description = "deleted"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn delete_data(
@@ -46,15 +47,22 @@ pub(super) async fn delete_data(
     params: Params,
     write: Write,
 ) -> Result<StatusCode, ApiError> {
-    let params = params.allow(&["node", "slot"])?;
+    let params = params.allow(&["node", "slot", "keep"])?;
     registry_access::check(&api, &write.caller, DELETE)?;
-    let slot = params.text("slot").map(|text| {
-        let number = text.parse::<u32>().ok().filter(|it| *it > 0);
-        number.ok_or_else(|| ApiError::invalid("slot must be a number, at least 1"))
-    });
-    let (slot, view) = (slot.transpose()?, current(&api).await?);
-    let node = resolve::node(&view, params.text("node").unwrap_or("self"), api.backend.node_id())?;
-    delete(&api, &view, find(&view, &reference)?, node.id, slot).await
+    let (slot, view) = (accepted_loss::slot(params.text("slot"))?, current(&api).await?);
+    let operation = match (slot, params.switch("keep")?.unwrap_or(false)) {
+        (Some(slot), true) => VolumeOperation::SetAside { slot },
+        (None, true) => return Err(ApiError::invalid("keep needs a slot")),
+        (slot, false) => VolumeOperation::Delete { slot },
+    };
+    let (volume, node) = (find(&view, &reference)?, params.text("node").unwrap_or("self"));
+    let lost = lost_data::removed_holders(&view, volume.id).find(|(it, _)| it.to_string() == node);
+    if let Some((node, _slots)) = lost {
+        api.propose(&write, Op::SettleLoss { data: volume.id, node, slot, heir: None }).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    let node = resolve::node(&view, node, api.backend.node_id())?;
+    delete(&api, &view, volume, node.id, slot, operation).await
 }
 
 /// Removes a volume from this node, as Docker does. The volume itself is only removed from the cluster if no other
@@ -80,7 +88,8 @@ pub(super) async fn remove_local(
         if is_needed_elsewhere(&view, volume, here) {
             let has_data = view.volumes_on(here).any(|it| it.id == volume.id);
             return if has_data {
-                delete(&api, &view, volume, here, None).await
+                delete(&api, &view, volume, here, None, VolumeOperation::Delete { slot: None })
+                    .await
             } else {
                 Ok(StatusCode::NO_CONTENT)
             };
@@ -115,7 +124,8 @@ fn find<'a>(view: &'a View, reference: &str) -> Result<&'a Object, ApiError> {
 }
 
 fn has_data_elsewhere(view: &View, volume: &Object, here: NodeId) -> bool {
-    view.volume_data.get(&volume.id).is_some_and(|data| data.nodes.keys().any(|node| *node != here))
+    let is_other = |node: &NodeId| *node != here && view.nodes.contains_key(node);
+    view.volume_data.get(&volume.id).is_some_and(|data| data.nodes.keys().any(is_other))
 }
 
 /// Whether the volume has to stay in the cluster after it is removed from the node `here`.
@@ -136,7 +146,7 @@ fn check_unused(
     let name = volume.spec.name().to_string();
     if let Some(owner) = volume_users::claimant(view, volume) {
         return Err(ApiError::in_use(format!(
-            "volume {name} is claimed by {owner}: use `kubectl delete pvc`"
+            "volume {name} is claimed by {owner}: use `kubectl delete pvc`, or `swarm volume rm` if it is retained"
         )));
     }
     let slots = view.volume_data.get(&volume.id).and_then(|data| data.nodes.get(&here));
@@ -163,6 +173,7 @@ async fn delete(
     volume: &Object,
     node: NodeId,
     slot: Option<u32>,
+    transfer: VolumeOperation,
 ) -> Result<StatusCode, ApiError> {
     let (names, name) = (NodeNames::of(view), volume.spec.name().to_string());
     let place = names.get(node);
@@ -183,8 +194,9 @@ async fn delete(
     // Check the members' versions before deleting anything. If a member runs an older version, the leader would
     // refuse the node's report of the deletion, and the data would already be gone by then.
     let mut nodes = view.nodes.values();
-    if let Some(old) =
-        nodes.find(|it| Format::of_program(&it.description.version) < Format::Seventh)
+    let is_new = matches!(transfer, VolumeOperation::SetAside { .. });
+    let needed = |id: NodeId| if is_new && id == node { Format::Eighth } else { Format::Seventh };
+    if let Some(old) = nodes.find(|it| Format::of_program(&it.description.version) < needed(it.id))
     {
         let (old, version) = (names.get(old.id), &old.description.version);
         return Err(ApiError::conflict(format!(
@@ -192,7 +204,7 @@ async fn delete(
              the data on all nodes with `swarm volume rm {name}`"
         )));
     }
-    let ask = VolumeAsk { volume: volume.id, name, transfer: VolumeOperation::Delete { slot } };
+    let ask = VolumeAsk { volume: volume.id, name, transfer };
     let ended = session::call(api, &place, Reach::Volume(ask)).await?;
     if ended.code != 0 {
         return Err(ApiError::conflict(format!("node {place}: {}", ended.message)));

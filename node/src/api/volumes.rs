@@ -9,6 +9,7 @@ use axum::response::Response;
 
 use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
+use swarm_model::encoding::Format;
 use swarm_model::id::NodeId;
 use swarm_model::kind::Kind;
 use swarm_model::object::Object;
@@ -26,7 +27,7 @@ use super::session::{self, Client};
 use super::state::Api;
 use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
 use crate::remote::request::{Reach, VolumeAsk, VolumeOperation};
-use crate::{volume_users, volumes};
+use crate::{lost_data, volume_users, volumes};
 
 /// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the
 /// clients' timeout.
@@ -37,6 +38,7 @@ pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
     let id = volume.id;
     let (node_names, data) = (NodeNames::of(view), view.volume_data.get(&id));
     let nodes = data.into_iter().flat_map(|data| data.nodes.keys());
+    let nodes = nodes.filter(|node| view.nodes.contains_key(*node));
     let mounts = |spec: &ServiceSpec| {
         let mut volumes = spec.task_template.runtime.program().volumes();
         volumes.any(|volume| volume.volume == Some(id))
@@ -52,6 +54,7 @@ pub(super) fn status(view: &View, volume: &Object) -> VolumeStatus {
         services: services.map(|service| service.spec.name.to_string()).collect(),
         claimed_by: volume_users::claimant(view, volume).cloned(),
         removing: data.is_some_and(|data| data.removed.is_some()),
+        lost: lost_data::removed_holders(view, id).next().is_some(),
     }
 }
 
@@ -82,11 +85,73 @@ pub(super) async fn copy(
     let (place, name) = (NodeNames::of(view).get(node), volume.spec.name().to_string());
     let transfer = match asked.transfer {
         VolumeTransfer::Export => VolumeOperation::Export,
-        VolumeTransfer::Import => VolumeOperation::Import,
+        VolumeTransfer::Import => import(&api, view, volume, node, &asked)?,
     };
     let ask = VolumeAsk { volume: volume.id, name, transfer };
     let stream = session::to_node(&api, &place, Reach::Volume(ask)).await?;
     Ok(client.forward(&api, stream, place))
+}
+
+/// The operation for an import to `node`.
+fn import(
+    api: &Api,
+    view: &View,
+    volume: &Object,
+    node: NodeId,
+    asked: &VolumeCopy,
+) -> Result<VolumeOperation, ApiError> {
+    let lost = predecessor(view, volume, node, asked.slot)?;
+    if lost.is_none() && !asked.replace {
+        return Ok(VolumeOperation::Import);
+    }
+    // The node would find out too late that the cluster cannot record the import.
+    let readers = view.nodes.values().filter(|it| lost.is_some() || it.id == node);
+    let mut others = readers.filter(|it| it.id != api.backend.node_id());
+    if let Some(old) =
+        others.find(|it| Format::of_program(&it.description.version) < Format::Eighth)
+    {
+        let (version, old) = (&old.description.version, NodeNames::of(view).get(old.id));
+        return Err(ApiError::conflict(format!(
+            "upgrade {old} first: it runs version {version}, which cannot replace the data of a volume"
+        )));
+    }
+    Ok(VolumeOperation::Restore { replace: asked.replace, lost })
+}
+
+/// The removed node whose data an import to `node` restores; `None` if the import restores no lost data.
+fn predecessor(
+    view: &View,
+    volume: &Object,
+    node: NodeId,
+    slot: Option<u32>,
+) -> Result<Option<NodeId>, ApiError> {
+    let (name, data) = (volume.spec.name(), view.volume_data.get(&volume.id));
+    let list =
+        |slots: Vec<&u32>| slots.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let mut lost: Vec<_> = lost_data::removed_holders(view, volume.id).collect();
+    if let Some(slot) = slot {
+        let home = data.and_then(|data| data.home(slot));
+        lost.retain(|(holder, _slots)| Some(*holder) == home);
+        if lost.is_empty() && home != Some(node) {
+            return Err(ApiError::conflict(format!(
+                "slot {slot} has no lost data in volume {name}, and no data on this node: check --slot and --node"
+            )));
+        }
+    }
+    let used: Vec<_> = lost.iter().filter(|(_, slots)| !slots.is_empty()).collect();
+    let own = data.and_then(|data| data.nodes.get(&node)).filter(|slots| !slots.is_empty());
+    match (&used[..], own) {
+        ([], _) => Ok(lost.first().map(|(holder, _slots)| *holder)),
+        ([(holder, _slots)], None) => Ok(Some(*holder)),
+        ([_one], Some(own)) => Err(ApiError::conflict(format!(
+            "slot {} has its data of volume {name} on this node: choose another node with --node",
+            list(own.iter().collect())
+        ))),
+        (several, _) => Err(ApiError::ambiguous(format!(
+            "the slots {} have lost different data of volume {name}: choose one with --slot",
+            list(several.iter().flat_map(|(_, slots)| *slots).collect())
+        ))),
+    }
 }
 
 /// Waits for the tasks on `node` that use `volume` and are stopping, because these tasks may still write their
@@ -117,12 +182,17 @@ fn node_of(
     let given = asked.node.as_deref().map(|node| resolve::node(view, node, this));
     let given = given.transpose()?.map(|node| node.id);
     if asked.transfer == VolumeTransfer::Import {
+        let awaits = |task: &&Arc<Task>| {
+            lost_data::awaited_by(task) == Some(name.as_str())
+                && (asked.slot.is_none() || task.slot.ordinal() == asked.slot)
+        };
+        let given = given.or_else(|| view.tasks.values().find(awaits)?.node);
         let node = given.unwrap_or(this);
         // If the user names no node, check the tasks on all nodes, because the user then expects all of the
         // volume's tasks to see the imported data.
         let may_use = |task: &&Arc<Task>| given.is_none() || task.node == given;
         let mut tasks = view.tasks.values().filter(may_use);
-        if let Some(task) = tasks.find(|task| volumes::uses(task, volume.id)) {
+        if let Some(task) = tasks.find(|task| volumes::has_mounted(task, volume.id)) {
             let hint = if task.node == Some(node) { "" } else { ", or choose a node with --node" };
             let task = task_name(view, task);
             return Err(ApiError::conflict(format!(
@@ -131,10 +201,13 @@ fn node_of(
         }
         return Ok(node);
     }
-    let nodes = status(view, volume).nodes;
+    let VolumeStatus { nodes, lost, .. } = status(view, volume);
     match (given, &nodes[..]) {
         (Some(node), _) => Ok(node),
         (None, [one]) => Ok(one.id),
+        (None, []) if lost => Err(ApiError::conflict(format!(
+            "the data of volume {name} were on a node that has been removed"
+        ))),
         (None, []) => Err(ApiError::conflict(format!(
             "volume {name} has no data yet: no task has run with it"
         ))),

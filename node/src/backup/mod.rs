@@ -6,6 +6,7 @@
 //! archive. docs/design/recovery.md has the format.
 
 pub mod envelope;
+pub mod omissions;
 pub mod restore;
 
 use ring::digest::{SHA256, digest};

@@ -5,11 +5,12 @@
 use super::Finding;
 use swarm_runtime::cgroup::{Cgroups, Limitable};
 
-/// The name of the temporary cgroups that the check creates.
+/// The start of the name of the temporary cgroups that the check creates. Several checks may run at once.
 const TRIAL: &str = "swarm-doctor";
 
 pub(super) fn check() -> [Finding; 2] {
-    let (can, root) = (Cgroups::trial(TRIAL), rustix::process::geteuid().is_root());
+    let name = format!("{TRIAL}-{}", std::process::id());
+    let (can, root) = (Cgroups::trial(&name), rustix::process::geteuid().is_root());
     [judge(&can, root), ports(can.port_obstacle, root)]
 }
 
@@ -36,8 +37,8 @@ fn judge(can: &Limitable, root: bool) -> Finding {
         words.join(", ")
     };
     let fix = if root {
-        "mount cgroup2 at /sys/fs/cgroup, with the controllers cpu, memory and pids enabled (some boards: \
-         cgroup_enable=memory on the kernel's command line)"
+        "mount cgroup2 at /sys/fs/cgroup, with the controllers cpu, memory and pids enabled (Raspberry Pi: \
+         add cgroup_enable=memory to the line in /boot/firmware/cmdline.txt, and reboot)"
     } else {
         "run the daemon as root, or as a user in its own scope: `systemd-run --user --scope -p Delegate=yes \
          swarm …`. Run `loginctl enable-linger` first, or the daemon ends when you log out. A systemd user \

@@ -23,6 +23,16 @@ const STALLS: Duration = Duration::from_millis(500);
 const ROOMY_BYTES: u64 = 1 << 30;
 
 pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
+    let mut findings = without_writing(data_dir);
+    findings.extend(nearest(data_dir).map(|dir| match syncs(&dir) {
+        Ok(times) => sync_times(times),
+        Err(error) => unwritable(&dir, &error),
+    }));
+    findings
+}
+
+/// The checks that take no time, even on a slow disk.
+pub(super) fn without_writing(data_dir: &Path) -> Vec<Finding> {
     let Some(dir) = nearest(data_dir) else {
         let found = format!("{}: no directory on this path exists", data_dir.display());
         return vec![Finding::bad("disk", found, "choose another --data-dir")];
@@ -34,10 +44,6 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         Ok(stat) => findings.push(room(&dir, free(&stat))),
         Err(error) => findings.push(unreadable("disk room", &dir, &error.into())),
     }
-    findings.push(match syncs(&dir) {
-        Ok(times) => sync_times(times),
-        Err(error) => unwritable(&dir, &error),
-    });
     findings
 }
 

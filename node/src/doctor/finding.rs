@@ -22,6 +22,8 @@ pub struct Inputs {
     /// Whether the daemon reports that it has no quorum: it reaches no leader that is backed by a majority of the
     /// voters.
     pub lacks_quorum: bool,
+    /// Whether gossip reaches a majority of the voters.
+    pub reaches_majority: bool,
     /// The wall clock.
     pub now: Timestamp,
     /// The other members' clocks; empty if they cannot be asked.

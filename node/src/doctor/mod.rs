@@ -6,6 +6,7 @@
 mod certificate;
 mod cgroups;
 mod clock;
+mod dhcpcd;
 mod disk;
 mod finding;
 mod impostors;
@@ -15,6 +16,9 @@ mod networks;
 mod node;
 pub mod peer_clocks;
 
+use std::path::Path;
+
+use swarm_model::units::Timestamp;
 use swarm_net::ca::Identity;
 
 pub use finding::{Finding, Inputs, Verdict};
@@ -33,4 +37,32 @@ pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     findings.extend(impostors::check(&inputs.impersonated));
     findings.extend(node::check(inputs));
     findings
+}
+
+/// The findings that need action on the machine of a new node. Leaves out the checks that take long, and those
+/// that the start of the node has answered.
+pub fn problems_of_new_node(data_dir: &Path, now: Timestamp) -> Vec<Finding> {
+    let mut findings = vec![kernel::check(), kernel::containers()];
+    // Without root, the finding about containers already says that the node is limited.
+    if rustix::process::geteuid().is_root() {
+        findings.extend(cgroups::check());
+        findings.extend(networks::of_new_node(data_dir));
+    }
+    findings.extend(disk::without_writing(data_dir));
+    findings.extend(clock::check(now, None, &[]));
+    findings.retain(|finding| finding.verdict != Verdict::Ok);
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_node_is_only_told_what_needs_action() {
+        let dir = tempfile::tempdir().expect("is made");
+        let problems = problems_of_new_node(dir.path(), Timestamp::from_millis(0));
+        assert!(problems.iter().any(|it| it.check == "clock"), "{problems:?}");
+        assert!(problems.iter().all(|it| !it.fix.is_empty()), "{problems:?}");
+    }
 }

@@ -7,10 +7,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use swarm_control::subnets::Route;
+use swarm_model::port::{HostPort, Protocol};
 use swarm_model::subnet::Subnet;
 use swarm_net::ca::Identity;
 use swarm_network::control::{PeerStatus, Request, Response, Status};
-use swarm_network::requirements::{HostFirewall, Missing, closed_firewalls, missing};
+use swarm_network::requirements::{HostFirewall, Missing, PortFilter, closed_firewalls, missing};
 
 use super::Finding;
 use crate::network::{client, routes};
@@ -23,6 +24,8 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         return vec![without_root()];
     }
     let mut findings = vec![kernel(missing())];
+    findings.extend(super::dhcpcd::check());
+    findings.extend(PortFilter::here().map(host_ports));
     // The other checks only apply while the cluster has networks.
     let node = Identity::load(data_dir).ok().map(|it| it.node_id().to_string());
     if let (Some(node), Some(status)) = (node, status(data_dir)) {
@@ -31,6 +34,19 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         findings.push(frames(&status));
         findings.extend(problems(&status));
         findings.push(subnets(&status.networks, &routes::here()));
+    }
+    findings
+}
+
+/// Checks the programs of this host that will get in the way once the node has networks.
+pub(super) fn of_new_node(data_dir: &Path) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    findings.extend(super::dhcpcd::check());
+    if let Ok(identity) = Identity::load(data_dir) {
+        let interface = swarm_network::interface(&identity.node_id().to_string());
+        let mut closed = closed_firewalls(&interface).unwrap_or_default();
+        closed.retain(|it| !it.is_opened_by_node());
+        findings.push(firewall(Ok(closed), &interface));
     }
     findings
 }
@@ -85,19 +101,22 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
             Finding::ok(CHECK, found)
         }
         Ok(closed) => {
-            let names: Vec<&str> = closed.iter().map(HostFirewall::name).collect();
-            let found = format!(
-                "{} drops packets between containers and the outside, including those to published ports",
-                names.join(" and ")
-            );
-            let remedies: Vec<String> = closed.iter().map(|it| it.remedy(interface)).collect();
-            Finding::warn(CHECK, found, remedies.join(" && "))
+            let effects: Vec<String> = closed.iter().map(HostFirewall::effect).collect();
+            let advice: Vec<String> = closed.iter().map(|it| it.advice(interface)).collect();
+            Finding::warn(CHECK, effects.join("; "), advice.join("; "))
         }
         Err(error) => {
             let found = format!("cannot be read: {error}");
             Finding::warn(CHECK, found, "run doctor as the user of the daemon")
         }
     }
+}
+
+/// Says how to open the ports of tasks in the host's network. The rules for single ports are not evaluated.
+fn host_ports(filter: PortFilter) -> Finding {
+    let example = filter.remedy(&[HostPort { number: 8090, protocol: Protocol::Tcp }]);
+    let found = format!("each port of a task in the host's network needs a rule like `{example}`");
+    Finding::ok(filter.name(), found)
 }
 
 /// Reports the steps that the data plane cannot perform, such as setting up IPv6 on a kernel without IPv6 support.
@@ -131,7 +150,7 @@ fn frames(status: &Status) -> Finding {
     };
     let fix = format!(
         "if these nodes run, open the UDP port on each node ({port} here), like `ufw allow {port}/udp` or \
-         `firewall-cmd --add-port={port}/udp`"
+         `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`"
     );
     Finding::warn(CHECK, found, fix)
 }
@@ -184,7 +203,11 @@ mod tests {
     fn the_line_for_each_firewall_is_shown() {
         let finding = firewall(Ok(vec![HostFirewall::Docker]), "swarm-1");
         assert!(finding.found.starts_with("Docker drops"), "{finding:?}");
-        assert!(finding.fix.starts_with("iptables -I DOCKER-USER -i swarm-1 -j ACCEPT"));
+        assert!(finding.fix.starts_with("run `iptables -I DOCKER-USER -i swarm-1 -j ACCEPT"));
+        let finding =
+            firewall(Ok(vec![HostFirewall::Firewalld, HostFirewall::Iptables]), "swarm-1");
+        assert!(finding.found.starts_with("firewalld refuses connections from"), "{finding:?}");
+        assert!(finding.fix.ends_with("`netfilter-persistent save`"), "{finding:?}");
         assert_eq!(firewall(Ok(Vec::new()), "swarm-1").verdict, Verdict::Ok);
     }
 

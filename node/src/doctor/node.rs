@@ -10,6 +10,7 @@ use super::{Finding, Inputs};
 use crate::config::{ConfigError, NodeConfig};
 use crate::daemon::with_sources;
 use crate::membership::keys::KeyRing;
+use crate::recovery::advice::remedy_without_quorum;
 use crate::recovery::quarantine::{self, MARKER_FILE};
 use crate::recovery::{epoch, loss, start_count};
 
@@ -64,8 +65,7 @@ fn standing(inputs: &Inputs) -> Result<Finding, ConfigError> {
         None if inputs.lacks_quorum => Finding::warn(
             CHECK,
             "its daemon is running, but has no quorum: changes are refused",
-            "start the voting managers or repair the network to them; `swarm status` lists them. If \
-             they are permanently lost, run `swarm recover` on a manager",
+            remedy_without_quorum(inputs.reaches_majority),
         ),
         None if inputs.is_running => Finding::ok(CHECK, "its daemon is running"),
         None => Finding::warn(CHECK, "its daemon is not running", "run `swarm start`"),
@@ -88,6 +88,7 @@ mod tests {
             listen: ([127, 0, 0, 1], 0).into(),
             is_running: false,
             lacks_quorum: false,
+            reaches_majority: false,
             now: Timestamp::default(),
             peers: Vec::new(),
             impersonated: Vec::new(),
@@ -136,5 +137,8 @@ mod tests {
         let inputs = Inputs { is_running: true, lacks_quorum: true, ..stopped_in(home.path()) };
         let found = standing(&inputs).expect("readable");
         assert!(found.verdict == Verdict::Warn && found.found.contains("no quorum"), "{found:?}");
+        assert!(found.fix.contains("swarm recover"), "{found:?}");
+        let found = standing(&Inputs { reaches_majority: true, ..inputs }).expect("readable");
+        assert!(!found.fix.contains("recover"), "{found:?}");
     }
 }

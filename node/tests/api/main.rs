@@ -2,6 +2,7 @@
 //! state machine without peers.
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test ends with a panic")]
 
+mod access;
 mod apply;
 mod client;
 mod events;

@@ -3,10 +3,13 @@
 use std::sync::atomic::Ordering;
 
 use serde_json::json;
+use swarm_model::anchor::stores;
 use swarm_model::command::Op;
-use swarm_model::id::ObjectId;
+use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::node::Reachability;
 use swarm_model::public_key::PublicKey;
+use swarm_model::service::ServiceSpec;
+use swarm_model::slot::Slot;
 use swarm_model::volume::VolumeSpec;
 
 use crate::Fixture;
@@ -111,6 +114,34 @@ async fn the_removal_of_a_running_node_names_the_volumes_that_are_lost() {
     assert!(warnings.contains("has lost the data of volume pgdata on n2"), "{forced:?}");
     let other = it.client.delete("/v1/nodes/n3?force=true").await;
     assert!(!other.body["Warnings"].to_string().contains("volume"), "{other:?}");
+}
+
+#[tokio::test]
+async fn a_folder_is_given_up_only_by_force_and_with_a_warning_while_a_member_is_old() {
+    // The members of the fixture report no version, so they count as old.
+    let it = Fixture::new(3);
+    let mounts = json!([{"Target": "/db", "Source": {"Bind": {"Path": "/srv/db"}}}]);
+    let container = json!({"Image": "db:1", "Program": {"Mounts": mounts}});
+    let mut spec: ServiceSpec = serde_json::from_value(json!({
+        "Name": "db", "Mode": {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": {"Runtime": {"Container": container}},
+    }))
+    .expect("a spec");
+    spec.failover.folders = Some(vec!["/db".to_owned()]);
+    let volume = stores(&spec, &spec.task_template, Slot::Replica(1)).next().expect("a folder").id;
+    it.backend.must(Op::CreateService { id: ServiceId::from_raw(77), spec: Box::new(spec) });
+    it.backend.must(Op::ReportVolume { node: node_id(2), volume, has_data: true });
+    it.backend.must(Op::SetReachability {
+        id: node_id(2),
+        incarnation: Default::default(),
+        reachability: Reachability::Down,
+        message: String::new(),
+    });
+    let refused = it.client.delete("/v1/nodes/n2").await;
+    assert!(refused.message().contains("n2 has the data of folder /srv/db"), "{refused:?}");
+    let forced = it.client.delete("/v1/nodes/n2?force=true").await;
+    let warnings = forced.body["Warnings"].to_string();
+    assert!(warnings.contains("folder /srv/db on n2: their tasks now start empty"), "{forced:?}");
 }
 
 #[tokio::test]

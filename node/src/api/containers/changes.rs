@@ -1,6 +1,6 @@
 //! Proposes the start or the stop of a container, and waits until the change takes effect.
 
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use swarm_model::command::Op;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::event::Event;
 use swarm_model::id::{NodeId, RequestId, TaskId};
+use swarm_model::port::{HostPort, Protocol};
 use swarm_model::runtime::Signal;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::view::View;
@@ -21,7 +22,6 @@ use crate::agent::status_table::Stop;
 use crate::api::errors::ApiError;
 use crate::api::replace;
 use crate::api::request::Write;
-use crate::api::state::write_deadline;
 use crate::standalone_addresses;
 use crate::standalone_options::StandaloneOptions;
 
@@ -70,7 +70,7 @@ impl Target {
         let write = Write {
             caller: write.caller.clone(),
             request,
-            deadline: write_deadline(),
+            deadline: self.api.write_deadline(),
             if_revision: None,
         };
         let applied = self.api.propose(&write, op).await.inspect_err(|error| {
@@ -172,8 +172,9 @@ impl Target {
 
     /// Refuses ports that another program on this node uses, and addresses that this node does not have.
     pub(super) async fn check_ports(&self) -> Result<(), ApiError> {
-        for (port, address) in StandaloneOptions::of(&self.found.service.template).bound {
-            UdpSocket::bind((address, 0)).map_err(|error| {
+        let options = StandaloneOptions::of(&self.found.service.template);
+        for (port, address) in &options.bound {
+            UdpSocket::bind((*address, 0)).map_err(|error| {
                 ApiError::conflict(format!(
                     "cannot publish port {} at {address}: {error}",
                     port.target
@@ -182,8 +183,9 @@ impl Target {
         }
         let (local, (mut checks, pause)) = (self.local()?, PORT_CHECKS);
         let ports = self.found.service.template.ports.iter().filter(|port| !port.is_free());
-        for port in ports.map(|port| port.host()).collect::<Vec<_>>() {
-            while !local.is_free(port) {
+        let ports: Vec<_> = ports.map(|port| (port.host(), options.addresses(port))).collect();
+        for (port, addresses) in ports {
+            while !(local.is_free(port) || self.can_share(port, &addresses)) {
                 let taken = || {
                     ApiError::conflict(format!("cannot publish {port}: port is already allocated"))
                 };
@@ -192,6 +194,18 @@ impl Target {
             }
         }
         Ok(())
+    }
+
+    /// Whether the container can have `port` at `addresses` while another program has it at other addresses. Two
+    /// tasks of a node never share a port.
+    fn can_share(&self, port: HostPort, addresses: &[Ipv4Addr]) -> bool {
+        let tasks = self.view.tasks_on(self.node);
+        let others =
+            tasks.filter(|task| task.holds_node() && task.service != self.found.service.id);
+        let mut held = others.flat_map(|task| task.ports());
+        !addresses.is_empty()
+            && held.all(|other| other.host() != port)
+            && addresses.iter().all(|address| can_bind(port, *address))
     }
 
     /// Proposes a new run. Returns the events up to the view that includes the run.
@@ -245,5 +259,13 @@ impl Target {
             }
             events = self.advance().await?;
         }
+    }
+}
+
+/// Whether no program has `port` at `address`.
+fn can_bind(port: HostPort, address: Ipv4Addr) -> bool {
+    match port.protocol {
+        Protocol::Tcp => TcpListener::bind((address, port.number)).is_ok(),
+        Protocol::Udp => UdpSocket::bind((address, port.number)).is_ok(),
     }
 }

@@ -144,7 +144,10 @@ impl Container {
     pub(super) fn exit_code(&self) -> i32 {
         let code = |task: &Arc<Task>| match task.status.state {
             ObservedState::Rejected => Some(NOT_STARTED),
-            _ => task.status.exit.map(|exit| exit.shell_code()),
+            _ => {
+                let before_restart = task.status.restarts.and_then(|it| it.last_exit);
+                task.status.exit.or(before_restart).map(|exit| exit.shell_code())
+            }
         };
         self.tasks.iter().rev().find_map(code).unwrap_or_default()
     }
@@ -166,6 +169,9 @@ impl Container {
             run.and_then(|run| view.runs.get(&(run.service, run.number.saturating_sub(1))));
         let starting = starting_state(has_exited, previous.map(|run| &run.phase));
         match self.tasks.last().filter(of_run) {
+            _ if self.tasks.last().is_some_and(|task| task.status.is_restarting()) => {
+                ContainerState::Restarting
+            }
             Some(task) if restarts(task) => ContainerState::Restarting,
             None if run.is_some() => starting,
             _ if self.tasks.iter().any(|task| task.takes_slot()) => starting,
@@ -194,6 +200,7 @@ impl Container {
             task_template: (**template).clone(),
             state: self.state(view),
             paused: false,
+            ports_closed: crate::network::has_closed_ports(view, template),
             task: newest.map(|task| task.id),
             status: newest.map(|task| task.status.clone()),
             started_at: newest.map(|task| task.not_before.unwrap_or(task.meta.created_at)),

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::target::Target;
 use crate::api::answer;
 use crate::api::archives::written;
+use crate::api::disk_usage;
 use crate::api::errors::ApiError;
 use crate::api::image_names::{self, images};
 use crate::api::request::{Json, Params};
@@ -60,13 +61,18 @@ pub(in crate::api) async fn changes(params: Params, target: Target) -> Result<Re
     Ok(answer::json(StatusCode::OK, &changes.collect::<Vec<_>>()))
 }
 
-/// Adds up the sizes of the files that a standalone container has added or modified.
+/// Adds up the sizes of the files that a container has added or modified.
 #[utoipa::path(get, path = "/v1/containers/{ref}/size", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
     responses((status = 200, description = "bytes", body = u64),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(in crate::api) async fn size(params: Params, target: Target) -> Result<Response, ApiError> {
     params.allow(&[])?;
+    if let Some(task) = target.found.of_service().map(|task| task.id) {
+        let dir = target.api.backend.facts().data_dir;
+        let measure = move || disk_usage::of_layer(&dir, task);
+        return Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await));
+    }
     let open = with_files(&target, "measure the files of")?;
     let measure = move || open(|files: &ContainerFiles, _: &Images| files.size());
     Ok(answer::json(StatusCode::OK, &Blocking::Threads.run(measure).await.map_err(failed)?))
@@ -133,5 +139,5 @@ pub(in crate::api) async fn commit(
     });
     let digest = stored.await.map_err(|_panic| ApiError::internal("the commit has crashed"))?;
     let id = digest.map_err(failed)?.to_string();
-    Ok(answer::json(StatusCode::CREATED, &ImageName { name: shown, id }))
+    Ok(answer::json(StatusCode::CREATED, &ImageName { name: shown, id, warning: None }))
 }

@@ -33,7 +33,7 @@ use super::errors::ApiError;
 use super::request::{Json, Params, Write};
 use super::state::Api;
 use super::types::{ContainerEntry, ContainerRequest, ContainerState, ErrorBody, Written};
-use super::{answer, image_pins, services, write_response};
+use super::{answer, image_pins, node_ids, services, warnings, write_response};
 
 /// Lists the containers of this node.
 #[utoipa::path(get, path = "/v1/containers", tag = "containers",
@@ -119,12 +119,14 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let id = ServiceId::from_raw(api.backend.draw_id());
-    let spec =
-        services::declared_new(job(id, &api.backend.view(), api.backend.node_id(), request)?)?;
+    let spec = job(id, &api.backend.view(), api.backend.node_id(), request)?;
+    let spec = services::declared(&api.backend.view(), spec, None)?;
+    let spec = node_ids::complete(&api, spec, None).await?;
     let (spec, fallbacks) = image_pins::pin(&api, &write.caller, spec, None).await?;
     let spec = Box::new(spec);
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
     let mut written = write_response::of(&applied, id);
+    warnings::add(&api, &write.caller, None, &mut written).await;
     written.warnings.extend(fallbacks);
     Ok(answer::json(StatusCode::CREATED, &written))
 }

@@ -21,10 +21,20 @@ use tree::Tree;
 /// # Errors
 /// The position of a syntax error, the path of a wrong value, or the unknown fields.
 pub fn strict<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
+    Ok(strict_with_names(text)?.0)
+}
+
+/// The same as [`strict`], but also returns the names of the outermost fields that `text` has.
+pub(super) fn strict_with_names<T: DeserializeOwned>(text: &[u8]) -> Result<(T, Vec<String>)> {
     // Windows programs put a byte order mark in front of a file.
-    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-    let (value, unknown) = read(parse(text)?)?;
-    refuse(&unknown).map(|()| value)
+    let tree = parse(text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text))?;
+    let names = if let Tree::Object(fields) = &tree {
+        fields.iter().map(|(name, _value)| name.clone()).collect()
+    } else {
+        Vec::new()
+    };
+    let (value, unknown) = read(tree)?;
+    refuse(&unknown).map(|()| (value, names))
 }
 
 /// Parses a node's response, and ignores unknown fields.

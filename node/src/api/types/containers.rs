@@ -38,6 +38,9 @@ pub struct ContainerEntry {
     /// Whether the container's processes are frozen. The state of a paused container is `running`.
     #[serde(default)]
     pub paused: bool,
+    /// Whether the container's ports are closed, because all its networks are internal.
+    #[serde(default)]
+    pub ports_closed: bool,
     /// Its newest task.
     #[serde(rename = "TaskID")]
     pub task: Option<TaskId>,

@@ -117,6 +117,9 @@ pub struct ImageName {
     /// Its id.
     #[serde(rename = "ID")]
     pub id: String,
+    /// What a push has left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A stored blob of an image, such as a layer.

@@ -19,6 +19,9 @@ pub struct VolumeStatus {
     pub claimed_by: Option<String>,
     /// Whether the volume was removed, and its nodes are deleting the data.
     pub removing: bool,
+    /// Whether data of the volume were on a node that has been removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
 }
 
 /// A request to copy all files of a volume.
@@ -31,6 +34,12 @@ pub struct VolumeCopy {
     /// node.
     #[serde(default)]
     pub node: Option<String>,
+    /// For an import: whether the archive replaces the files that the volume has on the node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
+    /// For an import: the slot that the data belong to. Needed if the data of several nodes are lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slot: Option<u32>,
 }
 
 /// The direction of a copy of a volume's files.
@@ -38,6 +47,6 @@ pub struct VolumeCopy {
 pub enum VolumeTransfer {
     /// Copy the files from the node.
     Export,
-    /// Copy the files to the node. The volume must not have data on that node yet.
+    /// Copy the files to the node. The volume must not have data on that node yet, unless `Replace` is set.
     Import,
 }

@@ -1,0 +1,36 @@
+//! The single points of loss of a cluster, as JSON.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Something that the cluster has lost, or would lose with one node or one task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Risk {
+    /// Its kind.
+    pub kind: RiskKind,
+    /// The name of the task, service or image.
+    pub subject: String,
+    /// What is lost or at risk, and what to do about it.
+    pub message: String,
+}
+
+/// The kinds of risk, the gravest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub enum RiskKind {
+    /// A task waits for lost data.
+    LostData,
+    /// No node and no registry has an image that a service runs.
+    LostImage,
+    /// Only one node has an image that is in no registry.
+    SingleImage,
+    /// A service keeps data outside a volume.
+    UnkeptData,
+}
+
+impl RiskKind {
+    /// Whether the loss has happened, and needs a user.
+    pub fn is_loss(self) -> bool {
+        matches!(self, Self::LostData | Self::LostImage)
+    }
+}

@@ -1,0 +1,61 @@
+//! Warnings about who can reach the tasks of a service. Pure.
+
+use swarm_model::ingress::INGRESS;
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
+
+use crate::network::is_internal;
+
+const OPEN: &str = "other machines reach every port that the tasks listen on";
+
+/// The warnings about a new `template`, which replaces `before` if the service exists.
+pub(super) fn warnings(
+    view: &View,
+    before: Option<&TaskTemplate>,
+    template: &TaskTemplate,
+) -> Vec<String> {
+    let left = before.and_then(|before| left_internal(view, before, template));
+    [node_network(before, template), left, internal_ports(view, template)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// A warning if tasks that had only internal networks fall back to the ingress network.
+fn left_internal(view: &View, before: &TaskTemplate, template: &TaskTemplate) -> Option<String> {
+    let is_in_ingress = template.runtime.program().networks.iter().any(|it| it.name == INGRESS);
+    (is_in_ingress && is_internal(view, before) && !is_internal(view, template)).then(|| {
+        "the service has left its internal networks, so its tasks now reach other machines: \
+         prevent this with --network none"
+            .to_owned()
+    })
+}
+
+/// A warning if the tasks lose their isolation, or share the network of their node without a request for that.
+fn node_network(before: Option<&TaskTemplate>, template: &TaskTemplate) -> Option<String> {
+    if template.shares_node_network() && before.is_some_and(|it| !it.shares_node_network()) {
+        return Some(format!("the service now shares the network of its node, so {OPEN}"));
+    }
+    template.names_no_network().then(|| {
+        format!(
+            "the service has no network, so it shares that of its node, and {OPEN}: isolate it with \
+             --network ingress, or confirm this with --network host"
+        )
+    })
+}
+
+/// A warning if a port is published although all networks are internal.
+fn internal_ports(view: &View, template: &TaskTemplate) -> Option<String> {
+    let port = template.ports.first().filter(|_| is_internal(view, template))?;
+    let port = format!("{}/{}", port.target, port.protocol);
+    Some(match template.standalone() {
+        Some(_) => format!(
+            "port {port} is not published while all networks of the container are internal: \
+             add a network that is not internal"
+        ),
+        None => format!(
+            "port {port} is published although all networks of the service are internal: \
+             remove the port to close it"
+        ),
+    })
+}

@@ -1,0 +1,102 @@
+//! The warnings about a changed service. Every route that changes a service or plans a change gets them here, so
+//! that all clients show the same ones. Translators only add warnings about their own syntax.
+
+mod access;
+pub(super) mod data;
+mod firewall;
+mod name_clashes;
+mod obstacles;
+mod shell_words;
+
+use futures::future::{join, join_all};
+use swarm_model::actor::Actor;
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
+use swarm_model::id::ServiceId;
+use swarm_model::meta::Revision;
+use swarm_model::service::Service;
+use swarm_model::view::View;
+
+use super::state::Api;
+use super::types::Written;
+use super::{image_pins, published};
+
+/// Adds the warnings about the service of `answer`. `before` is the service before the change.
+pub(super) async fn add(api: &Api, caller: &Actor, before: Option<&Service>, answer: &mut Written) {
+    let view = api.view_at(Revision(answer.version.0)).await;
+    if let Some(service) = answer.id.parse().ok().and_then(|id: ServiceId| view.services.get(&id)) {
+        answer.warnings.extend(Box::pin(of_service(api, caller, &view, before, service)).await);
+    }
+}
+
+/// The warnings about the services that `op` creates or updates, given the views before and after `op`. If `op`
+/// can change several services, each warning names its service.
+pub(super) async fn of_op(api: &Api, caller: &Actor, views: [&View; 2], op: &Op) -> Vec<String> {
+    let [before, after] = views;
+    let mut asked = Vec::new();
+    for id in written(op) {
+        let Some(service) = after.services.get(&id) else { continue };
+        let before = before.services.get(&id).map(|it| &**it);
+        let prefix = match op {
+            Op::EditAll { .. } => format!("service {}: ", service.spec.name),
+            _ => String::new(),
+        };
+        asked.push(async move {
+            let found = of_service(api, caller, after, before, service).await;
+            found.iter().map(|warning| format!("{prefix}{warning}")).collect::<Vec<_>>()
+        });
+    }
+    join_all(asked).await.concat()
+}
+
+/// The services that `op` creates or updates.
+fn written(op: &Op) -> Vec<ServiceId> {
+    let of_edit = |edit: &Edit| match edit {
+        Edit::CreateService { id, .. } | Edit::UpdateService { id, .. } => Some(*id),
+        _ => None,
+    };
+    match op {
+        Op::CreateService { id, .. }
+        | Op::UpdateService { id, .. }
+        | Op::RollbackService { id, .. } => vec![*id],
+        Op::EditAll { edits } => edits.iter().filter_map(of_edit).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// The warnings about `service`, which was `before` until the change that led to `view`. A change that keeps the
+/// template, such as scaling, does not repeat the warnings about the template.
+async fn of_service(
+    api: &Api,
+    caller: &Actor,
+    view: &View,
+    before: Option<&Service>,
+    service: &Service,
+) -> Vec<String> {
+    let spec = &*service.spec;
+    let template = &spec.task_template;
+    let before = before.map(|it| &it.spec.task_template);
+    let mut warnings = obstacles::warnings(view, service);
+    warnings.extend(name_clashes::warnings(view, service));
+    warnings.extend(published::warnings(api, spec).await);
+    warnings.extend(firewall::warnings(api, before, template).await);
+    let is_new = before != Some(template);
+    if is_new {
+        warnings.extend(access::warnings(view, before, template));
+        warnings.extend(data::split_folders(view, spec));
+    }
+    // A standalone container has the image of its own node, stays on that node, and keeps its files.
+    if template.standalone().is_some() {
+        return warnings;
+    }
+    let of_template = async {
+        if !is_new {
+            return Vec::new();
+        }
+        let mut found = data::at_risk(spec, &data::image_volumes(api, caller, spec).await);
+        found.extend(shell_words::warning(spec));
+        found
+    };
+    let (of_names, of_template) = join(image_pins::warnings(api, spec), of_template).await;
+    [warnings, of_names, of_template].concat()
+}
