@@ -4,30 +4,28 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::command::Op;
-use swarm_model::id::{IdSource, Incarnation, TaskId};
+use swarm_model::id::{IdSource, Incarnation};
 use swarm_model::new_node::NewNode;
 use swarm_model::node::{NodeDescription, NodeSpec, Role};
-use swarm_model::task::TaskStatus;
 use swarm_net::ca::Identity;
 use swarm_net::frame;
 use swarm_net::gossip::{Gossip, GossipConfig, StatusKey};
 use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{LateHandler, Transport};
-use swarm_raft::{Consensus, Gate, Options, Status, Tables, Timing};
+use swarm_raft::{Consensus, Gate, Options, Status, Tables};
 use swarm_state::store::{AgentTable, DiskFault, Store};
 use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::container::{NoImages, VolumeDisk};
+use crate::agent::container::{ImageProvider, NoImages, VolumeDisk};
 use crate::agent::node_settings::Devices;
 use crate::agent::secrets::Secrets;
-use crate::agent::status_table::{PublishStatus, StatusTable};
+use crate::agent::status_table::StatusTable;
 use crate::agent::{self, Agent};
 use crate::config::{Bootstrap, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
@@ -46,7 +44,7 @@ use crate::recovery::quarantine::Quarantine;
 use crate::recovery::{divergence, epoch, incarnation, loss, quarantine, readmission, start_count};
 use crate::remote::upgrader::Upgrader;
 use crate::router::Router;
-use crate::session::MeshSessions;
+use crate::session::{LeaderProbe, MeshSessions, StatusGossip};
 use crate::volumes;
 use swarm_runtime::Registry;
 use swarm_runtime::blocking::Blocking;
@@ -54,6 +52,8 @@ use swarm_runtime::logs::LogStore;
 
 /// Time limit for the first node of a cluster to become the leader of the new consensus group.
 const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(10);
+/// Maximum number of attempts to found a cluster. On a slow disk or CPU, each attempt may run out of time.
+const BOOTSTRAP_ATTEMPTS: u32 = 30;
 
 /// The parts of a node.
 pub struct Parts {
@@ -86,12 +86,12 @@ pub struct Parts {
     pub runtimes: Registry,
     /// The images of containers; `None` if there is no disk for them.
     pub images: Option<NodeImages>,
+    /// The source of images in a simulation, which has no image store.
+    pub simulated_images: Option<Arc<dyn ImageProvider>>,
     /// Replaces the node's program; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The output of the node's tasks.
     pub logs: LogStore,
-    /// The timeouts of elections.
-    pub timing: Timing,
     /// Maximum number of learners while this node leads.
     pub max_learners: usize,
     /// The timings of gossip.
@@ -147,7 +147,6 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     let Store { log, vote, meta, snapshots, agent_tasks, fault, .. } = parts.store;
     let consensus = Consensus::start(Options {
         node_id: parts.config.node_id,
-        timing: parts.timing,
         snapshot_interval: parts.config.snapshot_interval,
         tables: Tables { log, vote, meta, snapshots },
         transport: parts.transport.clone(),
@@ -184,6 +183,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         proxy: Proxy::default(),
         relay: Relay::default(),
         images: parts.images,
+        simulated_images: parts.simulated_images,
         upgrader: parts.upgrader,
         leadership: watch::Sender::new(None),
         tasks: parts.tasks,
@@ -224,10 +224,22 @@ async fn join_group(
     spawn_loops(core, &peers);
     let founds = peers.is_empty() && quarantine.is_none();
     begin_part(core, peers, quarantine);
-    match bootstrap.filter(|_| founds) {
-        Some(bootstrap) => found_cluster(core, &bootstrap).await,
-        None => Ok(()),
+    let Some(bootstrap) = bootstrap.filter(|_| founds) else { return Ok(()) };
+    for _ in 1..BOOTSTRAP_ATTEMPTS {
+        match found_cluster(core, &bootstrap).await {
+            Err(AssemblyError::Raft(error)) if is_late(&error) && core.disk.check().is_ok() => {
+                tracing::warn!(%error, "the cluster is not set up yet: trying again");
+            }
+            founded => return founded,
+        }
     }
+    found_cluster(core, &bootstrap).await
+}
+
+/// Whether `error` only says that a time limit has passed.
+fn is_late(error: &swarm_raft::Error) -> bool {
+    use swarm_raft::Error;
+    matches!(error, Error::Deadline { .. } | Error::NoQuorum { .. } | Error::Unknown { .. })
 }
 
 /// Runs a node without a mesh. The node serves local reads and can leave the cluster. If the node has an agent,
@@ -252,6 +264,7 @@ fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
+    core.tasks.spawn("folders", crate::folders::run(core.clone()));
     core.tasks.spawn("containers", crate::container_cleanup::run(core.clone()));
 }
 
@@ -333,6 +346,10 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
 /// Lets the replica take part in the consensus group. A new replica joins at once; any other replica first goes
 /// through the checks in `readmission`.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
+    if let Some(recorded) = incarnation::recorded_start(core) {
+        core.tasks.spawn("start number", incarnation::renumber(core.clone(), recorded));
+        return;
+    }
     let voters = core.consensus.status_now().voters;
     // The stored addresses may have been lost. Use the replica's addresses in that case, because even a sole voter
     // asks its workers to confirm that this is its newest incarnation.
@@ -360,7 +377,9 @@ async fn start_agent(
     table: AgentTable,
     devices: Devices,
 ) -> Result<(), AssemblyError> {
-    let board = Arc::new(StatusTable::new(Arc::new(StatusGossip(core.gossip.clone()))));
+    let gossip =
+        StatusGossip { gossip: core.gossip.clone(), node: core.id, views: core.consensus.views() };
+    let board = Arc::new(StatusTable::new(Arc::new(gossip)));
     core.board.set(board.clone());
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
     let volumes = VolumeDisk { volumes: core.volumes.clone(), work: core.work };
@@ -376,7 +395,7 @@ async fn start_agent(
         publisher: crate::network::publisher(core),
         images: match &core.images {
             Some(images) => Arc::new(images.clone()),
-            None => Arc::new(NoImages),
+            None => core.simulated_images.clone().unwrap_or_else(|| Arc::new(NoImages)),
         },
         volumes,
         board: board.clone(),
@@ -385,6 +404,7 @@ async fn start_agent(
         tasks: core.tasks.clone(),
         work: core.work,
         epoch_unclear: core.epoch_unclear.subscribe(),
+        leader: Arc::new(LeaderProbe(core.clone())),
     })
     .await?;
     let inputs = agent.inputs();
@@ -407,16 +427,10 @@ async fn found_cluster(core: &Arc<Core>, bootstrap: &Bootstrap) -> Result<(), As
         Err(error) => return Err(error.into()),
     }
     let fault = |error: &dyn std::fmt::Display| AssemblyError::Bootstrap(error.to_string());
-    let mut status = core.consensus.status();
     let others_vote = |status: &Status| status.voters.iter().any(|voter| *voter != core.id);
-    let leading = status.wait_for(|status| status.is_leader() || others_vote(status));
-    match tokio::time::timeout(BOOTSTRAP_PATIENCE, leading).await {
-        Ok(Ok(status)) if !status.is_leader() => return Ok(()),
-        Ok(Ok(_)) => {}
-        Ok(Err(error)) => return Err(fault(&error)),
-        Err(error) => return Err(fault(&error)),
-    }
-    if core.consensus.view().cluster.is_some() {
+    let decided = |status: &Status| status.is_leader() || others_vote(status);
+    core.consensus.wait_status("becoming the leader", BOOTSTRAP_PATIENCE, decided).await?;
+    if !core.consensus.status_now().is_leader() || core.consensus.view().cluster.is_some() {
         return Ok(());
     }
     let (availability, labels) = (bootstrap.availability, bootstrap.labels.clone());
@@ -441,22 +455,4 @@ async fn found_cluster(core: &Arc<Core>, bootstrap: &Bootstrap) -> Result<(), As
     }
     lineage::mark(core).await?;
     Ok(())
-}
-
-/// Publishes task statuses by gossip, so that they are known even if the leader cannot be reached.
-#[derive(Debug)]
-struct StatusGossip(Gossip);
-
-impl PublishStatus for StatusGossip {
-    fn publish(&self, task: TaskId, status: &TaskStatus) {
-        let value: Bytes = frame::encode(status);
-        // A full gossip map is harmless: the session reports everything to the leader.
-        if let Err(error) = self.0.publish(StatusKey::Task(task), value) {
-            tracing::debug!(task_id = %task, %error, "cannot publish a task's status by gossip");
-        }
-    }
-
-    fn retract(&self, task: TaskId) {
-        self.0.retract(StatusKey::Task(task));
-    }
 }

@@ -12,6 +12,7 @@ use swarm_model::command::{Command, Op};
 use swarm_model::id::{ClusterId, IdSource, Incarnation, NodeId, RequestId};
 use swarm_model::node::NodeDescription;
 use swarm_model::units::Timestamp;
+use swarm_model::view::View;
 use swarm_net::ca::Identity;
 use swarm_net::gossip::{Gossip, Liveness};
 use swarm_net::late::Late;
@@ -23,6 +24,7 @@ use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::agent::container::ImageProvider;
 use crate::agent::status_table::StatusTable;
 use crate::config::Peers;
 use crate::disk::DiskGuard;
@@ -86,6 +88,8 @@ pub struct Core {
     pub(crate) relay: Relay,
     /// The images of this node's containers; `None` if there is no disk to store images on.
     pub images: Option<NodeImages>,
+    /// The source of images in a simulation, which has no image store.
+    pub simulated_images: Option<Arc<dyn ImageProvider>>,
     /// The volumes that have data on this node.
     pub volumes: Arc<Volumes>,
     /// The statuses of this node's tasks. Set once the agent runs.
@@ -156,6 +160,11 @@ impl Core {
         alive.map(|(id, _)| *id).filter(|id| *id != self.id).collect()
     }
 
+    /// `view` with the newest statuses of this node's tasks, which may not have reached a leader.
+    pub(crate) fn with_own_statuses(&self, view: &Arc<View>) -> Arc<View> {
+        self.board.get().map_or_else(|| view.clone(), |board| board.overlay(view))
+    }
+
     /// Time since the last contact with a leader; on the leader itself, since the last contact with a majority.
     pub(crate) fn silence(&self) -> Option<Duration> {
         let status = self.consensus.status_now();
@@ -165,6 +174,11 @@ impl Core {
             true => status.quorum_acked,
             false => self.consensus.leader_silent(),
         }
+    }
+
+    /// Lengthens a time limit for an exchange with the leader, if the voters are far away.
+    pub(crate) fn stretch(&self, limit: Duration) -> Duration {
+        self.consensus.timing().stretch(limit)
     }
 
     /// The address at which peers reach this node.

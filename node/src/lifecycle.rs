@@ -15,7 +15,7 @@ use swarm_net::gossip::GossipConfig;
 use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::LateHandler;
-use swarm_raft::{DEFAULT_MAX_LEARNERS, Timing};
+use swarm_raft::DEFAULT_MAX_LEARNERS;
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::process::{ProcessConfig, ProcessRuntime};
@@ -135,10 +135,7 @@ async fn serve(
     let (node, mesh) = start(given, tasks, &mut addresses).await?;
     let pid_file = PidFile::write(dir);
     let core = node.core().clone();
-    let mut server = match api::Server::bind(&dir.join(api::SOCKET_NAME)) {
-        Err(_unwritable) if read_only => api::Server::bind(&api::spare_socket(dir))?,
-        bound => bound?,
-    };
+    let (mut server, is_displaced) = bind(dir, read_only)?;
     translators.iter().for_each(|translator| server.offer(Arc::clone(translator)));
     if core.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
@@ -146,6 +143,8 @@ async fn serve(
     let remount = crate::sockets::remount(core.runtimes.clone(), server.paths());
     tasks
         .spawn("sockets of containers", tasks.token().run_until_cancelled_owned(remount).map(drop));
+    let resolver = crate::resolver::follow(core.runtimes.clone());
+    tasks.spawn("resolver", tasks.token().run_until_cancelled_owned(resolver).map(drop));
     let closing = server.closing();
     tasks.spawn("api", server.run(Arc::new(node), tasks.clone()));
     if let Some(mesh) = mesh.clone() {
@@ -167,6 +166,10 @@ async fn serve(
         () = core.dismissed.cancelled() => Ok(Ended::Left),
         () = core.restart.cancelled() => Err(restart_reason(&core)),
         () = writable_again(dir.to_owned(), 0), if read_only => Err(DaemonError::Restart),
+        // Clients that know only the usual sockets cannot connect until the node restarts.
+        () = writable_again(dir.to_owned(), RESERVE_BYTES), if is_displaced => {
+            Err(DaemonError::Restart)
+        }
         // The images may be on a different disk than the state.
         () = writable_again(dir.join(images::DIR), RESERVE_BYTES), if lacks_images => {
             Err(DaemonError::Restart)
@@ -189,6 +192,17 @@ async fn serve(
     }
     drop(pid_file);
     ended
+}
+
+/// Binds the API's socket in `dir`, or in memory if no file can be created there. Also returns whether the socket
+/// is in memory.
+fn bind(dir: &Path, read_only: bool) -> Result<(api::Server, bool), DaemonError> {
+    match api::Server::bind(&dir.join(api::SOCKET_NAME)) {
+        Err(error) if read_only || disk::is_unwritable(&error) => {
+            Ok((api::Server::bind(&api::spare_socket(dir))?, true))
+        }
+        bound => Ok((bound?, false)),
+    }
 }
 
 /// The file with this process's id. The file is removed when this value is dropped.
@@ -237,7 +251,12 @@ async fn hand_over(core: &crate::core::Core) {
     if !status.is_leader() || status.voters.len() < 2 || core.dismissed.is_cancelled() {
         return;
     }
-    match timeout(HAND_OVER, core.consensus.transfer_leadership(|_| true)).await {
+    match timeout(
+        core.stretch(HAND_OVER).min(SHUTDOWN),
+        core.consensus.transfer_leadership(|_| true),
+    )
+    .await
+    {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::info!(%error, "stopping without transferring leadership"),
         Err(_elapsed) => {
@@ -278,11 +297,17 @@ async fn start(
     let mesh = read_only.is_none().then(|| Mesh::bind(mesh)).transpose()?;
     let logs = LogStore::open(dir.join(LOGS))?.beside(&disk::memory_dir(dir).join(LOGS));
     let alone = peers.is_empty();
+    let has_room = read_only.is_none() && disk::has_room_for_tasks(dir);
+    let runtime = process_runtime(dir, has_room, &clock);
+    if !has_room && read_only.is_none() {
+        return_to_disk(dir, runtime.clone(), tasks);
+    }
     let node = assemble(Parts {
         description: resources::describe(&config.offers),
         peers,
-        runtimes: Registry::new([process_runtime(dir, read_only.is_none(), &clock)]),
+        runtimes: Registry::new([Arc::new(runtime) as Arc<dyn TaskRuntime>]),
         images: open_images(dir, read_only.as_deref()),
+        simulated_images: None,
         upgrader: Some(Arc::clone(upgrader)),
         config,
         identity,
@@ -297,7 +322,6 @@ async fn start(
         members,
         handler,
         logs,
-        timing: Timing::LAN,
         max_learners: DEFAULT_MAX_LEARNERS,
         gossip: GossipConfig::default(),
         tasks: tasks.clone(),
@@ -336,6 +360,9 @@ fn open_store(given: Given<'_>, peers: bool) -> Result<(Store, Given<'_>), Daemo
     store.meta.claim(store::Identity { cluster: config.cluster_id, node: config.node_id })?;
     // The other files are updated only now, because only the open store proves that no other daemon uses this
     // directory.
+    if let Err(error) = swarm_file::keep_spare(dir) {
+        tracing::debug!(%error, "cannot reserve space for small files");
+    }
     config::renew(dir);
     keys::renew(dir);
     let config = given.config.offering(dir, given.offers)?;
@@ -363,16 +390,24 @@ fn open_images(dir: &Path, read_only: Option<&str>) -> Option<NodeImages> {
 }
 
 /// The process runtime, with its files in `dir`, or in memory if the disk is not `writable`.
-fn process_runtime(dir: &Path, writable: bool, clock: &Arc<dyn Clock>) -> Arc<dyn TaskRuntime> {
+fn process_runtime(dir: &Path, writable: bool, clock: &Arc<dyn Clock>) -> Fallback {
     let config = |dir: &Path| ProcessConfig::new(dir, LogStore::at(dir.join(LOGS)), clock.clone());
     let in_memory = ProcessConfig {
         // Each runtime kills leftover processes in its cgroup, so the two runtimes need different cgroups.
         cgroup: "swarm-memory".to_owned(),
+        former_root: Some(config(dir).root),
         ..config(&disk::memory_dir(dir))
     };
     let [disk, memory] = [config(dir), in_memory]
         .map(|config| -> Arc<dyn TaskRuntime> { Arc::new(ProcessRuntime::new(config)) });
-    Arc::new(Fallback::new(disk, memory, writable))
+    Fallback::new(disk, memory, writable)
+}
+
+/// Lets new tasks of `runtime` use the disk as soon as it has room.
+fn return_to_disk(dir: &Path, runtime: Fallback, tasks: &TaskGroup) {
+    let room = writable_again(dir.to_owned(), RESERVE_BYTES);
+    let returns = tasks.token().run_until_cancelled_owned(room.map(move |()| runtime.use_disk()));
+    tasks.spawn("disk for tasks", returns.map(drop));
 }
 
 /// Uses a renewed certificate for new connections.

@@ -17,6 +17,7 @@ use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId, TokenId};
 use swarm_model::meta::Revision;
 use swarm_model::node::Role;
 use swarm_model::port::HostPort;
+use swarm_model::timing::Timing;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::ca::{JoinToken, Root};
@@ -25,13 +26,13 @@ use swarm_net::gossip::StatusKey;
 use swarm_net::rpc::Method;
 use swarm_net::transport::MessageStream;
 use swarm_network::control::PeerStatus;
+use swarm_network::requirements::{HostFirewall, PortFilter, closed_firewalls};
 use swarm_state::feed::Gone;
 use tokio::sync::watch;
 
 use crate::api::backend::{
     Applied, Backend, Consensus, Facts, LogsError, ProposeError, ReadError, TaskLine,
 };
-use crate::api::local_logs;
 use crate::api::types::{RecoveryReport, TokenRequest};
 use crate::core::Core;
 use crate::doctor::peer_clocks;
@@ -150,10 +151,18 @@ impl Backend for Node {
         }
     }
 
+    fn timing(&self) -> Timing {
+        self.core.consensus.timing()
+    }
+
     fn heard(&self) -> BTreeSet<NodeId> {
         let mut heard = self.core.heard();
         heard.insert(self.core.id);
         heard
+    }
+
+    fn with_own_statuses(&self, view: Arc<View>) -> Arc<View> {
+        self.core.with_own_statuses(&view)
     }
 
     fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
@@ -183,6 +192,12 @@ impl Backend for Node {
 
     fn first_taken_port(&self, ports: Vec<HostPort>) -> BoxFuture<'_, Option<(HostPort, String)>> {
         network::first_taken_port(&self.core, ports).boxed()
+    }
+
+    fn firewalls(&self) -> BoxFuture<'_, (Vec<HostFirewall>, Option<PortFilter>)> {
+        let interface = swarm_network::interface(&self.core.id.to_string());
+        let read = move || (closed_firewalls(&interface).unwrap_or_default(), PortFilter::here());
+        self.core.work.run(read).boxed()
     }
 
     fn routes(&self) -> BoxFuture<'_, Routes> {
@@ -352,7 +367,7 @@ impl Backend for Node {
         query: LogQuery,
     ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
         if node == self.core.id {
-            return local_logs(&self.core.logs, &tasks, query);
+            return logs::own(&self.core, &tasks, query);
         }
         logs::fetch(self.core.transport.clone(), node, tasks, query)
     }

@@ -1,8 +1,10 @@
 //! Sends commands from any node to the leader, and provides reads that include all acknowledged changes.
 //!
-//! A caller gets an answer within [`PATIENCE`], even if the leader changes in the meantime. A command keeps its
-//! request id through all attempts, so it takes effect once.
+//! A caller gets an answer within [`PATIENCE`], even if the leader changes in the meantime. Distant voters
+//! lengthen all time limits. A command keeps its request id
+//! through all attempts, so it takes effect once.
 
+mod older_members;
 mod permission;
 
 use std::sync::Arc;
@@ -21,12 +23,13 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{CallError, Peer};
 use swarm_raft::Error;
 use swarm_state::mistake::{Mistake, plant, planted};
-use swarm_state::readers::unreadable;
+use swarm_state::readers::{audience, unreadable};
 use tokio::time::Instant;
 
 pub(crate) use crate::api::backend::PATIENCE;
 use crate::api::backend::{Applied, ProposeError, ReadError};
 use crate::core::Core;
+use crate::disk::cleanup::is_cleanup;
 use crate::membership::sealing;
 
 /// Time limit for a linearizable read. After this time, the read falls back to the local replica.
@@ -77,7 +80,7 @@ pub(crate) async fn propose(
     request: RequestId,
     op: Op,
 ) -> Result<Applied, ProposeError> {
-    propose_if(core, None, actor, request, op, PATIENCE).await
+    propose_if(core, None, actor, request, op, core.stretch(PATIENCE)).await
 }
 
 /// Proposes `op` to the leader, and keeps trying for at most `patience`. The leader refuses `op` if specs, nodes
@@ -98,6 +101,7 @@ pub(crate) async fn propose_if(
     }
     let started = Instant::now();
     let mut unsure = false;
+    let op = older_members::adapt(&core.consensus.view(), core.id, op);
     let forward = Forward { actor, request, op, if_revision };
     loop {
         let left = patience.saturating_sub(started.elapsed());
@@ -130,10 +134,16 @@ fn gave_up(core: &Core, waited: Duration, unsure: bool) -> ProposeError {
     }
 }
 
+/// Refuses `op` if the disk is full, unless `op` helps to free space.
+fn check_disk(core: &Core, op: &Op) -> Result<(), String> {
+    let Err(full) = core.disk.check() else { return Ok(()) };
+    if is_cleanup(&core.consensus.view(), op) { Ok(()) } else { Err(full) }
+}
+
 async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
     match core.leader() {
         Some(leader) if leader == core.id => {
-            if let Err(reason) = core.disk.check() {
+            if let Err(reason) = check_disk(core, &forward.op) {
                 return Attempt::Failed(ProposeError::Unavailable { reason });
             }
         }
@@ -178,10 +188,12 @@ async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) 
     let body = frame::encode(forward);
     let format = frame::format(&body).unwrap_or(Format::NEWEST);
     // Check the format before sending, because a leader with an older program could not even decode the request.
-    if let Some(reason) = unreadable(&core.consensus.view(), core.id, format, forward) {
+    let refusal =
+        unreadable(&audience(&core.consensus.view(), &forward.op), core.id, format, forward);
+    if let Some(reason) = refusal {
         return Attempt::Failed(ProposeError::Unreadable { reason });
     }
-    let until = Instant::now() + left.min(ATTEMPT);
+    let until = Instant::now() + left.min(core.stretch(ATTEMPT));
     let left = || until.saturating_duration_since(Instant::now());
     // Connect in a separate step. If connecting fails, the command was never sent, so it is certain that the
     // command was not proposed.
@@ -249,10 +261,10 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     plant(Mistake::TrustBody, &mut caller, forward.actor.node);
     forward.actor.node = caller;
     permission::check(&core, from, &forward.op)?;
-    core.disk.check().map_err(|full| {
+    check_disk(&core, &forward.op).map_err(|full| {
         Refusal::new(RefusalCode::Busy, full).with_detail(Bytes::from_static(DISK_FULL))
     })?;
-    match local(&core, forward, ATTEMPT).await {
+    match local(&core, forward, core.stretch(ATTEMPT)).await {
         Ok(applied) => {
             Ok(frame::encode(&Answer { revision: applied.revision, outcome: applied.outcome }))
         }
@@ -284,20 +296,22 @@ pub(crate) async fn read_barrier(core: &Core) -> Result<Revision, ReadError> {
             tokio::time::sleep(RETRY).await;
         }
     };
-    tokio::time::timeout(READ_PATIENCE, barrier).await.map_err(|_late| ReadError::NoQuorum)
+    tokio::time::timeout(core.stretch(READ_PATIENCE), barrier)
+        .await
+        .map_err(|_late| ReadError::NoQuorum)
 }
 
 /// One attempt to bring the local view up to date with the leader's applied state. Returns the revision; `None` if
 /// no leader with a majority confirms the read.
 pub(crate) async fn confirmed(core: &Core) -> Option<Revision> {
-    let leader = core.leader()?;
+    let (leader, patience) = (core.leader()?, core.stretch(READ_PATIENCE));
     if leader == core.id {
-        return core.consensus.read_index(READ_PATIENCE).await.ok();
+        return core.consensus.read_index(patience).await.ok();
     }
-    let call = core.transport.call(leader, Method::ReadIndex, Bytes::new(), READ_PATIENCE);
+    let call = core.transport.call(leader, Method::ReadIndex, Bytes::new(), patience);
     let answer = while_leading(core, leader, call).await?;
     let revision: Revision = frame::decode(&answer.ok()?).ok()?;
-    core.consensus.wait_applied(revision, READ_PATIENCE).await.ok()?;
+    core.consensus.wait_applied(revision, patience).await.ok()?;
     Some(revision)
 }
 
@@ -306,7 +320,7 @@ pub(crate) async fn confirmed(core: &Core) -> Option<Revision> {
 /// # Errors
 /// When this node is not the leader, or cannot confirm its leadership.
 pub(crate) async fn serve_read_index(core: Arc<Core>) -> Result<Bytes, Refusal> {
-    match core.consensus.read_index(READ_PATIENCE).await {
+    match core.consensus.read_index(core.stretch(READ_PATIENCE)).await {
         Ok(revision) => Ok(frame::encode(&revision)),
         Err(error @ Error::NotLeader { .. }) => {
             Err(Refusal::new(RefusalCode::NotLeader, error.to_string()))

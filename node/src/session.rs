@@ -6,21 +6,31 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, TaskId};
+use swarm_model::task::TaskStatus;
+use swarm_model::timing::Timing;
+use swarm_model::view::View;
 use swarm_net::frame;
+use swarm_net::gossip::{Gossip, StatusKey};
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream};
 
 use tokio::sync::watch;
 
+use crate::agent::restart::LeaderCheck;
 use crate::agent::session::OpenSession;
+use crate::agent::status_table::PublishStatus;
 use crate::core::Core;
 use crate::dispatch;
 use crate::dispatch::wire::Hello;
 use crate::membership::removal_notice;
+use crate::propose;
 
 /// Time limit for the leader to accept a session.
 const OPEN_DEADLINE: Duration = Duration::from_secs(3);
+/// How long an ended task waits for an answer from the leader before this node restarts the task itself, on a
+/// local network.
+const LEADER_PATIENCE: Duration = Duration::from_millis(500);
 /// Maximum number of queued messages between an agent and a leader loop in the same process.
 const LOCAL_MESSAGES: usize = 16;
 
@@ -81,5 +91,69 @@ impl OpenSession for MeshSessions {
             }
         }
         .boxed()
+    }
+}
+
+/// Asks the leader for a linearizable read. Only a leader with a majority answers.
+#[derive(Debug)]
+pub(crate) struct LeaderProbe(pub(crate) Arc<Core>);
+
+impl LeaderCheck for LeaderProbe {
+    fn answers(&self) -> BoxFuture<'static, bool> {
+        let core = self.0.clone();
+        async move {
+            // A leader that cannot write still answers reads.
+            let is_stuck = core.leader() == Some(core.id) && core.disk.check().is_err();
+            let patience = patience(core.consensus.timing(), core.silence());
+            let read = tokio::time::timeout(patience, propose::read_barrier(&core));
+            core.fence.is_none() && !is_stuck && matches!(read.await, Ok(Ok(_)))
+        }
+        .boxed()
+    }
+}
+
+/// How long the leader may take to confirm a read. A distant leader gets the time for two round trips, unless its
+/// `silence` has lasted longer than that already.
+fn patience(timing: Timing, silence: Option<Duration>) -> Duration {
+    let whole = LEADER_PATIENCE + timing.answer_time().saturating_sub(Timing::Lan.answer_time());
+    if silence.is_some_and(|silence| silence > whole) { LEADER_PATIENCE } else { whole }
+}
+
+/// Publishes task statuses by gossip, so that they are known even if the leader cannot be reached.
+#[derive(Debug)]
+pub(crate) struct StatusGossip {
+    pub(crate) gossip: Gossip,
+    pub(crate) node: NodeId,
+    pub(crate) views: watch::Receiver<Arc<View>>,
+}
+
+impl PublishStatus for StatusGossip {
+    fn publish(&self, task: TaskId, status: &TaskStatus) {
+        let value = frame::encode(status);
+        // A full gossip map is harmless: the session reports everything to the leader.
+        if let Err(error) = self.gossip.publish(StatusKey::Task(task), value) {
+            tracing::debug!(task_id = %task, %error, "cannot publish a task's status by gossip");
+        }
+    }
+
+    fn retract(&self, task: TaskId) {
+        self.gossip.retract(StatusKey::Task(task));
+    }
+
+    fn readable(&self, status: TaskStatus) -> TaskStatus {
+        dispatch::wire::readable(&self.views.borrow(), self.node, status)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_distant_leader_has_time_to_answer_unless_it_is_silent_already() {
+        let (round_trip, minute) = (Duration::from_millis(600), Duration::from_secs(60));
+        assert_eq!(patience(Timing::Lan, Some(Duration::ZERO)), LEADER_PATIENCE);
+        assert!(patience(Timing::Satellite, Some(round_trip)) > round_trip * 2);
+        assert_eq!(patience(Timing::Satellite, Some(minute)), LEADER_PATIENCE);
     }
 }

@@ -18,6 +18,8 @@ use crate::volumes;
 /// Marks a volume whose claim was deleted. The leader removes the volume when its last user is gone. The value is
 /// the time of the deletion.
 pub const RELEASED_LABEL: &str = "kubernetes.io/released";
+/// Marks a volume that outlives its claim. Such a volume is never pruned.
+pub const RETAIN_LABEL: &str = "kubernetes.io/retain";
 
 /// The services that mount a volume, excluding services that are being removed.
 pub fn services(view: &View, volume: ObjectId) -> impl Iterator<Item = &Arc<Service>> {
@@ -58,7 +60,8 @@ pub(crate) fn claimant<'a>(view: &View, volume: &'a Object) -> Option<&'a String
     let owner = volume.spec.labels().get(KUBE_OBJECT_LABEL)?;
     let data = view.volume_data.get(&volume.id);
     let has_members = data.is_some_and(|it| it.nodes.values().any(|slots| !slots.is_empty()));
-    let is_claimed =
-        owner.starts_with("StatefulSet/") && has_members || claim_record(view, volume).is_some();
+    let is_claimed = owner.starts_with("StatefulSet/") && has_members
+        || volume.spec.labels().contains_key(RETAIN_LABEL)
+        || claim_record(view, volume).is_some();
     is_claimed.then_some(owner)
 }

@@ -14,7 +14,7 @@ use swarm_model::task::Task;
 use swarm_model::view::View;
 
 use crate::core::Core;
-use crate::{propose, volume_users};
+use crate::{lost_data, propose, volume_users};
 
 /// Pause between two rounds of deletions, and between retries. The pause is usually long enough for the cluster to
 /// record this node's reports. Failed steps are repeated in the next round.
@@ -69,7 +69,7 @@ pub(crate) async fn delete(core: &Core, id: ObjectId) {
 }
 
 /// Deletes this node's data for a volume that stays in the cluster. With `slot`, deletes only the directory of
-/// that slot.
+/// that slot, or with `is_kept` only gives that directory another name.
 ///
 /// # Errors
 /// The reason, for users. The call can be repeated.
@@ -78,6 +78,7 @@ pub(crate) async fn delete_unused(
     id: ObjectId,
     name: String,
     slot: Option<u32>,
+    is_kept: bool,
 ) -> Result<(), String> {
     let before = core.volumes.unused(id);
     // The requesting node has checked that the volume is unused, but a task may have started since.
@@ -91,7 +92,12 @@ pub(crate) async fn delete_unused(
     let is_shared = user(&view, core.id, id).is_some();
     let delete = move || {
         if let Some(number) = slot {
-            volumes.delete(before, &called, Some(&number.saturating_sub(1).to_string()))?;
+            let entry = number.saturating_sub(1).to_string();
+            if is_kept {
+                volumes.set_aside(before, &called, &entry)?;
+            } else {
+                volumes.delete(before, &called, Some(&entry))?;
+            }
             if is_shared || !volumes.is_empty(id) {
                 return Ok(slot);
             }
@@ -108,7 +114,7 @@ pub(crate) async fn delete_unused(
     // A short-lived task may have created a new directory for the volume in the meantime.
     let volumes = core.volumes.clone();
     if slot.is_none() && core.work.run(move || volumes.find(id).is_some()).await {
-        note(core, id).await?;
+        note(core, id, None).await?;
     }
     Ok(())
 }
@@ -124,7 +130,12 @@ pub(crate) enum Existence {
 
 /// The task on `node` that uses a volume, if there is one.
 pub(crate) fn user(view: &View, node: NodeId, volume: ObjectId) -> Option<&Arc<Task>> {
-    view.tasks_on(node).find(|task| uses(task, volume))
+    view.tasks_on(node).find(|task| has_mounted(task, volume))
+}
+
+/// Whether `task` uses the volume, and does not wait for lost data instead.
+pub(crate) fn has_mounted(task: &Task, volume: ObjectId) -> bool {
+    uses(task, volume) && lost_data::awaited_by(task).is_none()
 }
 
 /// Whether `task` mounts the volume and has not ended.
@@ -133,10 +144,11 @@ pub(crate) fn uses(task: &Task, volume: ObjectId) -> bool {
     task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
 }
 
-/// Tells the cluster that this node holds data for a volume. Retries until the report succeeds.
-pub(crate) async fn announce(core: &Core, id: ObjectId) -> Existence {
+/// Tells the cluster that this node holds data for a volume, in place of the removed node `lost`. Retries until
+/// the report succeeds.
+pub(crate) async fn announce(core: &Core, id: ObjectId, lost: Option<NodeId>) -> Existence {
     loop {
-        match note(core, id).await {
+        match note(core, id, lost).await {
             Ok(existence) => return existence,
             Err(error) => {
                 tracing::debug!(volume_id = %id, %error, "cannot report yet that a volume has data");
@@ -146,11 +158,15 @@ pub(crate) async fn announce(core: &Core, id: ObjectId) -> Existence {
     }
 }
 
-async fn note(core: &Core, id: ObjectId) -> Result<Existence, String> {
+async fn note(core: &Core, id: ObjectId, lost: Option<NodeId>) -> Result<Existence, String> {
     propose::read_barrier(core).await.map_err(|error| error.to_string())?;
     let view = core.consensus.view();
     if !view.objects.contains_key(&id) {
         return Ok(Existence::Removed);
+    }
+    if let Some(node) = lost {
+        let op = Op::SettleLoss { data: id, node, slot: None, heir: Some(core.id) };
+        propose_own(core, op, None).await?;
     }
     // If data were recorded for a removed volume, they would never be deleted. The volume must therefore still
     // exist when this report is applied.
@@ -177,7 +193,7 @@ async fn announce_forgotten(core: &Core) {
         view.objects.contains_key(id) && data.is_none_or(|it| !it.nodes.contains_key(&core.id))
     };
     for id in filled.into_iter().filter(is_forgotten) {
-        announce(core, id).await;
+        announce(core, id, None).await;
     }
 }
 
@@ -190,9 +206,18 @@ async fn report(
     propose_own(core, Op::ReportVolume { node: core.id, volume, has_data }, if_revision).await
 }
 
-async fn propose_own(core: &Core, op: Op, if_revision: Option<Revision>) -> Result<(), String> {
+/// Proposes a report of this node.
+///
+/// # Errors
+/// Why the report may not have been recorded.
+pub(crate) async fn propose_own(
+    core: &Core,
+    op: Op,
+    if_revision: Option<Revision>,
+) -> Result<(), String> {
     let (actor, request) = (Actor { node: core.id, uid: None }, RequestId::from_raw(core.draw()));
     let proposed =
-        propose::propose_if(core, if_revision, actor, request, op, propose::PATIENCE).await;
+        propose::propose_if(core, if_revision, actor, request, op, core.stretch(propose::PATIENCE))
+            .await;
     proposed.map(drop).map_err(|error| error.to_string())
 }

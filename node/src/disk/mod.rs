@@ -1,5 +1,5 @@
-//! Detects a full disk before the log runs out of space, so that clients' writes can be refused while the node can
-//! still write its own records. Also distinguishes a read-only disk from other failures.
+//! Detects a full disk, on which only changes that free space are accepted. Also distinguishes a read-only disk
+//! from other failures.
 
 use std::error::Error;
 use std::fs::{self, OpenOptions};
@@ -13,11 +13,12 @@ use std::time::Duration;
 use ring::digest::{SHA256, digest};
 use tokio::time::Instant;
 
+pub(crate) mod cleanup;
 pub(crate) mod pressure;
 pub(crate) mod reserve;
+pub(crate) mod tree;
 
-/// Below this much free space, clients' writes are refused. The reserve is this large because the log allocates
-/// space in steps of 4 MiB, and a snapshot needs as much space as the state.
+/// Below this much free space, the disk counts as full.
 pub(crate) const RESERVE_BYTES: u64 = 24 << 20;
 /// Approximate amount of data that a node writes when it starts.
 const START_BYTES: u64 = 2 << 20;
@@ -47,8 +48,8 @@ impl DiskGuard {
             return Ok(());
         }
         Err(format!(
-            "the disk of this node is full ({} has {} KiB left, and changes need {} MiB): free space there, \
-             then try again",
+            "the disk of this node is full ({} has {} KiB left, and changes need {} MiB): `swarm system df` \
+             shows what takes the space; commands that stop or remove something still work",
             self.dir.display(),
             free / 1024,
             RESERVE_BYTES >> 20
@@ -109,6 +110,13 @@ pub fn memory_dir(data_dir: &Path) -> PathBuf {
     let digest = digest(&SHA256, dir.as_os_str().as_bytes());
     let name = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}"));
     run.join(name.collect::<String>())
+}
+
+/// Whether the disk of `dir` has space and inodes for the run directories of tasks.
+pub(crate) fn has_room_for_tasks(dir: &Path) -> bool {
+    // Some file systems have no limit on the number of files, and report 0.
+    let lacks_inodes = rustix::fs::statvfs(dir).is_ok_and(|it| it.f_files > 0 && it.f_favail == 0);
+    free_bytes(dir) >= START_BYTES && !lacks_inodes
 }
 
 /// Whether the disk of `dir` has space for the data that a starting node writes. The check also writes 4 KiB to

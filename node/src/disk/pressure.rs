@@ -1,7 +1,7 @@
 //! Disk pressure: a node with a full disk informs the other nodes, and hands over the leadership to a node with
-//! free space.
+//! free space. It also keeps its log short, so that the log fits into its reserved space.
 //!
-//! While the disk is full, [`crate::disk`] refuses clients' writes. This module checks the disk periodically, so
+//! While the disk is full, [`crate::disk`] refuses most writes. This module checks the disk periodically, so
 //! it also notices when a user has freed space.
 
 use std::sync::Arc;
@@ -17,6 +17,8 @@ use crate::leader;
 
 /// Interval between checks.
 const LOOK: Duration = Duration::from_secs(1);
+/// Interval between checks while the disk is full.
+const LOOK_FULL: Duration = Duration::from_millis(200);
 /// How long the disk must be full before the leadership is handed over. The delay is needed because a new snapshot
 /// can fill the disk briefly, until the old snapshot is removed.
 const LASTING: Duration = Duration::from_secs(1);
@@ -41,10 +43,13 @@ async fn watch(core: &Core) {
             }
             (Some(_), Some(_)) | (None, None) => {}
         }
+        if full.is_some() {
+            core.consensus.shrink_log().await;
+        }
         if shortage.is_due(full.is_some(), core.consensus.status_now().is_leader(), now) {
             hand_over(core).await;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(if full.is_some() { LOOK_FULL } else { LOOK }).await;
     }
 }
 

@@ -1,9 +1,7 @@
-//! A file that reserves disk space, so that the node can start on a full disk. The file is allocated while there
-//! is still enough space.
+//! A file that reserves disk space for the run directories of tasks. If the machine reboots while the disk is
+//! full, the node deletes this file, so that its tasks can start with their files on the disk.
 //!
-//! A starting node must write data: the counter of its starts, the next records of its journals, and the run
-//! directories of its tasks. If the machine reboots while the disk is full, the node deletes this file to make
-//! room for that data.
+//! The node's own tables do not depend on this file: they keep their space (`state/src/store/disk/reserve.rs`).
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -18,7 +16,7 @@ use crate::core::Core;
 use crate::disk::{self, RESERVE_BYTES};
 
 const FILE: &str = "reserve";
-/// Size of the reserve: enough for a hundred tasks and for the next segments of the log.
+/// Size of the reserve: enough for a hundred tasks.
 const BYTES: u64 = 8 << 20;
 /// Interval for checking whether the file can be allocated again.
 const LOOK: Duration = Duration::from_secs(60);

@@ -51,7 +51,7 @@ impl ImagePlatforms {
 
     /// Finds the services in `scope` whose images have unknown platforms, removes those services from `scope`, and
     /// requests the platforms. [`Self::answered`] returns the removed services once the answer arrives, which
-    /// takes at most a second.
+    /// takes at most a second for an image that tasks already use.
     pub(super) fn hold_back(&mut self, core: &Core, view: &View, scope: &mut Scope) {
         let Some(images) = &core.images else { return };
         let asks = self.questions(view, scope);

@@ -8,9 +8,9 @@ use swarm_model::epoch::Epoch;
 use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::node::{Node, Reachability};
 use swarm_model::task::TaskStatus;
-use swarm_net::frame;
 use swarm_net::gossip::{Liveness, MemberInfo, MemberView, StatusKey};
 use swarm_net::transport::Members as _;
+use swarm_net::{allowance, frame};
 use tokio::time::Instant;
 
 use super::Leadership;
@@ -57,12 +57,14 @@ async fn nodes(core: &Core) {
             if (entry.0, entry.1) != (life, state) {
                 *entry = (life, state, Instant::now());
             }
-            match verdict(node, &heard, entry.2.elapsed()) {
+            // Gossip and a distant node have to dial each other first.
+            let link = 2 * allowance::for_exchange(core.transport.round_trip(node.id));
+            match verdict(node, &heard, entry.2.elapsed().saturating_sub(link)) {
                 Verdict::Same => {}
                 Verdict::Wait => waiting = true,
                 Verdict::Set(Reachability::Down, _)
                     if !may_condemn(core, &heard)
-                        || core.members.has_stopped(node.id, RESTART)
+                        || core.members.has_stopped(node.id, core.stretch(RESTART))
                         || Instant::now() < patient_until =>
                 {
                     waiting = true;
@@ -152,7 +154,8 @@ fn may_condemn(core: &Core, heard: &MemberView) -> bool {
         alive.map(|info| info.since.elapsed())
     };
     let others = status.voters.iter().filter(|id| **id != core.id).map(heard_for);
-    is_majority(others, status.quorum_acked)
+    let link = core.stretch(Duration::ZERO);
+    is_majority(others, status.quorum_acked.map(|ago| ago.saturating_sub(link)))
 }
 
 /// Whether this leader is in contact with a majority of the voters, counting itself. Gossip must have seen a

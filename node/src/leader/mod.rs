@@ -10,6 +10,7 @@ mod image_platforms;
 pub mod leadership;
 pub(crate) mod lineage;
 mod liveness;
+mod mistakes;
 mod reconciler;
 mod recorder;
 mod released_volumes;

@@ -223,7 +223,7 @@ fn judge(outcome: &Outcome) -> Round {
 
 fn decide(core: &Core, view: &Arc<View>, scope: &Scope, now: Timestamp) -> Plan {
     let mut ids = core.ids.lock().unwrap_or_else(PoisonError::into_inner);
-    reconcile(view, scope, now, &mut **ids)
+    super::mistakes::plan(view, reconcile(&super::mistakes::view(view), scope, now, &mut **ids))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::debounce::Debounce;
 use crate::core::Core;
-use crate::dispatch::wire::REPORTS_PER_MESSAGE;
+use crate::dispatch::wire::{REPORTS_PER_MESSAGE, readable};
 
 /// Maximum number of batches that are combined at a time. A batch is a list of reports from one node.
 const BATCHES: usize = 64;
@@ -69,8 +69,10 @@ fn newest(batches: Vec<(NodeId, Vec<StatusReport>)>) -> BTreeMap<NodeId, Vec<Sta
 
 async fn record(core: &Core, node: NodeId, reports: Vec<StatusReport>) -> bool {
     let view = core.consensus.view();
+    let for_all =
+        |it: StatusReport| StatusReport { status: readable(&view, core.id, it.status), ..it };
     let reports: Vec<_> =
-        reports.into_iter().filter(|report| is_news(&view, node, report)).collect();
+        reports.into_iter().map(for_all).filter(|report| is_news(&view, node, report)).collect();
     if reports.is_empty() {
         return true;
     }

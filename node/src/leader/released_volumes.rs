@@ -1,5 +1,6 @@
 //! Removes released volumes as soon as no service or task uses them. A volume is released when a user deletes its
-//! Kubernetes claim (`PersistentVolumeClaim`).
+//! Kubernetes claim (`PersistentVolumeClaim`). Also ends the removal of volumes whose nodes can no longer report
+//! it.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use swarm_model::view::View;
 
 use crate::core::Core;
 use crate::volume_users::{self, RELEASED_LABEL};
-use crate::volumes;
+use crate::{lost_data, volumes};
 
 /// Pause after a removal that failed.
 const RETRY: Duration = Duration::from_millis(500);
@@ -21,7 +22,9 @@ const RETRY: Duration = Duration::from_millis(500);
 pub(super) async fn run(core: &Core) {
     let mut views = core.consensus.views();
     loop {
-        let next = next_removal(&views.borrow_and_update());
+        let view = views.borrow_and_update().clone();
+        let next = next_removal(&view).or_else(|| next_report(&view));
+        drop(view);
         if let Some(op) = next
             && let Err(error) = core.consensus.propose(&core.own_command(op)).await
         {
@@ -34,6 +37,15 @@ pub(super) async fn run(core: &Core) {
             return std::future::pending().await;
         }
     }
+}
+
+/// The command that forgets one directory of a removed volume on a removed node.
+fn next_report(view: &View) -> Option<Op> {
+    let mut removed = view.volume_data.iter().filter(|(_, data)| data.removed.is_some());
+    removed.find_map(|(volume, _)| {
+        let (node, _slots) = lost_data::removed_holders(view, *volume).next()?;
+        Some(Op::ReportVolume { node, volume: *volume, has_data: false })
+    })
 }
 
 /// The command that removes one released and unused volume together with the stored copy of its claim; `None` if

@@ -34,6 +34,8 @@ const UNDO_ATTEMPTS: u32 = 3;
 /// Maximum duration of a departure, including the time to undo it. Each of the departure's three proposals may
 /// take 10 s.
 pub(crate) const LONGEST: Duration = Duration::from_secs(30 + 20 + 30 + 9);
+/// The number of time limits within [`LONGEST`] that distant voters lengthen.
+pub(crate) const STEPS: u32 = 4 + UNDO_ATTEMPTS;
 
 /// The `detail` of the [`Refusal`] for a node that cannot leave because it is the last manager.
 pub(crate) const LAST_MANAGER: &[u8] = b"last-manager";
@@ -153,7 +155,7 @@ async fn part(
     }
     drain(core, node, actor).await?;
     give_up_vote(core, node).await?;
-    let op = Op::RemoveNode { id: node, force: true };
+    let op = crate::lost_data::removal(&core.consensus.view(), core.id, node, true);
     let command = core.command_of(actor.clone(), request.request, op);
     let applied = core.consensus.propose(&command).await?;
     applied.outcome.map(drop).map_err(|rejection| refused(&rejection))
@@ -189,7 +191,7 @@ pub(crate) async fn give_up_vote(core: &Core, node: NodeId) -> Result<(), Failed
     update(core, node, &own, None, |spec| spec.role = Role::Worker).await?;
     let mut status = core.consensus.status();
     let gone = status.wait_for(|status| !status.joint && !status.voters.contains(&node));
-    match tokio::time::timeout(GIVE_UP_VOTE, gone).await {
+    match tokio::time::timeout(core.stretch(GIVE_UP_VOTE), gone).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(_)) | Err(_) => {
             Err(Failed::Because("the voters could not be changed in time".to_owned()))
@@ -204,7 +206,7 @@ pub(crate) async fn undo(core: &Core, node: NodeId, actor: &Actor, before: &Node
             spec.role = before.role;
             spec.availability = before.availability;
         });
-        match tokio::time::timeout(UNDO_ATTEMPT, restored).await {
+        match tokio::time::timeout(core.stretch(UNDO_ATTEMPT), restored).await {
             Ok(Ok(())) => return,
             Ok(Err(reason)) => {
                 tracing::warn!(node_id = %node, %reason, "a departure could not be undone yet");

@@ -100,6 +100,11 @@ async fn leave_now(core: &Core, actor: Actor, force: bool) -> Result<(), Propose
     }
 }
 
+/// [`CALL_DEADLINE`], with the time that distant voters add to each step of the departure.
+fn call_deadline(core: &Core) -> Duration {
+    CALL_DEADLINE + departure::STEPS * core.stretch(Duration::ZERO)
+}
+
 fn is_last_manager(view: &View, me: NodeId) -> bool {
     let manager = |node: &Node| node.spec.role == Role::Manager;
     let mut others = view.nodes.values().filter(|node| node.id != me);
@@ -147,7 +152,9 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), LeaveRefusal> {
         let answer = if core.consensus.status_now().is_leader() {
             let leads_since = *leads_since.get_or_insert_with(Instant::now);
             let at_once = !asked && leads_since.duration_since(began) < LOOK;
-            if others_leave(core) || !(at_once || leads_since.elapsed() > OTHERS_FIRST) {
+            if others_leave(core)
+                || !(at_once || leads_since.elapsed() > core.stretch(OTHERS_FIRST))
+            {
                 trouble_since = None;
                 tokio::time::sleep(LOOK).await;
                 continue;
@@ -172,7 +179,7 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), LeaveRefusal> {
             Answer::Refused(kept) => return Err(kept),
             Answer::Again(reason) => reason,
         };
-        if trouble_since.get_or_insert_with(Instant::now).elapsed() > FIND_LEADER {
+        if trouble_since.get_or_insert_with(Instant::now).elapsed() > core.stretch(FIND_LEADER) {
             return Err(LeaveRefusal::Because(reason));
         }
         tokio::time::sleep(LOOK).await;
@@ -214,7 +221,7 @@ async fn say(core: &Core, request: &LeaveRequest) -> Answer {
     let body = frame::encode(request);
     let mut status = core.consensus.status();
     let answer = tokio::select! {
-        answer = core.transport.call(leader, Method::Leave, body, CALL_DEADLINE) => answer,
+        answer = core.transport.call(leader, Method::Leave, body, call_deadline(core)) => answer,
         // A dead leader never answers.
         _ = status.wait_for(|status| status.leader != Some(leader)) => {
             return Answer::Again("the leader was lost".to_owned());

@@ -96,7 +96,7 @@ pub(crate) async fn seal(core: &Core, secret: ObjectId, data: Data) -> Result<Da
         // These errors are retried, because a change of the leader can cause them at any time.
         let again =
             matches!(sealed, Err(ProposeError::Unavailable { .. } | ProposeError::NoQuorum { .. }));
-        if !again || began.elapsed() >= PATIENCE {
+        if !again || began.elapsed() >= core.stretch(PATIENCE) {
             return sealed;
         }
         tokio::time::sleep(ASK_AGAIN).await;
@@ -110,7 +110,7 @@ async fn ask(
     data: Data,
 ) -> Result<Data, ProposeError> {
     let body = frame::encode(&SealAsk { secret, data });
-    match core.transport.call(leader, Method::Seal, body, DEADLINE).await {
+    match core.transport.call(leader, Method::Seal, body, core.stretch(DEADLINE)).await {
         Ok(sealed) => frame::decode(&sealed).map_err(unavailable),
         Err(CallError::Refused(Refusal { code, message: reason, .. })) => Err(match code {
             RefusalCode::NotAllowed => ProposeError::Forbidden { reason },
@@ -184,7 +184,8 @@ async fn find(core: &Core, id: SealingKeyId) -> Result<SealKey, String> {
         return Ok(key);
     }
     for manager in other_managers(core) {
-        let answer = core.transport.call(manager, Method::ManagerKeys, Bytes::new(), DEADLINE);
+        let answer =
+            core.transport.call(manager, Method::ManagerKeys, Bytes::new(), core.stretch(DEADLINE));
         let Ok(answer) = answer.await else { continue };
         let keys = ManagerKeys::decode(&answer)?;
         keep(core, keys.sealing).await?;

@@ -174,7 +174,7 @@ pub(crate) async fn draw(
         let request = RequestId::from_raw(core.draw());
         newest = propose::propose(core, caller.clone(), request, op).await?.revision;
     }
-    let applied = core.consensus.wait_applied(newest, APPLIED_WITHIN).await;
+    let applied = core.consensus.wait_applied(newest, core.stretch(APPLIED_WITHIN)).await;
     applied.map_err(|error| ProposeError::Unavailable { reason: error.to_string() })
 }
 

@@ -29,11 +29,12 @@ use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_network::control::{Client, Error, PeerStatus, Request, Response, Status};
 use swarm_network::topology::Topology;
-use swarm_network::{Change, FAILURE};
+use swarm_network::{Change, FAILURE, Started};
 use swarm_runtime::process::DATA_PLANE as DIR;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use self::frames_port::for_frames;
 use crate::config::NodeConfig;
@@ -41,7 +42,7 @@ use crate::core::Core;
 
 pub(crate) use ipv6::subnet as ipv6_subnet;
 pub(crate) use keys::serve;
-pub(crate) use ports::of as published_ports;
+pub(crate) use ports::{has_closed_ports, is_internal, of as published_ports};
 pub(crate) use taken_ports::{
     first as first_taken_port, of as taken_ports_of, publisher, tell as tell_taken_ports,
 };
@@ -49,10 +50,12 @@ pub(crate) use topology::{addresses, takes_connections, templates_in_use};
 
 /// Time limit for a response from the data plane.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long the data plane may take to start.
+/// A data plane that needs longer to start is reported in the log. The daemon keeps waiting for it.
 const STARTS_WITHIN: Duration = Duration::from_secs(5);
-/// Pause between requests to a data plane that is starting.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+/// The shortest and the longest pause between requests to a data plane that is starting.
+const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// How often a data plane that lives but does not answer is asked to exit, with the longest pause in between.
+const LAST_REQUESTS: u32 = 30;
 /// Changes of the cluster within this time are applied together.
 const GATHER: Duration = Duration::from_millis(20);
 /// Pause after a failure. It is also the minimum time between the start of a data plane and its restart.
@@ -116,6 +119,7 @@ fn has_networks(view: &Arc<View>) -> bool {
 async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     let mut views = core.consensus.views();
     let mut members = core.gossip.members();
+    let mut posts = core.board.get().map(|board| board.posts());
     // The ports that other programs occupy, as last reported to the other nodes.
     let mut reported = String::new();
     loop {
@@ -143,7 +147,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
             }
             let topology = Topology {
                 closed: blocked_ports::of(&view, listen),
-                ..topology::of(&view, core.id, &core.heard())
+                ..topology::of(&core.with_own_statuses(&view), core.id, &core.heard())
             };
             if last.as_ref() != Some(&topology) {
                 if !set(core, last.as_ref(), &topology).await {
@@ -156,6 +160,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
             tokio::select! {
                 changed = views.changed() => if changed.is_err() { return },
                 changed = members.changed() => if changed.is_err() { return },
+                Some(()) = async { posts.as_mut()?.changed().await.ok() } => {}
                 news = connection.read_u8() => match news {
                     Ok(_) => if let Some(status) = status(core).await {
                         taken_ports::tell(core, &status.taken_ports, &mut reported);
@@ -205,29 +210,33 @@ async fn remove(core: &Core) {
 /// Starts a data plane of this version, unless one is running. Returns a connection to the data plane. The data
 /// plane sends a byte whenever its status changes, and closes the connection when it exits.
 async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
-    match status(core).await {
-        Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,
-        // Stop the data plane of the other version. The new data plane takes over the network devices, so existing
-        // connections survive.
-        Some(_older) => drop(ask(core, Request::End).await),
-        None => {}
-    }
     let (dir, node) = (core.data_dir.join(DIR), core.id);
-    let failure = dir.join(FAILURE);
-    let begin = move || launch(&dir, node, for_frames(listen));
-    core.work.run(begin).await.map_err(|error| error.to_string())?;
-    let answers = async {
-        while status(core).await.is_none() {
-            tokio::time::sleep(ASK_AGAIN).await;
+    let (began, mut has_told) = (Instant::now(), false);
+    let mut started: Option<Started> = None;
+    let port = loop {
+        match status(core).await {
+            Some(status) if status.version == env!("CARGO_PKG_VERSION") => break status.port,
+            // Stop the data plane of the other version. The new data plane takes over the network devices, so
+            // existing connections survive.
+            Some(_older) => drop(ask(core, Request::End).await),
+            None => {}
         }
+        if started.as_ref().is_some_and(Started::has_exited) {
+            let why = std::fs::read_to_string(dir.join(FAILURE));
+            return Err(why.unwrap_or_else(|_none| NO_REASON.to_owned()));
+        }
+        if started.is_none() {
+            let dir = dir.clone();
+            let launched = core.work.run(move || launch(&dir, node, for_frames(listen))).await;
+            started = launched.map_err(|error| error.to_string())?;
+        }
+        if began.elapsed() > STARTS_WITHIN && !std::mem::replace(&mut has_told, true) {
+            tracing::warn!("the data plane does not answer yet: waiting for it");
+        }
+        tokio::time::sleep((began.elapsed() / 10).clamp(ASK_AGAIN.0, ASK_AGAIN.1)).await;
     };
-    let late = |_elapsed| {
-        let why = std::fs::read_to_string(&failure);
-        why.unwrap_or_else(|_none| "the data plane did not start in time".to_owned())
-    };
-    tokio::time::timeout(STARTS_WITHIN, answers).await.map_err(late)?;
     let wanted = for_frames(listen).port();
-    if let Some(port) = status(core).await.map(|it| it.port).filter(|port| *port != wanted) {
+    if started.is_some() && port != wanted {
         tracing::warn!(wanted, port, "the UDP port for networks is in use: using another port");
     }
     connect(core).await
@@ -242,22 +251,44 @@ async fn connect(core: &Core) -> Result<UnixStream, String> {
     connected.map_err(|error| error.to_string())
 }
 
-fn launch(dir: &Path, node: NodeId, listen: SocketAddr) -> std::io::Result<()> {
+/// Starts a data plane, unless one lives.
+fn launch(dir: &Path, node: NodeId, listen: SocketAddr) -> std::io::Result<Option<Started>> {
+    if swarm_network::is_running(dir) {
+        return Ok(None);
+    }
     std::fs::remove_file(dir.join(FAILURE)).ok();
-    swarm_network::start(&PathBuf::from("/proc/self/exe"), dir, node, listen)
+    swarm_network::start(&PathBuf::from("/proc/self/exe"), dir, node, listen).map(Some)
+}
+
+/// Sends a request that ends the data plane, and returns whether it was answered. Waits for a data plane that is
+/// still starting. Blocking.
+#[expect(clippy::disallowed_methods, reason = "runs on a thread for blocking work")]
+fn ask_last(data_dir: &Path, request: &Request) -> bool {
+    for _ in 0..LAST_REQUESTS {
+        let began = Instant::now();
+        if client(data_dir).ask(request, PATIENCE).is_ok() {
+            return true;
+        }
+        // A request that used up its time was received: the data plane acts on it when it gets to it.
+        if began.elapsed() >= PATIENCE || !swarm_network::is_running(&data_dir.join(DIR)) {
+            break;
+        }
+        std::thread::sleep(ASK_AGAIN.1);
+    }
+    false
 }
 
 /// Ends the data plane of a stopped node, and leaves the networks in place. The data plane ignores SIGTERM, so a
 /// machine that shuts down would otherwise wait for it. Blocking.
 pub fn end_data_plane(data_dir: &Path) {
     // The request fails if the node has no networks.
-    client(data_dir).ask(&Request::End, PATIENCE).ok();
+    ask_last(data_dir, &Request::End);
 }
 
 /// Removes the networks of a node that has left its cluster. Blocking.
 pub(crate) fn clean_up(data_dir: &Path) {
     // The directory only exists if the node has started a data plane.
-    if !data_dir.join(DIR).exists() || client(data_dir).ask(&Request::Remove, PATIENCE).is_ok() {
+    if !data_dir.join(DIR).exists() || ask_last(data_dir, &Request::Remove) {
         return;
     }
     // The data plane was stopped, or has failed.

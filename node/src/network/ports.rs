@@ -5,10 +5,13 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_model::endpoint::Balance;
 use swarm_model::id::NodeId;
+use swarm_model::network::NetworkSpec;
+use swarm_model::object::Declaration as _;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
+use swarm_model::task_template::TaskTemplate;
 use swarm_model::view::View;
 use swarm_network::topology::PublishedPort;
 
@@ -33,6 +36,7 @@ struct Targets {
     balance: Balance,
     /// The node addresses on which the port is published. An empty list means all addresses of the node.
     addresses: Vec<Ipv4Addr>,
+    is_ipv4_only: bool,
     ready: Vec<SocketAddrV4>,
     all: Vec<SocketAddrV4>,
 }
@@ -71,6 +75,9 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
         let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6.contains(id), *id));
         let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
+        if has_closed_ports(view, &task.template) {
+            continue;
+        }
         // The task's ports are in the same order as the ports in its template. The index therefore finds the
         // declaration of a port even if the node has chosen the port's number.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
@@ -86,6 +93,7 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
                 targets.is_reserved |= task.template.ports.contains(port);
                 let declared = task.template.ports.get(at).unwrap_or(port);
                 targets.addresses.extend(options.addresses(declared));
+                targets.is_ipv4_only |= is_ipv4_only(view, task, declared);
                 // A task that waits for its restart keeps its port, but has no interface yet. Without a target,
                 // the port refuses connections instead of dropping them.
                 if task.desired == DesiredState::Ready {
@@ -99,11 +107,37 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
         }
     }
     let port = |((protocol, published), targets): (Key, Targets)| {
-        let Targets { is_reserved, balance, addresses, ready, all } = targets;
+        let Targets { is_reserved, balance, mut addresses, is_ipv4_only, ready, all } = targets;
+        if is_ipv4_only && addresses.is_empty() {
+            addresses.push(Ipv4Addr::UNSPECIFIED);
+        }
         let targets = if ready.is_empty() { all } else { ready };
         PublishedPort { protocol, published, addresses, is_reserved, balance, targets }
     };
     found.into_iter().map(port).collect()
+}
+
+/// Whether a task publishes none of its ports. As in Docker, internal networks close the ports of a standalone
+/// container, but not those of a service.
+pub(crate) fn has_closed_ports(view: &View, template: &TaskTemplate) -> bool {
+    template.standalone().is_some() && is_internal(view, template)
+}
+
+/// Whether tasks with this `template` have networks, and all of them are internal.
+pub(crate) fn is_internal(view: &View, template: &TaskTemplate) -> bool {
+    let networks = &template.runtime.program().networks;
+    let spec = |id| view.objects.get(&id).and_then(|object| NetworkSpec::of(&object.spec));
+    !networks.is_empty() && networks.iter().all(|it| spec(it.network).is_some_and(|it| it.internal))
+}
+
+/// Whether the port `declared` of a task stays closed over IPv6. If an update has removed the port, the previous
+/// spec decides until the task has ended.
+fn is_ipv4_only(view: &View, task: &Task, declared: &Port) -> bool {
+    view.services.get(&task.service).is_some_and(|service| {
+        let is_removed = !service.spec.task_template.ports.contains(declared);
+        let previous = service.previous_spec.as_ref().filter(|_| is_removed);
+        previous.unwrap_or(&service.spec).is_ipv4_only(declared)
+    })
 }
 
 /// Whether the service of a task has been removed or is being removed.
@@ -206,6 +240,23 @@ mod tests {
         service.removing = true;
         view.put_service(service);
         assert_eq!(leads(&view, HERE), [(81, vec![21])]);
+    }
+
+    #[test]
+    fn an_ipv4_only_port_stays_so_while_an_update_removes_it() {
+        let (mut view, old) = (View::default(), template(80, PublishMode::Ingress));
+        add(&mut view, 1, &old, &[(HERE, &old)]);
+        let addresses = |view: &View| of(view, HERE, &BTreeSet::new()).remove(0).addresses;
+        assert!(addresses(&view).is_empty());
+        let mut service = view.services[&ServiceId::from_raw(1)].as_ref().clone();
+        Arc::make_mut(&mut service.spec).ipv4_only_ports.clone_from(&old.ports);
+        view.put_service(service.clone());
+        assert_eq!(addresses(&view), [Ipv4Addr::UNSPECIFIED]);
+        service.previous_spec = Some(service.spec.clone());
+        let spec = Arc::make_mut(&mut service.spec);
+        (spec.task_template.ports, spec.ipv4_only_ports) = (Vec::new(), Vec::new());
+        view.put_service(service);
+        assert_eq!(addresses(&view), [Ipv4Addr::UNSPECIFIED]);
     }
 
     #[test]

@@ -23,11 +23,14 @@ enum Askers {
 
 fn askers(op: &Op) -> Askers {
     match op {
-        // A user may send a plan that replaces or removes a single task. Only the leader makes other plans.
+        // A user may send a plan that replaces, gives up or removes a single task. Only the leader makes other
+        // plans.
         Op::ApplyPlan { changes, .. }
             if matches!(
                 changes[..],
-                [Change::Yield { .. } | Change::SetDesired { desired: DesiredState::Remove, .. }]
+                [Change::Yield { .. }
+                    | Change::Orphan { .. }
+                    | Change::SetDesired { desired: DesiredState::Remove, .. }]
             ) =>
         {
             Askers::Members
@@ -47,12 +50,14 @@ fn askers(op: &Op) -> Askers {
         | Op::CreateObject { .. }
         | Op::UpdateObject { .. }
         | Op::RemoveObject { .. }
+        | Op::SettleLoss { .. }
         | Op::EditAll { .. } => Askers::Members,
         Op::UpdateNode { .. }
         | Op::UpdateCluster { .. }
         | Op::RotateToken { .. }
         | Op::ReplaceCa(_)
         | Op::CreateToken { .. }
+        | Op::AbandonNode { .. }
         | Op::RemoveNode { .. } => Askers::Managers,
         Op::InitCluster { .. }
         | Op::AddNode(_)
@@ -61,6 +66,7 @@ fn askers(op: &Op) -> Askers {
         | Op::ReportStatus { .. }
         | Op::ReportVolume { .. }
         | Op::ForgetVolumeData { .. }
+        | Op::ReportImages { .. }
         | Op::ApplyPlan { .. }
         | Op::SetSealingKey { .. }
         | Op::PinKey { .. }
@@ -84,15 +90,21 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
 /// A refusal that gives the reason and says on which nodes users may request the change.
 pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     let Peer { node_id, role, .. } = from;
-    // Each node may report its own volumes and certificate.
+    // Each node may report its own volumes, images and certificate.
     if matches!(op,
         Op::ReportVolume { node: id, .. }
         | Op::ForgetVolumeData { node: id, .. }
+        | Op::ReportImages { node: id, .. }
         | Op::ReportCertificate { id, .. } if *id == node_id
     ) {
         return Ok(());
     }
     let (view, askers) = (core.consensus.view(), askers(op));
+    // A node that has imported lost data reports that, too.
+    if matches!(op, Op::SettleLoss { node, heir, .. } if *heir == Some(node_id) && !view.nodes.contains_key(node))
+    {
+        return Ok(());
+    }
     let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
     if may_ask(role, askers, workers.unwrap_or_default()) {
         return Ok(());

@@ -140,7 +140,7 @@ fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16
         // reason is that the agent checks that the port is free before it starts the task, and an open port would
         // fail that check.
         let is_due = port.is_reserved || !targets.is_empty();
-        if port.protocol == Protocol::Tcp && port.addresses.is_empty() && is_due {
+        if port.protocol == Protocol::Tcp && port.has_all_ipv4_addresses() && is_due {
             routes.insert(
                 port.published,
                 Route { balance: port.balance, targets, inside: Vec::new() },

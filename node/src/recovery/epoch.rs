@@ -202,7 +202,7 @@ async fn catch_up(core: &Core, began: Instant) -> bool {
         // On a busy machine, seconds may pass between the node's start and this call, so silence before `began` is
         // not counted.
         let silent = core.silence().map_or_else(|| began.elapsed(), |it| it.min(began.elapsed()));
-        let patience = if hears_managers(core) { LEADERLESS } else { ALONE };
+        let patience = core.stretch(if hears_managers(core) { LEADERLESS } else { ALONE });
         let left = patience.saturating_sub(silent);
         if left.is_zero() {
             return false;

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::Role;
-use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
+use swarm_net::{allowance, frame};
 use swarm_raft::{OutlineAnswer, Relation, Status, Voters};
 use tokio::time::Instant;
 
@@ -119,7 +119,9 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
                     std::future::pending().await
                 }
             };
-            if undecided.is_none() && may_begin(core.id, &voters, &heard, &doubts, first) {
+            if undecided.is_none()
+                && may_begin(core.id, &voters, &heard, &doubts, waited(core, first))
+            {
                 return true;
             }
         }
@@ -134,15 +136,24 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
             continue;
         }
         let is_alone = is_alone(core.id, &status) && begun.elapsed() >= ALONE;
-        if is_alone || may_begin(core.id, &voters, &heard, &doubts, first) {
+        let waited = waited(core, first);
+        if is_alone || may_begin(core.id, &voters, &heard, &doubts, waited) {
             return true;
         }
-        let waited = first.map(|first: Instant| first.elapsed());
-        if waited.zip(patience).is_some_and(|(waited, patience)| waited >= patience) {
+        if patience.is_some_and(|patience| waited >= patience) {
             return false;
         }
         tokio::time::sleep(RETRY).await;
     }
+}
+
+/// How long this node has waited for further answers since the `first` one, without the time that distant voters
+/// need for an answer.
+fn waited(core: &Core, first: Option<Instant>) -> Duration {
+    let voters = core.consensus.status_now().voters;
+    let longest = voters.iter().filter_map(|id| core.transport.round_trip(*id)).max();
+    let since = first.map_or(Duration::ZERO, |first| first.elapsed());
+    since.saturating_sub(allowance::for_exchange(longest))
 }
 
 /// Asks `peer` for two things: the newest incarnation of this node that the peer knows, and the outline of the
@@ -212,16 +223,15 @@ fn is_alone(me: NodeId, status: &Status) -> bool {
     status.voters.len() == 1 && status.voters.contains(&me)
 }
 
-/// Whether enough voters have answered and nothing prevents this node from participating. `first` is the time of
-/// the first answer.
+/// Whether enough voters have answered and nothing prevents this node from participating. `waited` is the time
+/// since the first answer.
 fn may_begin(
     me: NodeId,
     voters: &Voters,
     heard: &BTreeSet<NodeId>,
     doubts: &Doubts,
-    first: Option<Instant>,
+    waited: Duration,
 ) -> bool {
-    let waited = first.map_or(Duration::ZERO, |first| first.elapsed());
     let all = voters.all();
     let patience = if doubts.is_settled(me, &all) { ABSENT } else { CONFLICT };
     let is_complete = all.iter().all(|id| *id == me || heard.contains(id));
@@ -300,14 +310,48 @@ fn had(core: &Core, node: NodeId) -> Option<(Term, Revision)> {
     Some((status.term, Revision(status.last_log.0.saturating_sub(lag))))
 }
 
+/// The start number that the replica has recorded for an earlier process of this node, if this start's number is
+/// not higher. The file with the number has then gone back without the replica.
+pub(crate) fn recorded_start(core: &Core) -> Option<u64> {
+    let life = core.consensus.view().nodes.get(&core.id)?.status.incarnation;
+    let boot = start_count::counted(life.boot())?;
+    (life != core.incarnation && boot >= core.incarnation.boot()).then_some(boot)
+}
+
+/// Starts the node again with a number above `recorded`. The replica of the only voter is the original, and stays.
+/// Any other replica is replaced, because it may have recorded a copy of this node, which may have voted since.
+pub(crate) async fn renumber(core: Arc<Core>, recorded: u64) {
+    pass(&core, recorded).await;
+    let reason = format!(
+        "this is start number {} of the node, but its replica has recorded start number {recorded}",
+        core.incarnation.boot()
+    );
+    if is_alone(core.id, &core.consensus.status_now()) {
+        tracing::warn!(reason, "starting again with a higher number");
+        core.restart.cancel();
+    } else {
+        quarantine::enter(&core, &reason).await;
+    }
+}
+
 /// Detects another process with this node's identity, until cancelled.
 pub(crate) async fn watch_for_a_double(core: Arc<Core>) {
-    let cancel = core.tasks.token();
-    let addr = tokio::select! {
-        () = cancel.cancelled() => return,
-        addr = recorded_double(&core) => addr,
-        () = remembered_double(&core) => None,
+    let double = async {
+        // Until the other nodes have accepted this start's number, a higher number may be from an earlier process.
+        core.consensus.gate().records_let_in().await;
+        tokio::select! {
+            addr = recorded_double(&core) => addr,
+            () = remembered_double(&core) => None,
+        }
     };
+    let Some(addr) = core.tasks.token().run_until_cancelled(double).await else { return };
+    // No other process can have reported to the only voter. Its log named the start in a record that was not known
+    // to be committed.
+    if let Some(recorded) = recorded_start(&core)
+        && is_alone(core.id, &core.consensus.status_now())
+    {
+        return renumber(core, recorded).await;
+    }
     let at = addr.map(|addr| format!(", at {addr}")).unwrap_or_default();
     let reason = format!(
         "another process runs as this node{at}: one of the two data directories is a copy \
@@ -467,11 +511,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_conflicting_log_makes_a_node_wait_longer_for_the_voters_that_are_silent() {
         let (me, peer, silent) = (NodeId::from_raw(1), NodeId::from_raw(2), NodeId::from_raw(3));
-        let (voters, first) = (voters(&[&[1, 2, 3]]), Some(Instant::now()));
+        let (voters, first) = (voters(&[&[1, 2, 3]]), Instant::now());
         let begins = |heard: &[NodeId], history| {
             let mut doubts = Doubts::default();
             heard.iter().for_each(|peer| doubts.note(*peer, history, None));
-            may_begin(me, &voters, &heard.iter().copied().collect(), &doubts, first)
+            may_begin(me, &voters, &heard.iter().copied().collect(), &doubts, first.elapsed())
         };
         let at_once = [begins(&[peer, silent], History::Unclear), begins(&[peer], History::Same)];
         assert_eq!(

@@ -178,7 +178,7 @@ fn tell(core: &Core, reason: &str, why: &str) {
 /// Keeps asking `peer` until it is the leader and grants the request.
 async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeId, Grant) {
     loop {
-        match core.transport.call(peer, Method::Readmit, ask.clone(), ATTEMPT).await {
+        match core.transport.call(peer, Method::Readmit, ask.clone(), core.stretch(ATTEMPT)).await {
             Ok(answer) => match frame::decode(&answer) {
                 Ok(grant) => return (peer, grant),
                 Err(error) => tell(core, reason, &error.to_string()),
@@ -280,7 +280,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
 fn elsewhere(core: &Core, asker: NodeId) -> Refusal {
     // Consensus keeps reporting a lost leader until a new leader is elected, so also check that the leader was
     // heard recently.
-    let heard = core.consensus.leader_silent().is_some_and(|silent| silent < GONE);
+    let heard = core.consensus.leader_silent().is_some_and(|silent| silent < core.stretch(GONE));
     match core.leader().filter(|leader| *leader != asker && *leader != core.id) {
         Some(leader) if heard => {
             Refusal::new(RefusalCode::NotLeader, format!("node {leader} leads"))

@@ -12,6 +12,7 @@ use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream, Transport};
 
+use crate::agent::output;
 use crate::api::backend::{LogsError, TaskLine};
 use crate::api::local_logs;
 use crate::core::Core;
@@ -47,6 +48,16 @@ pub(crate) fn fetch(
         }
     };
     stream::once(lines).flatten().boxed()
+}
+
+/// Lines of `tasks` on this node.
+pub(crate) fn own(
+    core: &Core,
+    tasks: &[TaskId],
+    query: LogQuery,
+) -> BoxStream<'static, Result<TaskLine, LogsError>> {
+    let (board, now) = (core.board.get().cloned(), core.clock.now());
+    local_logs(tasks, |task| output::lines(&core.logs, board.clone(), task, (query, now)))
 }
 
 /// Why another node does not answer, without repeating the node's name.
@@ -90,7 +101,7 @@ fn receive(stream: MessageStream) -> BoxStream<'static, Result<TaskLine, LogsErr
 pub(crate) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<Ask>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
-    let lines = local_logs(&core.logs, &ask.tasks, ask.query);
+    let lines = own(&core, &ask.tasks, ask.query);
     let send = async move {
         let mut batches = lines.ready_chunks(LINES_PER_MESSAGE);
         while let Some(batch) = batches.next().await {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use swarm_model::id::{ObjectId, RequestId, TaskId};
+use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
 use swarm_net::frame;
 use swarm_net::rpc::Method;
 use swarm_runtime::archive::Transfer;
@@ -117,6 +117,18 @@ pub enum VolumeOperation {
         /// If set, only the directory of this slot is deleted. The directory's name is the value of the template
         /// field `.Task.Index`, which is the slot number minus one.
         slot: Option<u32>,
+    },
+    /// Receives the files as a tar archive, in place of other data.
+    Restore {
+        /// Whether the archive replaces the files that the volume has on the node.
+        replace: bool,
+        /// The removed node whose slots get the files.
+        lost: Option<NodeId>,
+    },
+    /// Takes its directory from a slot, but keeps the files in the volume under another name.
+    SetAside {
+        /// The number of the slot.
+        slot: u32,
     },
 }
 

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use swarm_model::id::ObjectId;
+use swarm_control::task_name;
+use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
@@ -33,9 +36,16 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
     let work = async {
         let done = match ask.transfer {
             VolumeOperation::Export => export(&core, ask, &mut sender).await,
-            VolumeOperation::Import => import(&core, ask, receiver, silence).await,
+            VolumeOperation::Import => import(&core, ask, receiver, silence, false, None).await,
+            VolumeOperation::Restore { replace, lost } => {
+                import(&core, ask, receiver, silence, replace, lost).await
+            }
+            VolumeOperation::SetAside { slot } => {
+                let renamed = volumes::delete_unused(&core, ask.volume, ask.name, Some(slot), true);
+                Box::pin(renamed).await.map(|()| String::new())
+            }
             VolumeOperation::Delete { slot } => {
-                let deleted = volumes::delete_unused(&core, ask.volume, ask.name, slot);
+                let deleted = volumes::delete_unused(&core, ask.volume, ask.name, slot, false);
                 Box::pin(deleted).await.map(|()| String::new())
             }
         };
@@ -52,7 +62,8 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
 /// Sends all files. Returns a message for the user.
 async fn export(core: &Core, ask: VolumeAsk, to: &mut MessageSender) -> Result<String, String> {
     let (parts, mut packed) = mpsc::channel(PARTS);
-    let volumes = core.volumes.clone();
+    let (volumes, id, name) = (core.volumes.clone(), ask.volume, ask.name.clone());
+    let (before, writer_at_start) = (volumes.unused(id), writer(core, id));
     let pack = move || {
         let out = BufWriter::with_capacity(DATA_MAX, PackedWriter(parts));
         volumes.export(ask.volume, &ask.name, out)
@@ -64,11 +75,29 @@ async fn export(core: &Core, ask: VolumeAsk, to: &mut MessageSender) -> Result<S
     }
     let left_out = packing.await.map_err(|error| error.to_string())?;
     let left_out = left_out.map_err(|error| error.to_string())?;
-    Ok(match left_out.count {
-        0 => String::new(),
-        1 => format!("{} is a socket and was left out", left_out.first),
-        many => format!("{} and {} more sockets were left out", left_out.first, many - 1),
-    })
+    let sockets = match left_out.count {
+        0 => None,
+        1 => Some(format!("{} is a socket and was left out", left_out.first)),
+        many => Some(format!("{} and {} more sockets were left out", left_out.first, many - 1)),
+    };
+    let has_started = (core.volumes.unused(id) != before).then(|| "a new task".to_owned());
+    let torn = writer_at_start.or_else(|| writer(core, id)).or(has_started).map(|task| {
+        format!(
+            "{task} could write to volume {name} during the export, so the files in the archive may not fit \
+             together: stop the task first for a reliable copy"
+        )
+    });
+    Ok(torn.into_iter().chain(sockets).collect::<Vec<_>>().join("\n"))
+}
+
+/// The name of a task on this node that can write to a volume.
+fn writer(core: &Core, volume: ObjectId) -> Option<String> {
+    let view = core.consensus.view();
+    let writes =
+        |task: &Task| task.template.runtime.program().written_volumes().any(|it| it == volume);
+    let mut started =
+        view.tasks_on(core.id).filter(|it| it.status.state >= ObservedState::Starting);
+    started.find(|task| writes(task)).map(|task| task_name(&view, task))
 }
 
 /// Creates the volume from the received archive, and records that this node holds data for the volume. Returns a
@@ -78,6 +107,8 @@ async fn import(
     ask: VolumeAsk,
     mut from: MessageReceiver,
     silence: Duration,
+    replace: bool,
+    lost: Option<NodeId>,
 ) -> Result<String, String> {
     let (parts, arriving) = mpsc::channel(PARTS);
     let (store, VolumeAsk { volume: id, name, .. }) = (core.volumes.clone(), ask);
@@ -90,7 +121,13 @@ async fn import(
     }
     let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
-    let unpacking = tokio::task::spawn_blocking(move || store.import(before, &called, input));
+    let unpacking = tokio::task::spawn_blocking(move || {
+        if replace {
+            store.replace(before, &called, input)
+        } else {
+            store.import(before, &called, input)
+        }
+    });
     while let Some(message) = from.recv_unless_silent(silence).await {
         let part = match Chunk::of_message(message) {
             Ok(Chunk::Ping) => continue,
@@ -107,7 +144,7 @@ async fn import(
     drop(parts);
     let unpacked = unpacking.await.map_err(|error| error.to_string())?;
     unpacked.map_err(|error| error.to_string())?;
-    match timeout(PATIENCE, announced(core, id)).await {
+    match timeout(PATIENCE, announced(core, id, lost)).await {
         Ok(Some(Existence::Noted)) => Ok(String::new()),
         Ok(Some(Existence::Removed)) => {
             Err(format!("volume {name} and its files were removed during the import"))
@@ -121,11 +158,12 @@ async fn import(
 
 /// Tells the cluster that this node holds data for a volume. Continues even if the caller no longer waits. Returns
 /// `None` if the node stops first. In that case, the node reports the data after its next start.
-async fn announced(core: &Arc<Core>, id: ObjectId) -> Option<Existence> {
+async fn announced(core: &Arc<Core>, id: ObjectId, lost: Option<NodeId>) -> Option<Existence> {
     let (done, existence) = oneshot::channel();
     let (node, cancel) = (core.clone(), core.tasks.token());
     let announce = async move {
-        let Some(existence) = cancel.run_until_cancelled(volumes::announce(&node, id)).await else {
+        let Some(existence) = cancel.run_until_cancelled(volumes::announce(&node, id, lost)).await
+        else {
             return;
         };
         if existence == Existence::Removed {
@@ -195,6 +233,8 @@ pub(crate) mod fuzz {
             VolumeOperation::Export,
             VolumeOperation::Import,
             VolumeOperation::Delete { slot: Some(2) },
+            VolumeOperation::Restore { replace: true, lost: Some(NodeId::from_raw(5)) },
+            VolumeOperation::SetAside { slot: 2 },
         ];
         all.into_iter().map(|transfer| frame::encode(&ask(transfer)).to_vec()).collect()
     });

@@ -14,8 +14,9 @@ use swarm_net::rpc::RefusalCode;
 
 use crate::membership::join::JoinRequest;
 
-/// Time limit for the managers' answers.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Time limit for the managers' answers. It is long enough for a distant manager, because a running cluster
+/// that is overlooked would be fenced.
+const PATIENCE: Duration = Duration::from_secs(6);
 
 /// The meaning of a manager's answer.
 #[derive(Debug, PartialEq, Eq)]
