@@ -6,11 +6,11 @@
 use serde_json::json;
 use swarm_model::clock::Clock as _;
 use swarm_model::ingress::INGRESS;
-use swarm_node::api::types::{ContainerEntry, ImageEntry, Info};
+use swarm_node::api::types::{ContainerEntry, DiskItem, DiskUsage, DiskUse, ImageEntry, Info};
 use swarm_node::clock::SystemClock;
 
 use super::call::Call;
-use super::containers::summary;
+use super::containers::{list, summary};
 use super::error::Error;
 use super::filters::Filters;
 use super::networks::{BRIDGE, name};
@@ -23,14 +23,16 @@ use super::{images, volumes};
 /// The first version of Docker's API that prunes only anonymous volumes by default.
 const KEEPS_NAMED_VOLUMES: Version = Version(1, 42);
 
-/// Reports the disk usage of this node. Only the sizes of images are known.
+/// Reports the disk usage of this node.
 pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     let images: Vec<ImageEntry> = call.node.get("/v1/images", &[]).await?;
     let containers: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
     let volumes: Vec<Object> = call.node.get("/v1/volumes", &[]).await?;
+    let disk: DiskUsage = call.node.get("/v1/system/df", &[]).await?;
     let image = |image: &ImageEntry| {
-        let mut it = images::to_docker(image);
-        it["SharedSize"] = json!(0);
+        let (mut it, found) = (images::to_docker(image), disk.item(DiskUse::Images, &image.id));
+        it["Size"] = json!(found.map_or(image.size, |it| it.size));
+        it["SharedSize"] = json!(found.map_or(0, |it| it.shared_size));
         it["Containers"] =
             json!(containers.iter().filter(|it| summary::image(it).1 == image.id).count());
         it
@@ -39,23 +41,31 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     let volume = |volume: &Object| {
         let mut it = volumes::to_docker(volume, &info.data_dir);
         it["UsageData"] = json!({
-            "Size": -1,
+            "Size": disk.item(DiskUse::Volumes, &volume.id).map_or(0, |it| it.size),
             "RefCount": volume.status["Services"].as_array().map_or(0, Vec::len),
         });
         it
     };
-    let now = SystemClock.now();
-    let container = |entry: &ContainerEntry| {
+    let (now, mut shown) = (SystemClock.now(), Vec::new());
+    for entry in &containers {
         let mut it = summary::to_docker(entry, now);
         summary::add_volume_paths(entry, &info.data_dir, &mut it);
-        it
+        list::add_sizes(&call.node, entry, &mut it).await;
+        shown.push(it);
+    }
+    let cache = |item: &DiskItem| {
+        json!({
+            "ID": item.id, "Type": "regular", "Description": item.name, "Size": item.size,
+            "InUse": item.active, "Shared": false, "CreatedAt": now, "UsageCount": 0,
+        })
     };
+    let caches = disk.group(DiskUse::BuildCache).into_iter().flat_map(|group| &group.items);
     reply::ok(&json!({
-        "LayersSize": images.iter().map(|image| image.size).sum::<u64>(),
+        "LayersSize": disk.group(DiskUse::Images).map_or(0, |group| group.size),
         "Images": images.iter().map(image).collect::<Vec<_>>(),
-        "Containers": containers.iter().map(container).collect::<Vec<_>>(),
+        "Containers": shown,
         "Volumes": volumes.iter().filter(|it| volumes::is_local(it, &info)).map(volume).collect::<Vec<_>>(),
-        "BuildCache": [],
+        "BuildCache": caches.map(cache).collect::<Vec<_>>(),
     }))
 }
 
@@ -111,6 +121,9 @@ pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
         volumes::is_local(volume, &info)
             && (all || volume.spec["Labels"].get(volumes::ANONYMOUS).is_some())
     };
+    let disk: DiskUsage = call.node.get("/v1/system/df", &[("type", "volumes")]).await?;
     let removed = prune(call, "volumes", &filters, &wanted).await?;
-    reply::ok(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": 0 }))
+    let sizes = disk.groups.iter().flat_map(|group| &group.items);
+    let freed: u64 = sizes.filter(|it| removed.contains(&it.name)).map(|it| it.size).sum();
+    reply::ok(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": freed }))
 }

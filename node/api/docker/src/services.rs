@@ -21,7 +21,7 @@ use super::node::{Node, path};
 use super::object_meta::ObjectMeta;
 use super::reply::{self, Reply};
 use super::response_cache::{self, Volatile};
-use super::spec::types::{Attachment, Port};
+use super::spec::types::Port;
 use super::spec::{self, Client, Networks, ServiceSpec, round_trip};
 
 /// A service in Docker's form.
@@ -168,9 +168,8 @@ async fn requested(
     before: Option<&service::ServiceSpec>,
 ) -> Result<(service::ServiceSpec, Vec<String>), Error> {
     let whole = call.body::<Value>().await?.value;
-    let Parsed { value: mut wanted, mut warnings } =
+    let Parsed { value: mut wanted, warnings } =
         body::parse::<ServiceSpec>(whole.to_string().as_bytes())?;
-    warnings.extend(isolate(&call.node, &mut wanted).await?);
     let networks = networks(&call.node, &wanted).await?;
     let mut client = Client { version: call.version, networks, warnings };
     let mut spec = match before {
@@ -183,45 +182,10 @@ async fn requested(
         }
     };
     round_trip::remember(&mut spec, &whole);
-    if is_exposed(&spec) && !before.is_some_and(is_exposed) {
-        client.warnings.push(EXPOSED.to_owned());
-    }
     if let Some(container) = spec.task_template.runtime.container() {
         client.warnings.extend(logins::unshared(call, &container.image).await);
     }
     Ok((spec, client.warnings))
-}
-
-/// The warning for a service that shares its node's network, although Docker would isolate the service.
-const EXPOSED: &str = "the service has no network, so it shares that of its node, and other machines reach every \
-    port that it listens on: isolate it with --network NAME, or confirm this with --network host";
-
-/// Whether a service shares the network of its node without having requested the host network.
-fn is_exposed(spec: &service::ServiceSpec) -> bool {
-    let template = &spec.task_template;
-    template.runtime.container().is_some_and(|container| container.network.is_none())
-        && template.runtime.program().networks.is_empty()
-        && !template.ports.iter().any(|port| port.is_ingress())
-}
-
-/// Attaches a service to the default network if the service sets a `net.*` sysctl but has no network. Without a
-/// network of its own, the service would share its node's network. Returns a warning if the service was attached.
-async fn isolate(node: &Node, spec: &mut ServiceSpec) -> Result<Option<String>, Error> {
-    let template = &mut spec.task_template;
-    let has_network = !spec.networks.is_empty()
-        || !template.networks.is_empty()
-        || spec
-            .endpoint_spec
-            .ports
-            .iter()
-            .any(|it| it.publish_mode != "host" && it.published_port > 0);
-    let mut names = template.container_spec.sysctls.keys();
-    let Some(name) = names.find(|name| name.starts_with("net.")).filter(|_| !has_network) else {
-        return Ok(None);
-    };
-    let (id, network) = super::networks::find(node, super::networks::BRIDGE).await?;
-    template.networks.push(Attachment { target: id.to_string(), aliases: Vec::new() });
-    Ok(Some(format!("the service joins the network {network}, because {name} needs a network")))
 }
 
 async fn networks(node: &Node, spec: &ServiceSpec) -> Result<Networks, Error> {

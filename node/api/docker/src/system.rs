@@ -4,6 +4,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use swarm_model::node::{Node, Role};
 use swarm_node::api::types::{ContainerEntry, ContainerState, ImageEntry, Info, NodeEntry};
+use swarm_runtime::cgroup::Features;
 
 use super::call::Call;
 use super::cluster::handlers::describe;
@@ -122,7 +123,7 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let all: Vec<Object> = node.get("/v1/networks", &[]).await.unwrap_or_default();
     let mut warnings = stored.record.warnings();
     warnings.extend(all.iter().flat_map(networks::warnings));
-    reply::ok(&json!({
+    reply::ok(&with_limits(json!({
         "ID": info.node_id,
         "Name": info.hostname,
         "ServerVersion": ENGINE,
@@ -156,7 +157,25 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": [], "Mirrors": [] },
         "Swarm": swarm,
         "Warnings": warnings,
-    }))
+    })))
+}
+
+/// Adds the fields that say which limits containers can have on this node.
+fn with_limits(mut info: Value) -> Value {
+    let Features { cpu, cpuset, memory, swap, pids } = Features::here();
+    for (name, has) in [
+        ("MemoryLimit", memory),
+        ("SwapLimit", swap),
+        ("CpuCfsPeriod", cpu),
+        ("CpuCfsQuota", cpu),
+        ("CPUShares", cpu),
+        ("CPUSet", cpuset),
+        ("PidsLimit", pids),
+        ("OomKillDisable", false),
+    ] {
+        info[name] = Value::Bool(has);
+    }
+    info
 }
 
 /// Responds without a digest. Clients ask for an image's digest before they create a service. A client that gets

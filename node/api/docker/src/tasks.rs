@@ -107,6 +107,7 @@ fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<
     let mut specs: BTreeMap<*const TaskTemplate, Rc<RawValue>> = BTreeMap::new();
     let shown = |task: &'a Task| {
         let (status, known) = (&task.status, specs.entry(Arc::as_ptr(&task.template)));
+        let observed = if status.is_restarting() { ObservedState::Starting } else { status.state };
         Shown {
             id: task.id,
             stamp: task.meta.into(),
@@ -117,7 +118,7 @@ fn to_docker<'a>(view: &View, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<
             node: task.node.map(|node| node.to_string()).unwrap_or_default(),
             status: Status {
                 timestamp: status.since,
-                state: state(status.state, status.health.as_ref().map(|it| it.status))
+                state: state(observed, status.health.as_ref().map(|it| it.status))
                     .to_string()
                     .to_lowercase(),
                 message: &status.message,

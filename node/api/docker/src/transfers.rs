@@ -149,7 +149,7 @@ fn progress(line: &[u8], transfer: Transfer, old_id: Option<&str>) -> Vec<Value>
                 (false, false) => json!({ "status": "Pushed", "id": id, "progressDetail": {} }),
             }]
         }
-        Ok(ImageLine::Done(ImageName { name, id })) => {
+        Ok(ImageLine::Done(ImageName { name, id, warning })) => {
             let name = name.unwrap_or_default();
             let Transfer::Push { size } = transfer else {
                 let is_same = old_id == Some(id.as_str());
@@ -160,10 +160,12 @@ fn progress(line: &[u8], transfer: Transfer, old_id: Option<&str>) -> Vec<Value>
                 ];
             };
             let tag = Reference::split(&name).1.unwrap_or("latest");
-            vec![
+            let warning = warning.map(|text| json!({ "status": format!("WARNING: {text}") }));
+            let done = [
                 json!({ "status": format!("{tag}: digest: {id} size: {size}") }),
                 json!({ "progressDetail": {}, "aux": { "Tag": tag, "Digest": id, "Size": size } }),
-            ]
+            ];
+            warning.into_iter().chain(done).collect()
         }
         Err(_no_line) => {
             let message = failure(line);

@@ -23,15 +23,17 @@ use crate::spec;
 /// Go's zero time, which means "not set".
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-/// The port bindings in Docker's form. `any` is the text that is shown for the unspecified address.
+/// The port bindings in Docker's form. `any` is the text that is shown for a port without an address.
 fn bindings(
     entry: &ContainerEntry,
     ports: &[Port],
     any: &str,
 ) -> BTreeMap<String, Option<Vec<Value>>> {
     let mut all: BTreeMap<_, Option<Vec<_>>> = BTreeMap::new();
+    let bound = StandaloneOptions::of(&entry.task_template).bound;
     for (port, address) in with_addresses(entry, ports) {
-        let address = if address.is_unspecified() { any.to_owned() } else { address.to_string() };
+        let is_any = address.is_unspecified() && !bound.contains(&(port, address));
+        let address = if is_any { any.to_owned() } else { address.to_string() };
         let number = if port.is_free() { String::new() } else { port.published.to_string() };
         let known = all.entry(format!("{}/{}", port.target, port.protocol)).or_default();
         known.get_or_insert_default().push(json!({ "HostIp": address, "HostPort": number }));

@@ -130,8 +130,9 @@ pub(super) fn ports(
         let refused = |reason: &str| Error::invalid(format!("port {port}: {reason}"));
         let address = match host_ip.parse::<IpAddr>() {
             _ if host_ip.is_empty() => None,
-            Ok(address) if address.is_unspecified() => None,
+            // 0.0.0.0 is a binding, too: it keeps the port closed over IPv6.
             Ok(IpAddr::V4(address)) => Some(address),
+            Ok(address) if address.is_unspecified() => None,
             Ok(IpAddr::V6(_)) => {
                 warnings.push(format!(
                     "port {port} is not published at {host_ip}: a port cannot be bound to a given IPv6 address"

@@ -28,10 +28,9 @@ pub(crate) async fn changes(call: &Call, container: &str) -> Result<Reply, Error
     reply::ok(&changes.map_err(missing(container))?.into_iter().map(change).collect::<Vec<_>>())
 }
 
-/// The size of the files that a container has added or modified. `None` if the container is not a standalone
-/// container, or if a file disappears while the sizes are added up.
+/// The size of the files that a container has added or modified. `None` if a file disappears
+/// while the sizes are added up.
 pub(super) async fn size(node: &Node, entry: &ContainerEntry) -> Option<u64> {
-    entry.task_template.standalone()?;
     node.get(&route(&entry.id, "size"), &[]).await.ok()
 }
 

@@ -69,12 +69,11 @@ pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<
 }
 
 /// Adds the sizes of a container's files to `shown`, if they are known.
-async fn add_sizes(node: &Node, entry: &ContainerEntry, shown: &mut Value) {
+pub(crate) async fn add_sizes(node: &Node, entry: &ContainerEntry, shown: &mut Value) {
     let Some(own) = layer::size(node, entry).await else { return };
     shown["SizeRw"] = json!(own);
-    if let Ok(details) = images::find(node, &summary::image(entry).1).await {
-        shown["SizeRootFs"] = json!(details.image.size.saturating_add(own));
-    }
+    let image = images::find(node, &summary::image(entry).1).await;
+    shown["SizeRootFs"] = json!(image.map_or(0, |it| it.image.size).saturating_add(own));
 }
 
 /// Refuses filters and states that Docker does not know.

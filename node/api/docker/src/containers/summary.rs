@@ -117,6 +117,7 @@ pub(super) fn command(container: &ContainerSpec) -> Vec<String> {
 pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
     match entry.status.as_ref().filter(|_status| entry.state == ContainerState::Running) {
         None => &[],
+        Some(_) if entry.ports_closed => &[],
         Some(status) if status.ports.is_empty() => &entry.task_template.ports,
         Some(status) => &status.ports,
     }

@@ -193,7 +193,9 @@ fn a_port_answers_at_its_addresses_unless_one_binding_has_none() {
         all.unwrap_or_default().iter().map(|it| it["HostIp"].clone()).collect::<Vec<_>>()
     };
     assert_eq!(shown(&["127.0.0.1", "10.0.0.1", "::1"]), ["127.0.0.1", "10.0.0.1"]);
-    assert_eq!(shown(&["127.0.0.1", "0.0.0.0"]), [""]);
+    assert_eq!(shown(&["127.0.0.1", ""]), [""]);
+    assert_eq!(shown(&["0.0.0.0"]), ["0.0.0.0"]);
+    assert_eq!(shown(&["0.0.0.0", "::"]), [""]);
     assert!(shown(&["::1"]).is_empty());
 }
 

@@ -8,6 +8,7 @@ use swarm_manifest::docker::NOT_EVERYWHERE;
 use swarm_model::container::{ContainerSpec, Network};
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::ObjectId;
+use swarm_model::ingress;
 use swarm_model::name::Name;
 use swarm_model::placement::{Constraint, Preference as Goal};
 use swarm_model::port;
@@ -54,7 +55,8 @@ fn invalid(error: impl ToString) -> Error {
 pub(crate) fn empty(name: &str) -> Result<service::ServiceSpec, Error> {
     let container = ContainerSpec { new_privileges: true, ..ContainerSpec::default() };
     let runtime = RuntimeSpec::Container(Box::new(container));
-    let template = TaskTemplate { runtime, ..TaskTemplate::default() };
+    let mut template = TaskTemplate { runtime, ..TaskTemplate::default() };
+    template.isolate();
     let mode = ServiceMode::Replicated { replicas: 1 };
     Ok(service::ServiceSpec::new(name.parse().map_err(invalid)?, mode, template))
 }
@@ -201,6 +203,11 @@ fn change_template(
     if wanted.networks != shown.networks {
         join(template, &wanted.networks, &client.networks, warnings)?;
     }
+    // The kernel parameters of the node's network cannot be set.
+    let sysctls = template.runtime.container().map(|it| &it.sysctls);
+    if sysctls.is_some_and(|it| it.keys().any(|name| name.starts_with("net."))) {
+        template.isolate();
+    }
     if wanted.resources != shown.resources {
         change_resources(&mut template.resources, &shown.resources, &wanted.resources);
     }
@@ -219,7 +226,7 @@ fn change_template(
     Ok(())
 }
 
-/// Attaches the tasks to cluster networks, to the host network, or to none.
+/// Attaches the tasks to cluster networks, to the host network, or to none. Without any, the tasks are isolated.
 fn join(
     template: &mut TaskTemplate,
     wanted: &[Attachment],
@@ -245,6 +252,9 @@ fn join(
         let before = template.runtime.program().networks.iter().find(|it| it.network == network);
         let address = before.and_then(|it| it.address);
         joined.push(NetworkReference { network, name, aliases, address });
+    }
+    if wanted.is_empty() {
+        joined.push(ingress::reference());
     }
     match &mut template.runtime {
         RuntimeSpec::Process(program) => program.networks = joined,

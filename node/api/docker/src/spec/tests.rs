@@ -310,6 +310,21 @@ fn what_swarm_does_not_have_is_refused_or_named() {
 }
 
 #[test]
+fn a_service_without_networks_is_isolated_unless_it_already_shares_that_of_its_node() {
+    const PLAIN: &str = r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"app:1"}}}"#;
+    let shares = |before: &service::ServiceSpec| {
+        let (spec, _) = sent(before, PLAIN, NEWEST).expect("is valid");
+        assert!(ServiceSpec::of(&spec).task_template.networks.is_empty());
+        spec.task_template.shares_node_network()
+    };
+    let host = r#"{"Name":"web","TaskTemplate":{"Networks":[{"Target":"host"}]}}"#;
+    let mut plain = created(PLAIN).0;
+    assert!(!shares(&plain) && !shares(&created(WEB).0) && !shares(&created(host).0));
+    plain.task_template.runtime.program_mut().networks.clear();
+    assert!(shares(&plain));
+}
+
+#[test]
 fn networks_are_joined_by_name_and_kept_by_id() {
     let (spec, _) = created(WEB);
     let shown = ServiceSpec::of(&spec);

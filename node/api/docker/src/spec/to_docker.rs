@@ -2,6 +2,7 @@
 
 use swarm_model::container::{ContainerSpec as Container, Network, Seccomp as Filter};
 use swarm_model::endpoint::EndpointMode;
+use swarm_model::ingress::INGRESS;
 use swarm_model::placement::Preference as Goal;
 use swarm_model::port;
 use swarm_model::probe::{Check, Probe, ProbeTiming};
@@ -117,7 +118,11 @@ pub(crate) fn template(template: &TaskTemplate) -> TaskSpec {
         networks: match own {
             Some(Network::Host) => vec![predefined("host")],
             Some(Network::None) => vec![predefined("none")],
-            None => template.runtime.program().networks.iter().map(attachment).collect(),
+            // As in Docker, a spec does not list the network that a service gets by itself.
+            None => {
+                let networks = template.runtime.program().networks.iter();
+                networks.filter(|it| it.name != INGRESS).map(attachment).collect()
+            }
         },
         force_update: template.force_update,
         runtime: "container".to_owned(),
