@@ -11,7 +11,7 @@ use crate::cursor::Cursor;
 use crate::finding::MISSING;
 use crate::names::RELEASED_LABEL;
 use crate::native::{Native, labels};
-use crate::object_index::ObjectIndex;
+use crate::object_index::{ObjectIndex, WORKLOADS, template};
 use crate::quantity;
 use crate::selector::selects;
 use crate::state::DELETION_CANCELLED;
@@ -84,6 +84,35 @@ pub(crate) fn check_new_user(
     if is_released && !is_user && !root.is_recorded() {
         at.refuse("the claim is still being deleted: try again when it is gone");
     }
+}
+
+/// Refuses a workload that would give a claim with the access mode `ReadWriteOncePod` a second pod. `at` is the
+/// workload's reference to the claim. Jobs and stored workloads only get a warning.
+pub(crate) fn check_single_pod(
+    world: &ObjectIndex<'_>,
+    claim: &Cursor<'_>,
+    at: &Cursor<'_>,
+    has_several_pods: bool,
+) {
+    if !claim.get("spec.accessModes").texts().contains(&"ReadWriteOncePod") {
+        return;
+    }
+    let mounts = |other: &Cursor<'_>| {
+        let volumes = template(other).get("spec.volumes").items();
+        other.key() != at.key()
+            && volumes.iter().any(|it| it.get("persistentVolumeClaim.claimName").str() == at.str())
+    };
+    let other = world.all(&WORKLOADS, &at.key().namespace).into_iter().find(mounts);
+    let (user, is_job) = match &other {
+        _ if has_several_pods => ("this workload has several".to_owned(), false),
+        Some(other) => {
+            let is_job = [other.key(), at.key()].iter().any(|it| it.kind.ends_with("Job"));
+            (format!("{} mounts it too", other.key().title()), is_job)
+        }
+        None => return,
+    };
+    let reason = format!("the claim allows only one pod (ReadWriteOncePod), but {user}");
+    if is_job || at.is_recorded() { at.warn(reason) } else { at.refuse(reason) }
 }
 
 /// Whether `swarm volume rm` has removed the volume of a claim. The volume must then be declared again. Otherwise

@@ -39,14 +39,22 @@ pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
     if kind == "Secret" && secret_type(old) != secret_type(new) {
         new.get("type").refuse(REASON);
     }
-    if kind == "ConfigMap" && old.get("immutable").is_true() {
+    if matches!(kind, "ConfigMap" | "Secret") && old.get("immutable").is_true() {
         if !new.get("immutable").is_true() {
             new.get("immutable").refuse(REASON);
         }
-        if data::bytes(old) != data::bytes(new) {
+        if content(old) != content(new) {
             new.get("data").refuse(REASON);
         }
     }
+}
+
+/// The data of a ConfigMap, or the keys of a Secret. The record of a Secret has no values, so the node compares
+/// them when it encrypts them.
+fn content<'a>(root: &Cursor<'a>) -> Vec<(&'a str, Vec<u8>)> {
+    let is_secret = root.key().kind == "Secret";
+    let known = |bytes: Vec<u8>| if is_secret { vec![u8::from(bytes.is_empty())] } else { bytes };
+    data::bytes(root).into_iter().map(|(key, bytes)| (key, known(bytes))).collect()
 }
 
 /// The value of a spec field, or the field's default. The value is normalised: order and empty parts are ignored.

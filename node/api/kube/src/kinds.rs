@@ -57,7 +57,11 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("ClusterRoleBinding", RBAC, NO_API),
     kind("Ingress", NETWORKING, NO_ROUTER),
     kind("IngressClass", NETWORKING, NO_ROUTER),
-    kind("StorageClass", "storage.k8s.io/v1", Ignored("each volume is a directory of a node")),
+    kind(
+        "StorageClass",
+        "storage.k8s.io/v1",
+        Differs("its `reclaimPolicy`; each volume is a directory of a node"),
+    ),
     kind("PriorityClass", "scheduling.k8s.io/v1", Ignored("only the two system classes count")),
     kind("ResourceQuota", "v1", Ignored("namespaces have no quotas")),
     kind("LimitRange", "v1", Ignored("only the resources in each pod count")),

@@ -29,6 +29,7 @@ mod pod;
 mod pod_metadata;
 mod quantity;
 mod record;
+mod retention;
 mod scaling;
 mod selector;
 mod service;
@@ -48,12 +49,13 @@ pub use history::{History, Revision};
 pub use kinds::{has_namespace, recorded_kinds, refused_kinds, why_refused, why_unknown};
 pub use missing::missing;
 pub use names::{
-    CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RECORD_LABEL, RELEASED_LABEL, REVISION_ANNOTATION,
-    is_label_key, is_label_value, pod_name, secret_key, template_volume,
+    CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RECORD_LABEL, RELEASED_LABEL, RETAIN_LABEL,
+    REVISION_ANNOTATION, is_label_key, is_label_value, pod_name, secret_key, template_volume,
 };
 pub use object::{Object, is_manifest, read};
 pub use pod_metadata::PodMetadata;
 pub use record::{HIDDEN, LAST_APPLIED, Recorded, typed};
+pub use retention::retained_volumes;
 pub use selector::selects_labels;
 pub use state::{Changes, Request, State};
 pub use table::{add_schemas, matrix, schema};

@@ -14,6 +14,8 @@ pub const RECORD_LABEL: &str = "kubernetes.io/record";
 pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
 /// Marks a volume whose claim was deleted. The cluster removes the volume when nothing uses it any more.
 pub const RELEASED_LABEL: &str = "kubernetes.io/released";
+/// Marks a volume whose files stay when its claim is deleted.
+pub const RETAIN_LABEL: &str = "kubernetes.io/retain";
 /// The label with the name of the claim template that a volume was made from.
 pub const CLAIM_TEMPLATE_LABEL: &str = "kubernetes.io/claim-template";
 /// The annotation with the number of a Deployment's revision. The number is computed when needed, and is never

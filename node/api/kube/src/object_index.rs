@@ -1,7 +1,8 @@
 //! All Kubernetes objects at one moment, for resolving references between them.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use swarm_model::service::ServiceSpec;
 
@@ -29,13 +30,15 @@ pub(crate) struct ObjectIndex<'a> {
     pub(crate) objects: BTreeMap<&'a Key, &'a Object>,
     pub(crate) state: &'a State,
     pub(crate) findings: RefCell<Vec<Finding>>,
+    /// The bytes that variables have inserted in the objects of the request so far.
+    pub(crate) inserted: Rc<Cell<usize>>,
 }
 
 impl<'a> ObjectIndex<'a> {
     /// Builds the index. If several objects have the same key, the last one wins.
     pub(crate) fn new(objects: &[&'a Object], state: &'a State) -> Self {
         let objects = objects.iter().map(|object| (&object.key, *object)).collect();
-        Self { objects, state, findings: RefCell::default() }
+        Self { objects, state, findings: RefCell::default(), inserted: Rc::default() }
     }
 
     /// The objects of these kinds in a namespace.

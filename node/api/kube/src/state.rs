@@ -68,19 +68,6 @@ impl Changes {
         self.removed.clear();
     }
 
-    /// Like [`Self::keep_record_of`], but still changes the service of the Job `object`, apart from its task
-    /// template. That template stays as it is in `state`, because new values of a ConfigMap would run the Job
-    /// again. Does nothing for a suspended Job, whose next pods get the new values.
-    pub fn keep_template_of(&mut self, object: &Object, state: &State) {
-        let name = object.key.native();
-        let live = state.services.iter().find(|it| it.name == name && !it.job.suspend);
-        let new = self.services.iter().find(|it| it.name == name).cloned();
-        let (Some(live), Some(mut new)) = (live, new) else { return };
-        new.task_template.clone_from(&live.task_template);
-        self.keep_record_of(object);
-        self.services.push(new);
-    }
-
     /// Drops the volumes and the warning about a cancelled deletion, so that the deletion of a claim continues.
     pub fn keep_deletion(&mut self) {
         self.objects.retain(|it| it.kind() != Kind::Volume);

@@ -98,6 +98,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     let keys: Vec<&Key> = after.objects.keys().copied().collect();
     changes.removed = ownership.unneeded(state, &keys, &changed);
     ownership.add_network(&mut changes);
+    crate::retention::mark(&before, &after, &mut changes);
     let mut found = new_findings(before.findings.take(), after.findings.take());
     for finding in found.iter_mut().filter(|it| request.may_wait && it.is_about_missing()) {
         finding.reason =
@@ -130,9 +131,8 @@ fn staying<'a>(
     objects
 }
 
-/// Whether a job that is not in the request must be left unchanged. Declaring the job again with a new value of a
-/// ConfigMap or Secret would rerun the job. A Pod is an exception if the request contains a Service, because the
-/// Service may need new labels on the Pod.
+/// Whether a job that is not in the request is left unchanged, since it keeps the old values of ConfigMaps and
+/// Secrets. A Pod is an exception if the request contains a Service, which may need new labels on the Pod.
 fn keeps_its_run(key: &Key, live: &ServiceSpec, given: &BTreeMap<&Key, &Object>) -> bool {
     let may_be_selected = key.kind == "Pod" && given.keys().any(|it| it.kind == "Service");
     live.mode.is_job() && live.schedule.is_none() && !may_be_selected

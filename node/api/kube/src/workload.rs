@@ -3,6 +3,7 @@
 use swarm_model::restart::{RestartCondition, RestartPolicy};
 use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
 use swarm_model::service::{Priority, ServiceMode, ServiceSpec};
+use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
 use crate::fingerprint::Fingerprint;
@@ -38,12 +39,12 @@ pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native>
         return Vec::new();
     };
     Fingerprint::new(&record::json(root, kind), &task).put_on(&mut task);
-    if kind == "Pod" {
-        bare_pod::keep_labels(world, root, &mut task);
-    }
+    let is_replaced = kind == "Pod" && !bare_pod::keep_labels(world, root, &mut task);
     let mut service = ServiceSpec::new(root.key().native(), mode, task);
     service.labels = labels(root);
     service.priority = priority(&pods.get("priorityClassName"));
+    service.failover.identity = kind == "StatefulSet";
+    service.failover.after_ms = crate::pod::tolerations::patience(&pods, mode.is_job());
     let deadline = pods.get("activeDeadlineSeconds");
     if mode.is_job() {
         let policy = &mut service.task_template.restart_policy;
@@ -53,8 +54,10 @@ pub(crate) fn service(world: &ObjectIndex<'_>, root: &Cursor<'_>) -> Vec<Native>
         service.job.deadline_ms = deadline.millis();
         if let Some(job) = &job {
             limits(job, &mut service);
-            keep_backoff_limit(world, root, &mut service);
             service.job.suspend = holds::is_suspended(root, job);
+        }
+        if kind != "CronJob" && !is_replaced {
+            keep_task(world, root, &mut service.task_template);
         }
     } else {
         deadline.given().inspect(|it| it.refuse("not supported: only jobs have a deadline"));
@@ -126,19 +129,23 @@ fn limits(job: &Cursor<'_>, service: &mut ServiceSpec) {
     service.job.deadline_ms = deadlines.into_iter().flatten().min();
 }
 
-/// Keeps the restart policy of a Job until its pod template changes. The policy is part of the task template, and
-/// any change of the task template runs the Job again.
-fn keep_backoff_limit(world: &ObjectIndex<'_>, root: &Cursor<'_>, service: &mut ServiceSpec) {
-    let Some(live) = world.live(root.key()).filter(|_| root.key().kind == "Job") else { return };
-    let (old, new) = (&live.task_template, &mut service.task_template);
-    let is_same = Fingerprint::of(old).map(|it| it.hash) == Fingerprint::of(new).map(|it| it.hash);
+/// Keeps the task template of a Job, or of a Pod that runs to completion, until its pod template changes. Any
+/// other task template would run it again, even if only the values of a ConfigMap or Secret differ.
+fn keep_task(world: &ObjectIndex<'_>, root: &Cursor<'_>, new: &mut TaskTemplate) {
+    let Some(old) = world.live(root.key()).map(|it| &it.task_template) else { return };
+    let (Some(before), Some(now)) = (Fingerprint::of(old), Fingerprint::of(new)) else { return };
+    // A client sends back the changes of `swarm service update` as a part of the pod template.
+    let is_shown = !before.matches(old) && now.matches(old);
+    if before.hash != now.hash && !is_shown {
+        return;
+    }
     let limit = |it: RestartPolicy| (it.condition, it.max_attempts);
-    if is_same && limit(old.restart_policy) != limit(new.restart_policy) {
-        new.restart_policy = old.restart_policy;
+    if root.key().kind == "Job" && limit(old.restart_policy) != limit(new.restart_policy) {
         let at = root.get("spec.backoffLimitPerIndex").given();
         at.unwrap_or_else(|| root.get("spec.backoffLimit"))
             .warn("the Job keeps its old limit until its template changes");
     }
+    new.clone_from(old);
 }
 
 fn schedule(spec: &Cursor<'_>, service: &mut ServiceSpec) {

@@ -2,13 +2,13 @@
 //!
 //! To delete a whole volume, this module marks the volume as released. The leader then removes the volume when
 //! nothing uses it any more. If the volume itself has to stay, the nodes that hold its data delete the data during
-//! the request.
+//! the request. A retained volume keeps its files in any case.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use swarm_kube::RELEASED_LABEL;
+use swarm_kube::{RELEASED_LABEL, retained_volumes};
 use swarm_model::id::NodeId;
 use swarm_model::kind::ObjectSpec;
 use swarm_model::object::Object;
@@ -28,6 +28,9 @@ use crate::snapshot::{Record, Snapshot};
 
 /// How long a deletion waits for pods that are stopping: twice the default grace period.
 const STOP_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Why the files of a deleted claim stay.
+const RETAINED: &str = "its class has the policy Retain, or its claim had a finalizer";
 
 /// The effect of a deletion on volumes.
 #[derive(Debug, Default)]
@@ -111,13 +114,14 @@ pub(crate) async fn release(
 fn of_namespace(snapshot: &Snapshot, namespace: &str, now: &str) -> Release {
     let is_inside = |labels| claims::owner(labels).is_some_and(|[_, own, _]| own == namespace);
     let mut release = Release::default();
-    let mut stays = false;
+    let (mut stays, retained) = (false, retained_volumes(&snapshot.state()));
     for volume in
         snapshot.view.objects.values().filter(|it| matches!(it.spec, ObjectSpec::Volume(_)))
     {
         let (inside, outside): (Vec<_>, Vec<_>) =
             services(&snapshot.view, volume.id).partition(|it| is_inside(&it.spec.labels));
         let why = match (is_inside(volume.spec.labels()), outside.first()) {
+            (true, _) if retained.contains(volume.spec.name()) => RETAINED.to_owned(),
             (true, None) => {
                 release.volumes.push(released(volume, now));
                 continue;
@@ -133,6 +137,10 @@ fn of_namespace(snapshot: &Snapshot, namespace: &str, now: &str) -> Release {
     release.warnings.extend(records.filter_map(|it| of_persistent_volume(snapshot, it)));
     release.is_terminating = !release.volumes.is_empty() && !stays;
     release
+}
+
+fn is_retained(snapshot: &Snapshot, volume: &Object) -> bool {
+    retained_volumes(&snapshot.state()).contains(volume.spec.name())
 }
 
 fn is_of_set(volume: &Object) -> bool {
@@ -154,13 +162,16 @@ async fn of_claim(
             ..Release::default()
         });
     };
+    if is_retained(snapshot, volume) && claims::released_at(volume).is_none() {
+        return Ok(Release { warnings: vec![stay(volume, RETAINED)], ..Release::default() });
+    }
     if is_idle(snapshot, volume) {
         // The services still refer to the volume, so the volume stays and is not marked as released. Only the data
         // is deleted.
         check_unused(target, snapshot, volume, None)?;
         let data = snapshot.view.volume_data.get(&volume.id);
         for home in data.into_iter().flat_map(|it| it.nodes.keys()) {
-            delete_data(node, volume, *home, None).await?;
+            delete_data(node, volume, *home, "").await?;
         }
         let mut spec = volume.spec.clone();
         let volumes = Vec::from_iter(spec.labels_mut().remove(RELEASED_LABEL).map(|_| spec));
@@ -194,7 +205,16 @@ async fn of_member(
     if let Some(home) =
         snapshot.view.volume_data.get(&volume.id).and_then(|it| it.home(member.slot))
     {
-        delete_data(node, volume, home, Some(member.slot)).await?;
+        let keep = is_retained(snapshot, volume);
+        let part = format!("&slot={}&keep={keep}", member.slot);
+        delete_data(node, volume, home, &part).await?;
+        if keep {
+            return Ok(vec![format!(
+                "the files of the claim stay in the volume {}, as retained-{}-NUMBER, because {RETAINED}",
+                volume.spec.name(),
+                member.slot.saturating_sub(1)
+            )]);
+        }
     }
     let Some(node) = node else { return Ok(Vec::new()) };
     let after = Snapshot::read(node).await?;
@@ -246,11 +266,10 @@ async fn delete_data(
     node: Option<&Node>,
     volume: &Object,
     home: NodeId,
-    slot: Option<u32>,
+    part: &str,
 ) -> Result<(), Error> {
     let Some(node) = node else { return Ok(()) };
-    let slot = slot.map(|it| format!("&slot={it}")).unwrap_or_default();
-    let path = format!("/v1/volumes/{}/data?node={home}{slot}", volume.id);
+    let path = format!("/v1/volumes/{}/data?node={home}{part}", volume.id);
     node.send(Method::DELETE, &path, Bytes::new()).await.map(drop)
 }
 

@@ -149,5 +149,6 @@ mod tests {
     #[test]
     fn the_leader_looks_for_the_label_that_marks_released_volumes() {
         assert_eq!(swarm_node::volume_users::RELEASED_LABEL, swarm_kube::RELEASED_LABEL);
+        assert_eq!(swarm_node::volume_users::RETAIN_LABEL, swarm_kube::RETAIN_LABEL);
     }
 }

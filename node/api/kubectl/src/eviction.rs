@@ -18,6 +18,8 @@ use crate::write;
 /// What a client's `DeleteOptions` mean for one pod.
 struct Options {
     is_dry: bool,
+    /// Whether the request comes from `kubectl delete --force`.
+    is_forced: bool,
     warnings: Vec<String>,
 }
 
@@ -37,8 +39,10 @@ impl Options {
         };
         let ignored =
             "gracePeriodSeconds has no effect: terminationGracePeriodSeconds of the pod applies";
+        let is_forced =
+            sent.text("gracePeriodSeconds", 1)? == "0" || call.get("gracePeriodSeconds") == "0";
         let warnings = Vec::from_iter(is_set("gracePeriodSeconds", 1)?.then(|| ignored.to_owned()));
-        Ok(Self { is_dry: is_set("dryRun", 5)?, warnings })
+        Ok(Self { is_dry: is_set("dryRun", 5)?, is_forced, warnings })
     }
 }
 
@@ -53,7 +57,7 @@ pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>
     let options = Options::of(call, &Sent::of(call)?, target, &pod)?;
     let query = format!("dry-run={}", options.is_dry);
     if !pod.task.status.state.is_terminal() {
-        replace(call, &pod, &query).await?;
+        replace(call, &pod, &format!("{query}&force={}", options.is_forced)).await?;
     } else if pod.task.slot.run().is_some() {
         let path = format!("/v1/tasks/{}?{query}", pod.task.id);
         call.node.send(Method::DELETE, &path, Bytes::new()).await?;

@@ -2,15 +2,13 @@
 //! The functions here are pure.
 
 use serde_json::Value;
-use swarm_kube::{Finding, LAST_APPLIED, is_equivalent};
+use swarm_kube::{LAST_APPLIED, is_equivalent};
 
 use crate::edit::Existing;
 use crate::{fields, versions};
 
 /// Whether `new` differs from `old` only in defaults and in the clients' own bookkeeping. `new` is the object to
-/// store. For a Job, all metadata is ignored, because storing a new label would apply the whole Job again. That
-/// would rerun the Job if its ConfigMap has changed meanwhile. Its backoff limits are ignored too, because they
-/// only take effect with a new template.
+/// store.
 pub(crate) fn is_echo(new: &Value, old: &Existing) -> bool {
     let [declared, shown] =
         [&old.declared, &old.shown].map(|it| essence(versions::stored(it.clone())));
@@ -18,40 +16,16 @@ pub(crate) fn is_echo(new: &Value, old: &Existing) -> bool {
     new == declared
 }
 
-/// Whether `new` is a Pod that runs to completion, and differs from `old` only in metadata that its task does not
-/// need. Like a Job, such a Pod would run again if it were applied with the new values of a ConfigMap or Secret.
-/// `warnings` come from the translation of `new`, which warns if a Service needs a changed label on the task.
-pub(crate) fn keeps_run(new: &Value, old: &Existing, warnings: &[Finding]) -> bool {
-    let ends = matches!(new["spec"]["restartPolicy"].as_str(), Some("Never" | "OnFailure"));
-    if new["kind"] != "Pod" || !ends || warnings.iter().any(|it| it.path == "metadata.labels") {
-        return false;
-    }
-    let mut rest = new.clone();
-    rest["metadata"] = old.declared["metadata"].clone();
-    is_echo(&rest, old)
-}
-
-/// Whether `new` is a Job whose pods are declared as in `old`.
-pub(crate) fn keeps_template(new: &Value, old: &Existing) -> bool {
-    let is_same = |name: &str| is_equivalent(&new["spec"][name], &old.declared["spec"][name]);
-    new["kind"] == "Job" && is_same("template") && is_same("completionMode")
-}
-
 /// An object without its status, and with only the metadata that users declare.
 fn essence(mut object: Value) -> Value {
-    let is_job = object["kind"] == "Job";
     let Some(fields) = object.as_object_mut() else { return object };
     fields.remove("status");
-    if is_job && let Some(Value::Object(spec)) = fields.get_mut("spec") {
-        spec.retain(|name, _| !["backoffLimit", "backoffLimitPerIndex"].contains(&name.as_str()));
-    }
     if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {
         if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
             annotations.remove(LAST_APPLIED);
         }
         metadata.retain(|name, value| {
-            !is_job
-                && ["labels", "annotations", "ownerReferences"].contains(&name.as_str())
+            ["labels", "annotations", "ownerReferences"].contains(&name.as_str())
                 && value.as_object().is_none_or(|it| !it.is_empty())
         });
     }
@@ -96,29 +70,6 @@ mod tests {
         new["metadata"]["annotations"]["note"] = "".into();
         assert!(!is_echo(&new, &existing()));
         assert!(!is_echo(&pod("other", None), &existing()));
-    }
-
-    #[test]
-    fn new_label_does_not_run_a_pod_again_unless_a_service_needs_it() {
-        let check = |policy: &str, image: &str, warnings: &[Finding]| {
-            let (mut old, mut new) = (existing(), pod(image, None));
-            for it in [&mut old.declared, &mut old.shown, &mut new] {
-                it["spec"]["restartPolicy"] = policy.into();
-            }
-            new["metadata"]["labels"] = json!({"a": "b"});
-            keeps_run(&new, &old, warnings)
-        };
-        assert!(check("Never", "app", &[]) && check("OnFailure", "app", &[]));
-        assert!(!check("Always", "app", &[]) && !check("Never", "other", &[]));
-        let selected = Finding {
-            file: String::new(),
-            line: 1,
-            object: "Pod/a".to_owned(),
-            path: "metadata.labels".to_owned(),
-            reason: String::new(),
-            is_refusal: false,
-        };
-        assert!(!check("Never", "app", &[selected]));
     }
 
     #[test]

@@ -178,10 +178,7 @@ async fn change(
     let new = edit.result(target, old.as_ref())?;
     let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
     let mut changes = translate(target, vec![object.clone()], false, &snapshot)?;
-    let is_echo = |old: &Existing| {
-        noop_update::is_echo(&new, old) || noop_update::keeps_run(&new, old, &changes.warnings)
-    };
-    if is_settled && old.as_ref().is_some_and(is_echo) {
+    if is_settled && old.as_ref().is_some_and(|old| noop_update::is_echo(&new, old)) {
         // The client has sent back the object that it read, so store only the record. Applying the translation
         // would revert changes that were made through the native API and that the object does not show.
         changes.keep_record_of(&object);
@@ -189,8 +186,6 @@ async fn change(
         if !matches!(edit.verb, Verb::Apply { .. }) {
             changes.keep_deletion();
         }
-    } else if is_settled && old.as_ref().is_some_and(|it| noop_update::keeps_template(&new, it)) {
-        changes.keep_template_of(&object, &snapshot.state());
     }
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
     // Select the record by kind: the changes also contain the records of workloads that were waiting for this

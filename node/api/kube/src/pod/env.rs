@@ -4,7 +4,9 @@
 //! Values of ConfigMaps become part of the service. Values of Secrets never do: the node adds them when the task
 //! starts.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use swarm_model::companion::VARIABLES;
 use swarm_model::name::Name;
@@ -14,6 +16,13 @@ use super::draft::Pod;
 use crate::cursor::Cursor;
 use crate::data::{Content, contents};
 use crate::finding::missing_key;
+
+/// Maximum bytes that `$(NAME)` and ConfigMaps may insert in one container, in MiB.
+const INSERTED_MAX_MIB: usize = 4;
+/// The same for all containers of a request. The size of a request does not limit their number enough.
+const REQUEST_MAX_MIB: usize = 16;
+/// What the copy of a reference to a Secret counts in addition to its text, in bytes.
+const REFERENCE_BYTES: usize = 128;
 
 /// A text in which all variables are expanded, except for those from Secrets.
 #[derive(Default)]
@@ -37,9 +46,31 @@ pub(super) struct Env {
     plain: BTreeMap<String, Value>,
     /// The variables whose values are in secrets.
     secret: BTreeMap<String, Name>,
+    /// The bytes that have been inserted so far.
+    inserted: Cell<usize>,
+    /// The same for the whole request.
+    in_request: Rc<Cell<usize>>,
+}
+
+/// Adds `bytes` to `count`, and returns whether it is within `max_mib`. Reports an excess once.
+fn count_up(count: &Cell<usize>, bytes: usize, max_mib: usize, of: &str, at: &Cursor<'_>) -> bool {
+    let (before, limit) = (count.get(), max_mib << 20);
+    count.set(before.saturating_add(bytes));
+    if before <= limit && count.get() > limit {
+        at.refuse(format!("the {of}'s variables expand to more than {max_mib} MiB"));
+    }
+    count.get() <= limit
 }
 
 impl Env {
+    /// Counts `bytes` as inserted, and returns whether they are within the limits. Each request also translates
+    /// the stored objects, which must not use up its limit.
+    fn admit(&self, bytes: usize, at: &Cursor<'_>) -> bool {
+        count_up(&self.inserted, bytes, INSERTED_MAX_MIB, "container", at)
+            && (at.is_recorded()
+                || count_up(&self.in_request, bytes, REQUEST_MAX_MIB, "request", at))
+    }
+
     fn set(&mut self, name: &str, value: impl Into<Value>) {
         self.secret.remove(name);
         self.plain.insert(name.to_owned(), value.into());
@@ -48,7 +79,8 @@ impl Env {
     fn take(&mut self, name: &str, content: Content, at: &Cursor<'_>) {
         match content {
             Content::Plain(bytes) => match String::from_utf8(bytes) {
-                Ok(text) => self.set(name, literal(&text)),
+                Ok(text) if self.admit(text.len(), at) => self.set(name, literal(&text)),
+                Ok(_too_much) => {}
                 Err(_binary) => at.refuse(format!("the value of {name} is not valid UTF-8")),
             },
             Content::Secret(_) if name.contains(['/', '=']) => {
@@ -91,6 +123,9 @@ impl Env {
             if let Some((name, behind)) = variable
                 && let Some(value) = self.plain.get(name)
             {
+                if !self.admit(value.text.len() + value.references.len() * REFERENCE_BYTES, at) {
+                    return Value::default();
+                }
                 out.text += &value.text;
                 let references = value.references.iter();
                 out.references.extend(references.map(|(offset, it)| (start + offset, it.clone())));
@@ -173,7 +208,7 @@ impl<'a> Pod<'a> {
     /// that file's path. The prefix is empty for the pod's first container, and is the companion's directory for
     /// any other container.
     pub(super) fn env(&mut self, container: &Cursor<'a>, start: &str) -> Env {
-        let mut env = Env::default();
+        let mut env = Env { in_request: Rc::clone(&self.world.inserted), ..Env::default() };
         if self.root.get("spec.completionMode").str() == "Indexed"
             || self.root.get("spec.jobTemplate.spec.completionMode").str() == "Indexed"
         {
@@ -235,7 +270,7 @@ impl<'a> Pod<'a> {
 /// the container's `env` field, which is empty if the entry has `valueFrom`. The command never gets the value of a
 /// Secret, so it is escaped against `env`, the variables that the node knows.
 pub(super) fn probe_command(container: &Cursor<'_>, env: &Env, exec: &Cursor<'_>) -> Vec<String> {
-    let mut declared = Env::default();
+    let mut declared = Env { in_request: Rc::clone(&env.in_request), ..Env::default() };
     for variable in container.get("env").items() {
         declared.set(variable.get("name").str(), literal(variable.get("value").str()));
     }

@@ -9,7 +9,7 @@ mod network;
 mod placement;
 mod probes;
 mod resources;
-mod tolerations;
+pub(crate) mod tolerations;
 mod volumes;
 
 pub(crate) use draft::Pod;

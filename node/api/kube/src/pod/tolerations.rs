@@ -1,4 +1,5 @@
-//! Translates a pod's tolerations into a container label, which the scheduler reads.
+//! Translates a pod's tolerations into a container label, which the scheduler reads, and into the time for which
+//! the pod waits for a node that is down.
 
 use crate::cursor::Cursor;
 
@@ -7,13 +8,29 @@ const LABEL: &str = "swarm.tolerations";
 /// The taints that Kubernetes gives to nodes that are down.
 const DOWN: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 /// Kubernetes gives each pod tolerations for the [`DOWN`] taints with this duration. Exported manifests contain
-/// these tolerations, so they are ignored without a warning.
+/// these tolerations, so only jobs wait that long.
 const DEFAULT_SECONDS: i64 = 300;
 
 /// The label for the pod with this `spec`; `None` if the pod tolerates nothing.
 pub(super) fn label(spec: &Cursor<'_>) -> Option<(String, String)> {
     let items: Vec<String> = spec.get("tolerations").items().iter().filter_map(item).collect();
     (!items.is_empty()).then(|| (LABEL.to_owned(), items.join(",")))
+}
+
+/// How long the pod with this `spec` waits for a node that is down, in milliseconds; `None` for the default.
+pub(crate) fn patience(spec: &Cursor<'_>, is_job: bool) -> Option<u64> {
+    let wait = |at: &Cursor<'_>| {
+        let is_down = matches!(at.get("key").str(), "" | "node.kubernetes.io/unreachable");
+        if !is_down || !matches!(at.get("effect").str(), "" | "NoExecute") {
+            return None;
+        }
+        match at.get("tolerationSeconds").int() {
+            None => is_job.then_some(u64::MAX),
+            Some(DEFAULT_SECONDS) => None,
+            Some(seconds) => Some(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)),
+        }
+    };
+    spec.get("tolerations").items().iter().filter_map(wait).min()
 }
 
 fn item(at: &Cursor<'_>) -> Option<String> {
@@ -33,11 +50,7 @@ fn item(at: &Cursor<'_>) -> Option<String> {
     let seconds = at.get("tolerationSeconds");
     match (seconds.int(), DOWN.contains(&key)) {
         (None, _) => {}
-        (Some(0), _) | (Some(DEFAULT_SECONDS), true) => return None,
-        (Some(_), true) => {
-            seconds.warn("has no effect: pods leave a node as soon as it is down");
-            return None;
-        }
+        (Some(0), _) | (Some(_), true) => return None,
         (Some(_), false) => seconds.warn("has no effect: the taint is tolerated indefinitely"),
     }
     let key = if key.is_empty() { "*" } else { key };

@@ -138,7 +138,10 @@ impl<'a> Pod<'a> {
             return None;
         }
         let claim = self.world.find("PersistentVolumeClaim", name, false)?;
+        claim::check_single_pod(self.world, &claim, name, self.has_several_pods());
         if let Some(bound) = claim::bound(self.world, &claim) {
+            let read_only = how.read_only || bound.get("spec.mountOptions").texts().contains(&"ro");
+            let how = MountOptions { read_only, ..how };
             self.volume_affinities.push(bound.get("spec.nodeAffinity.required"));
             let path =
                 bound.get("spec.hostPath").given().or_else(|| bound.get("spec.local").given());

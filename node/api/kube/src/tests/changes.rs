@@ -50,6 +50,11 @@ fn immutable_fields_are_refused_by_name() {
         (frozen("immutable: true, data: {a: b}"), frozen("immutable: true"), "data"),
         (frozen("immutable: true"), frozen(""), "immutable"),
         (object("Secret", "s", ""), object("Secret", "s", "type: other"), "type"),
+        (
+            object("Secret", "s", "immutable: true, stringData: {a: b}"),
+            object("Secret", "s", "immutable: true, stringData: {c: b}"),
+            "data",
+        ),
     ];
     for kind in ["Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"] {
         let old = of_kind(kind);
@@ -136,20 +141,28 @@ fn a_new_backoff_limit_waits_for_a_new_template() {
 }
 
 #[test]
-fn a_job_can_keep_the_old_values_of_a_config_map_unless_it_is_suspended() {
+fn only_a_new_pod_template_gives_a_job_the_new_values_of_a_config_map() {
     let pod = POD.replace("image: a", "image: a, envFrom: [{configMapRef: {name: c}}]");
     let job = |fields: &str| batch("Job", "a", &format!("{pod}, {fields}"));
     let settings = |value: &str| object("ConfigMap", "c", &format!("data: {{A: {value}}}"));
-    for (before, after, want) in [(false, true, "old"), (true, false, "new")] {
-        let mut state = State::default();
-        apply(&mut state, &(job(&format!("suspend: {before}")) + &settings("old")));
-        apply(&mut state, &settings("new"));
-        let patch = request(&job(&format!("suspend: {after}"))).expect("is read");
-        let mut changes = crate::translate(&patch, &state).expect("is translated");
-        changes.keep_template_of(&patch.objects[0], &state);
-        assert_eq!(changes.services[0].job.suspend, after);
-        assert_eq!(super::container(&changes.services[0]).program.env["A"], want);
+    let mut state = State::default();
+    let first = apply(&mut state, &(job("") + &settings("old"))).services.remove(0).task_template;
+    apply(&mut state, &settings("new"));
+    for fields in ["", "suspend: true", "suspend: false", "ttlSecondsAfterFinished: 9"] {
+        apply(&mut state, &job(fields));
+        assert_eq!(state.services[0].task_template, first, "{fields}");
+        assert_eq!(state.services[0].job.suspend, fields == "suspend: true");
     }
+    let delete =
+        Request { delete: true, may_wait: true, ..request(&settings("new")).expect("is read") };
+    change(&mut state, &delete).expect("is deleted");
+    let label = job("").replace("name: a}", "name: a, labels: {x: z}}");
+    change(&mut state, &Request { may_wait: true, ..request(&label).expect("is read") })
+        .expect("is recorded");
+    apply(&mut state, &settings("newer"));
+    assert_eq!(state.services[0].task_template, first);
+    apply(&mut state, &job("").replace("image: a", "image: b"));
+    assert_eq!(super::container(&state.services[0]).program.env["A"], "newer");
 }
 
 #[test]

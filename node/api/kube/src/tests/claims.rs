@@ -117,3 +117,49 @@ fn claim_of_a_stateful_set_is_refused_to_other_pods() {
     state.objects[0].labels_mut().extend(labels.map(|(key, it)| (key.to_owned(), it.to_owned())));
     assert!(change(&mut state, &pod).is_err_and(|why| why.contains(reason)));
 }
+
+fn class(metadata: &str) -> String {
+    format!(
+        "{{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {{name: keep, {metadata}}}, \
+         provisioner: local, reclaimPolicy: Retain}}\n---\n"
+    )
+}
+
+#[test]
+fn volume_is_retained_by_its_class_or_a_finalizer_even_after_the_class_is_deleted() {
+    let default = "annotations: {storageclass.kubernetes.io/is-default-class: 'true'}";
+    for (of_class, name, spec, is_retained) in [
+        ("", "files", "spec: {storageClassName: keep}", true),
+        ("", "files", "spec: {storageClassName: other}", false),
+        ("", "files", "spec: {}", false),
+        (default, "files", "spec: {}", true),
+        ("", "files, finalizers: [example.com/backup]", "spec: {}", true),
+        ("", "files, finalizers: [kubernetes.io/pvc-protection]", "spec: {}", false),
+    ] {
+        let (mut state, claim) = (State::default(), object("PersistentVolumeClaim", name, spec));
+        apply(&mut state, &claim);
+        apply(&mut state, &class(of_class));
+        let deletion = Request { delete: true, ..request(&class(of_class)).expect("is read") };
+        change(&mut state, &deletion).expect("is deleted");
+        apply(&mut state, &claim);
+        assert_eq!(
+            crate::retained_volumes(&state).len(),
+            usize::from(is_retained),
+            "{name} {spec}"
+        );
+    }
+}
+
+#[test]
+fn claim_for_one_pod_refuses_a_second_one() {
+    let claim = object("PersistentVolumeClaim", "files", "spec: {accessModes: [ReadWriteOncePod]}");
+    let claimed = "volumes: [{name: data, persistentVolumeClaim: {claimName: files}}]";
+    let two = web("volumeMounts: [{name: data, mountPath: /data}]", claimed);
+    let one = two.replace("replicas: 2", "replicas: 1");
+    let mut state = State::default();
+    apply(&mut state, &(claim + &one));
+    for text in [two, one.replace("web", "other")] {
+        let refused = change(&mut state, &request(&text).expect("is read")).expect_err("two pods");
+        assert!(refused.contains("allows only one pod"), "{refused}");
+    }
+}

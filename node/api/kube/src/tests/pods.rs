@@ -204,6 +204,21 @@ fn an_open_input_becomes_a_label() {
 }
 
 #[test]
+fn toleration_of_an_unreachable_node_delays_the_replacement() {
+    let down = "key: node.kubernetes.io/unreachable, operator: Exists";
+    for (rest, expect) in
+        [("", None), ("tolerationSeconds: 300", None), ("tolerationSeconds: 20", Some(20_000))]
+    {
+        let pod = web("", &format!("tolerations: [{{{down}, {rest}}}]"));
+        assert_eq!(
+            apply(&mut State::default(), &pod).services[0].failover.after_ms,
+            expect,
+            "{rest}"
+        );
+    }
+}
+
+#[test]
 fn tolerations_become_one_label() {
     let pod = |list: &str| web("", &format!("tolerations: [{list}]"));
     let down = "{key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 300}";

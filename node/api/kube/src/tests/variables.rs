@@ -14,6 +14,19 @@ fn binary_data_does_not_become_variables() {
 }
 
 #[test]
+fn the_containers_of_a_request_share_a_limit_for_their_variables() {
+    let (a, b, args) = ("x".repeat(1000), "$(A)".repeat(200), ["'$(B)'"; 16].join(", "));
+    let fields =
+        format!("env: [{{name: A, value: {a}}}, {{name: B, value: '{b}'}}], args: [{args}]");
+    let others = [1, 2, 3, 4, 5].map(|it| format!("{{name: c{it}, image: app, {fields}}}"));
+    let text = web(&fields, &format!("initContainers: [{}]", others.join(", ")));
+    let refused = change(&mut State::default(), &request(&text).expect("is read"));
+    assert!(
+        refused.is_err_and(|why| why.contains("request's variables expand to more than 16 MiB"))
+    );
+}
+
+#[test]
 fn only_references_get_the_value_of_a_secret() {
     let fields = "envFrom: [{configMapRef: {name: c}}], args: ['$(P) $$(P) $$$(P) $(MAP) $(BOTH)'], env: [\
         {name: EARLY, value: '$(P)'}, {name: P, valueFrom: {secretKeyRef: {name: s, key: P}}}, \

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_kube::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL};
+use swarm_kube::{CLAIM_TEMPLATE_LABEL, OWNER_LABEL, RELEASED_LABEL, RETAIN_LABEL};
 
 use super::draft::Draft;
 use super::owner::Owner;
@@ -35,7 +35,8 @@ fn of_member(member: &Member<'_>) -> Option<Value> {
     } else {
         let mut labels = member.volume?.spec.labels().clone();
         labels.retain(|name, _| {
-            ![OWNER_LABEL, CLAIM_TEMPLATE_LABEL, RELEASED_LABEL].contains(&name.as_str())
+            ![OWNER_LABEL, CLAIM_TEMPLATE_LABEL, RELEASED_LABEL, RETAIN_LABEL]
+                .contains(&name.as_str())
         });
         metadata["labels"] = json!(labels);
     }

@@ -35,11 +35,12 @@ pub(super) fn status(snapshot: &Snapshot, pod: &Pod<'_>, spec: &Value) -> Value 
     let inits = items("initContainers").filter(|it| !is_sidecar(it)).count();
     let states = States::of(task, previous, inits);
     let is_ready = snapshot.is_ready(task);
+    let restarts = earlier.len() as u64 + status.restarts.map_or(0, |it| u64::from(it.count));
     let entry = |it: &Value, state: &Value, ready: bool, is_init: bool| {
         let last = previous.filter(|it| has_failed_init(it) == is_init);
         json!({
             "name": it["name"], "image": it["image"], "imageID": "", "ready": ready,
-            "restartCount": earlier.len(), "state": state, "lastState": last.map_or(json!({}), terminated),
+            "restartCount": restarts, "state": state, "lastState": last.map_or(json!({}), terminated),
         })
     };
     let crashing = if task.holds_node() { crashing_companions(status) } else { Vec::new() };
@@ -119,6 +120,9 @@ impl States {
         };
         let is_starting = status.state == ObservedState::Starting;
         match (status.state, previous) {
+            _ if status.is_restarting() && status.pid.is_none() => {
+                done("Running", waiting("CrashLoopBackOff", outcome(status)))
+            }
             (ObservedState::Running, _) => done("Running", running),
             // The program runs, but its probe has not succeeded yet.
             _ if is_starting && status.health.is_some() => done("Running", running),
