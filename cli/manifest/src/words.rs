@@ -1,4 +1,5 @@
-//! Splits a text into words like a shell: at white space, except within quotes or after a backslash.
+//! Splits a text into words like a shell: at white space, except within quotes or after a backslash. Also
+//! quotes a word for a shell.
 
 /// Splits `text`.
 ///
@@ -24,6 +25,15 @@ pub fn split(text: &str) -> Result<Vec<String>, String> {
     }
     words.extend(word);
     Ok(words)
+}
+
+/// Quotes `word` for a shell, if necessary.
+pub fn quote(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=,@%+".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Reads up to the closing `quote` into `word`. `None` if the quote is not closed.
@@ -56,6 +66,9 @@ mod tests {
             ("''", vec![""]),
         ] {
             assert_eq!(split(text).expect(text), want, "{text}");
+        }
+        for word in ["", "a b", "it's $(x)", "a\nb"] {
+            assert_eq!(split(&quote(word)), Ok(vec![word.to_owned()]));
         }
         assert!(split("'a").is_err());
         assert!(split("a\\").is_err());

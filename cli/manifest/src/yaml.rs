@@ -9,6 +9,10 @@ use crate::tree::{DEPTH_MAX, Fault, Field, Mark, Node, Value, add};
 
 /// Maximum number of values in a file. Without this limit, a few lines of nested aliases could exhaust memory.
 const NODES_MAX: usize = 200_000;
+/// Maximum size of the copies that anchors and aliases make in a file, in MiB.
+const COPIES_MAX_MIB: usize = 32;
+/// What a copied value counts in addition to its text, in bytes.
+const VALUE_BYTES: usize = 32;
 /// The merge key. The fields of its value are merged into the enclosing object.
 const MERGE: &str = "<<";
 /// The prefix of the parser's error for an under-indented line within brackets.
@@ -74,7 +78,8 @@ fn explained(text: &str, fault: Fault) -> Fault {
 
 fn read_strictly(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     let events = Parser::new_from_str(text);
-    let mut reader = Reader { events, anchors: BTreeMap::new(), left: NODES_MAX, allows_marks };
+    let mut reader =
+        Reader { events, anchors: BTreeMap::new(), left: NODES_MAX, copied: 0, allows_marks };
     let mut documents = Vec::new();
     loop {
         let (event, span) = reader.next()?;
@@ -99,6 +104,8 @@ struct Reader<'a> {
     anchors: BTreeMap<usize, Node>,
     /// The number of values that may still be read.
     left: usize,
+    /// The bytes that anchors and aliases have copied.
+    copied: usize,
     /// Whether values may have the tags `!reset` and `!override`, which Compose files use.
     allows_marks: bool,
 }
@@ -137,7 +144,12 @@ impl<'a> Reader<'a> {
                     it",
                     )
                 })?;
-                self.count(line, size(&node))?;
+                self.copy(line, &node)?;
+                let Size { values, height, .. } = size(&node);
+                self.count(line, values)?;
+                if depth + height > DEPTH_MAX {
+                    return Err(Fault::too_deep(line));
+                }
                 return Ok(Node { line, ..node });
             }
             other => return Err(Fault::new(line, format!("{other:?} is not a value"))),
@@ -149,6 +161,7 @@ impl<'a> Reader<'a> {
         };
         let node = Node { line, value };
         if anchor > 0 {
+            self.copy(line, &node)?;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(node)
@@ -167,6 +180,15 @@ impl<'a> Reader<'a> {
         let left = self.left.checked_sub(nodes);
         let reason = || Fault::new(line, format!("more than {NODES_MAX} values, with aliases"));
         self.left = left.ok_or_else(reason)?;
+        Ok(())
+    }
+
+    fn copy(&mut self, line: usize, node: &Node) -> Result<(), Fault> {
+        let Size { values, bytes, .. } = size(node);
+        self.copied += values * VALUE_BYTES + bytes;
+        if self.copied > COPIES_MAX_MIB << 20 {
+            return Err(Fault::new(line, format!("more than {COPIES_MAX_MIB} MiB, with aliases")));
+        }
         Ok(())
     }
 
@@ -241,13 +263,31 @@ fn scalar(line: usize, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Res
     })
 }
 
-/// Number of nodes in the tree `node`, including the root.
-fn size(node: &Node) -> usize {
-    1 + match &node.value {
-        Value::Nothing | Value::Word(_) | Value::Text(_) => 0,
-        Value::List(items) => items.iter().map(size).sum(),
-        Value::Fields(fields) => fields.iter().map(|field| size(&field.node)).sum(),
-        Value::Marked(_, node) => size(node),
+/// The size of a tree.
+struct Size {
+    /// The number of nodes, including the root.
+    values: usize,
+    /// The bytes of all texts and names.
+    bytes: usize,
+    /// The number of levels below the root.
+    height: usize,
+}
+
+fn size(node: &Node) -> Size {
+    let root = |bytes| Size { values: 1, bytes, height: 0 };
+    let add = |all: Size, (name, node): (usize, &Node)| {
+        let Size { values, bytes, height } = size(node);
+        let height = all.height.max(height + 1);
+        Size { values: all.values + values, bytes: all.bytes + name + bytes, height }
+    };
+    match &node.value {
+        Value::Nothing => root(0),
+        Value::Word(text) | Value::Text(text) => root(text.len()),
+        Value::List(items) => items.iter().map(|item| (0, item)).fold(root(0), add),
+        Value::Fields(fields) => {
+            fields.iter().map(|it| (it.name.len(), &it.node)).fold(root(0), add)
+        }
+        Value::Marked(_, node) => add(root(0), (0, &**node)),
     }
 }
 

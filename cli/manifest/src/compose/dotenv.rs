@@ -1,6 +1,7 @@
 //! Files with variables, like `.env`, as Docker Compose reads them: with quotes, escapes, comments, and variables
 //! in values.
 
+use super::budget::Budget;
 use super::variables::replace;
 use crate::byte_order_mark;
 
@@ -15,10 +16,13 @@ pub(super) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub(super) fn parse(
     text: &str,
     values: Values<'_>,
+    budget: &Budget,
 ) -> Result<Vec<(String, String)>, (usize, String)> {
     byte_order_mark::refuse_within_lines(text)?;
-    let mut reader = Reader { rest: text, line: 1, values, found: Vec::new() };
-    while reader.statement().map_err(|reason| (reader.line, reason))? {}
+    let mut reader = Reader { rest: text, line: 1, values, budget, found: Vec::new() };
+    while reader.statement().map_err(|reason| (reader.line, reason))? {
+        budget.spend(0).map_err(|reason| (reader.line, reason))?;
+    }
     Ok(reader.found)
 }
 
@@ -51,6 +55,7 @@ struct Reader<'a> {
     /// The line in which the current statement begins.
     line: usize,
     values: Values<'a>,
+    budget: &'a Budget,
     found: Vec<(String, String)>,
 }
 
@@ -120,7 +125,7 @@ impl<'a> Reader<'a> {
     fn replaced(&self, text: &str) -> Result<String, String> {
         let above = |name: &str| {
             let own = self.found.iter().rev().find(|(known, _)| known == name);
-            (self.values)(name).or_else(|| own.map(|(_, value)| value.clone()))
+            (self.values)(name).or_else(|| own.map(|(_, value)| self.budget.copy(value)))
         };
         replace(text, &above).map(|replaced| replaced.text)
     }
@@ -171,6 +176,10 @@ fn unescaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(text: &str, values: Values<'_>) -> Result<Vec<(String, String)>, (usize, String)> {
+        super::parse(text, values, &Budget::default())
+    }
 
     fn own(name: &str) -> Option<String> {
         (name == "OWN").then(|| "own".to_owned())

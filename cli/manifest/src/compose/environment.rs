@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::budget::FILE_BYTES;
 use super::diagnostic::{Fault, Notes, Place};
 use super::dotenv;
 use super::item::{Item, Value};
@@ -60,13 +61,16 @@ impl Scope<'_> {
         if !is_required && !self.host.has(file) {
             return Ok(Vec::new());
         }
+        let budget = self.variables.budget;
+        budget.spend(FILE_BYTES).map_err(|reason| item.fault(reason))?;
         let text = self.host.text(file).map_err(|reason| item.fault(reason))?;
+        budget.spend(text.len()).map_err(|reason| item.fault(reason))?;
         let values = |name: &str| {
-            let known = || own.get(name).or_else(|| before.get(name)).cloned();
+            let known = || own.get(name).or_else(|| before.get(name)).map(|it| budget.copy(it));
             self.variables.value(name).or_else(known)
         };
         let found = match format {
-            None | Some("") => dotenv::parse(&text, &values),
+            None | Some("") => dotenv::parse(&text, &values, budget),
             Some("raw") => dotenv::raw(&text, &values),
             Some(other) => return Err(item.fault(format!("the format {other} is unknown"))),
         };

@@ -70,7 +70,7 @@ pub(super) const SERVICE: &[Key] = &[
     (
         "depends_on",
         Differs(
-            "it also applies after the start: tasks are only started while the other service runs. With \
+            "it also applies to updates and new replicas: they only start while the other service runs. With \
              `service_completed_successfully`, the other service is a job. `restart` has no effect",
         ),
     ),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use super::budget::{self, Budget, FILE_BYTES};
 use super::diagnostic::{Fault, Notes, Place};
 use super::dotenv;
 use super::host::Host;
@@ -25,6 +26,7 @@ const LISTS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets
 pub(super) struct Loader<'a, 'n> {
     pub(super) host: &'a dyn Host,
     pub(super) notes: &'n mut Notes,
+    pub(super) budget: &'a Budget,
     /// Whether variables are replaced.
     pub(super) replaces: bool,
     /// A cache of the files that are loaded through `extends`, keyed by path. Their variables are already
@@ -82,9 +84,8 @@ impl<'a> Loader<'a, '_> {
     /// Adds the variables of a file in `.env` format.
     pub(super) fn add_variables(&mut self, file: &Path, variables: &mut Variables<'a>) {
         let place = Place::file(&file.display().to_string());
-        let text = self.host.text(file).map_err(Fault::unreadable);
-        let Some(text) = self.notes.kept(text) else { return };
-        let found = dotenv::parse(&text, &|name| variables.value(name));
+        let Some(text) = self.text(file, &place) else { return };
+        let found = dotenv::parse(&text, &|name| variables.value(name), self.budget);
         let found = found.map_err(|(line, reason)| Fault::new(&place.at(line), reason));
         variables.add(self.notes.kept(found).unwrap_or_default());
     }
@@ -97,6 +98,23 @@ impl<'a> Loader<'a, '_> {
             self.add_variables(&file, &mut variables);
         }
         variables
+    }
+
+    /// Counts `bytes` of expanded text; `None` beyond the limit. Only the first such place gets an error.
+    fn spend(&mut self, place: &Place, bytes: usize) -> Option<()> {
+        let Err(reason) = self.budget.spend(bytes) else { return Some(()) };
+        if self.notes.faults.iter().all(|fault| fault.reason != reason) {
+            self.notes.refuse(Fault::new(place, reason));
+        }
+        None
+    }
+
+    /// The content of a file.
+    fn text(&mut self, file: &Path, place: &Place) -> Option<String> {
+        self.spend(place, FILE_BYTES)?;
+        let text = self.host.text(file).map_err(Fault::unreadable);
+        let text = self.notes.kept(text)?;
+        self.spend(place, text.len()).map(|()| text)
     }
 
     /// The tree of a file, with the files that it includes and extends.
@@ -117,8 +135,7 @@ impl<'a> Loader<'a, '_> {
     /// The tree of a single file, without includes. Its variables are replaced, and its paths are absolute.
     fn own(&mut self, file: &Path, variables: &Variables<'a>, folder: &Path) -> Option<Item> {
         let place = Place::file(&file_name::name(file));
-        let text = self.host.text(file).map_err(Fault::unreadable);
-        let text = self.notes.kept(text)?;
+        let text = self.text(file, &place)?;
         let documents = yaml::documents(&text);
         let documents = documents.map_err(|fault| Fault::new(&place.at(fault.line), fault.reason));
         let mut all = Item { place: place.clone(), value: Value::Nothing };
@@ -126,6 +143,7 @@ impl<'a> Loader<'a, '_> {
             let item = Item::new(document, &place, &mut |place, text| {
                 self.replaced(place, text, variables)
             });
+            self.spend(&place, budget::size(&item))?;
             let is_object = matches!(item.value, Value::Fields(_) | Value::Nothing);
             if !is_object {
                 self.notes.refuse(item.fault("a Compose file is an object with services"));
@@ -133,8 +151,11 @@ impl<'a> Loader<'a, '_> {
             }
             all = self.notes.kept(merged(all, item, &[]))?;
         }
-        let home = self.host.variable("HOME");
-        Folders { own: folder.to_owned(), home }.complete(&mut all);
+        // If variables are left for a later reader, that reader must not find any in the names of directories.
+        let literal =
+            |text: &str| if self.replaces { text.to_owned() } else { text.replace('$', "$$") };
+        let home = self.host.variable("HOME").map(|home| literal(&home));
+        Folders { own: literal(&folder.to_string_lossy()).into(), home }.complete(&mut all);
         Some(all)
     }
 
@@ -144,6 +165,7 @@ impl<'a> Loader<'a, '_> {
             return None;
         }
         let replaced = replace(text, &|name| variables.value(name));
+        self.spend(place, 0)?;
         let replaced = self.notes.kept(replaced.map_err(|reason| Fault::new(place, reason)))?;
         for name in &replaced.unset {
             self.notes.warn_about(place, UNSET, name);
@@ -234,7 +256,9 @@ impl<'a> Loader<'a, '_> {
         context: &Context<'a>,
         ancestors: &mut Vec<(PathBuf, String)>,
     ) -> Option<Item> {
-        let mut service = from.services.field(name)?.clone();
+        let service = from.services.field(name)?;
+        self.spend(&service.place, budget::size(service))?;
+        let mut service = service.clone();
         let Some(extends) = take(&mut service, "extends") else { return Some(service) };
         let here = (from.file.clone(), name.to_owned());
         if ancestors.contains(&here) || ancestors.len() > DEPTH_MAX {

@@ -5,6 +5,7 @@
 //! warning with its line number. A key is refused if ignoring it would change the meaning of the file. The `keys`
 //! module lists all keys.
 
+mod budget;
 mod build;
 mod command;
 mod container;
@@ -47,6 +48,7 @@ use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::volume::VolumeSpec;
 
+use self::budget::{Budget, EXCEEDED};
 use self::dependencies::Dependencies;
 use self::diagnostic::Notes;
 use self::item::{Field, Item};
@@ -115,11 +117,13 @@ impl fmt::Display for Error {
 /// # Errors
 /// All mistakes in the files, with their lines.
 pub fn translate(request: &Request<'_>, host: &dyn Host) -> Result<Stack, Error> {
-    let mut notes = Notes::default();
+    let (mut notes, budget) = (Notes::default(), Budget::default());
     let own = |name: &str| own(request.stack, host, name);
-    let (file, variables) = load(request, host, &own, true, &mut notes);
+    let (file, variables) = load(request, host, &own, true, &budget, &mut notes);
+    within(&budget, &notes, &file)?;
     let scope = Scope { stack: request.stack, host, variables: &variables };
     let stack = stack(&scope, &file, request, &mut notes);
+    within(&budget, &notes, &file)?;
     match notes.faults.is_empty() {
         true => Ok(Stack { warnings: notes.warnings, ..stack }),
         false => Err(Error { faults: notes.faults }),
@@ -135,9 +139,10 @@ pub fn merged(
     host: &dyn Host,
     replaces: bool,
 ) -> Result<(String, Vec<Warning>), Error> {
-    let mut notes = Notes::default();
+    let (mut notes, budget) = (Notes::default(), Budget::default());
     let own = |name: &str| own(request.stack, host, name);
-    let (file, _variables) = load(request, host, &own, replaces, &mut notes);
+    let (file, _variables) = load(request, host, &own, replaces, &budget, &mut notes);
+    within(&budget, &notes, &file)?;
     match notes.faults.is_empty() {
         true => Ok((write::yaml(&file, replaces), notes.warnings)),
         false => Err(Error { faults: notes.faults }),
@@ -150,16 +155,26 @@ fn own(stack: &Name, host: &dyn Host, name: &str) -> Option<String> {
     value.or_else(|| (name == "COMPOSE_PROJECT_NAME").then(|| stack.to_string()))
 }
 
+/// Refuses files that expand beyond the limit. Other errors are left out, because the limit may have caused them.
+fn within(budget: &Budget, notes: &Notes, file: &Item) -> Result<(), Error> {
+    if !budget.is_exceeded() {
+        return Ok(());
+    }
+    let first = notes.faults.iter().find(|fault| fault.reason.ends_with(EXCEEDED));
+    Err(Error { faults: vec![first.cloned().unwrap_or_else(|| file.fault(EXCEEDED))] })
+}
+
 /// Reads all files, and the variables of the project.
 fn load<'a>(
     request: &Request<'_>,
     host: &'a dyn Host,
     own: &'a dyn Fn(&str) -> Option<String>,
     replaces: bool,
+    budget: &'a Budget,
     notes: &mut Notes,
 ) -> (Item, Variables<'a>) {
-    let mut loader = Loader { host, notes, replaces, extended: BTreeMap::new() };
-    let variables = loader.variables(request.folder, &Variables::new(own));
+    let mut loader = Loader { host, notes, budget, replaces, extended: BTreeMap::new() };
+    let variables = loader.variables(request.folder, &Variables::new(own, budget));
     let file = loader.project(request.files, request.folder, &variables);
     (file, variables)
 }

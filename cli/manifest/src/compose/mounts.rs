@@ -6,7 +6,7 @@ use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
 use super::keys::{BIND, MOUNT, TMPFS, VOLUME_USE};
 use super::objects::{Objects, Volume};
-use super::paths::is_path;
+use super::paths::{WAS_RELATIVE, is_path};
 use super::section::Section;
 use crate::docker::mounts::{Options, file_mode, tmpfs};
 use crate::docker::parse_propagation;
@@ -41,6 +41,25 @@ pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes
     });
     memory.into_iter().flatten().for_each(&mut add);
     mounts
+}
+
+/// The targets of the writable bind mounts whose source is relative in its file; `None` if nothing is writable.
+/// Removes the marks from the sources.
+pub(super) fn take_folders(mounts: &mut [Mount]) -> Option<Vec<String>> {
+    let mut folders: Option<Vec<String>> = None;
+    for mount in mounts {
+        let MountSource::Bind(bind) = &mut mount.source else { continue };
+        let plain = bind.path.strip_suffix(WAS_RELATIVE).map(str::to_owned);
+        if !bind.read_only && (plain.is_some() || bind.create) {
+            let folders = folders.get_or_insert_default();
+            folders.extend(plain.is_some().then(|| mount.target.clone()));
+            folders.sort();
+        }
+        if let Some(plain) = plain {
+            bind.path = plain;
+        }
+    }
+    folders
 }
 
 /// Finishes a bind mount: checks templates like `{{.Node.ID}}` in its source path, and warns if it mounts Docker's

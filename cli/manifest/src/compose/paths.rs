@@ -3,7 +3,12 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use super::diagnostic::Place;
 use super::item::{Field, Item, Value};
+use crate::docker::parse_propagation;
+
+/// The end of a mount's source that was relative in its file. It survives merging, and `mounts` removes it.
+pub(super) const WAS_RELATIVE: &str = "/.";
 
 /// The directories against which paths are resolved.
 #[derive(Debug, Clone)]
@@ -38,7 +43,7 @@ impl Folders {
                 if is_bind
                     && field(options, "device").and_then(|it| it.scalar()).is_some_and(is_path)
                 {
-                    self.rewrite(options, "device");
+                    self.rewrite_source(options, "device");
                 }
             }
         }
@@ -96,16 +101,61 @@ impl Folders {
         }
     }
 
+    /// The absolute path of a mount's source, marked with [`WAS_RELATIVE`]. A socket has no data, and gets no
+    /// mark.
+    fn source(&self, text: &str) -> String {
+        let is_relative = !text.starts_with('/') || text.ends_with(WAS_RELATIVE);
+        let mark = if is_relative && !text.ends_with(".sock") { WAS_RELATIVE } else { "" };
+        self.absolute(text) + mark
+    }
+
+    fn rewrite_source(&self, item: &mut Item, key: &str) {
+        if let Some(Value::Word(text) | Value::Text(text)) =
+            field(item, key).map(|it| &mut it.value)
+        {
+            *text = self.source(text);
+        }
+    }
+
     /// Makes the source of a mount absolute, if it is a path.
     fn mount(&self, item: &mut Item) {
         if item.field("type").and_then(Item::scalar) == Some("bind") {
-            self.rewrite(item, "source");
+            self.rewrite_source(item, "source");
         } else if let Value::Word(text) | Value::Text(text) = &mut item.value
             && let Some((source, rest)) = text.split_once(':').filter(|(path, _)| is_path(path))
         {
-            *text = format!("{}:{rest}", self.absolute(source));
+            let source = self.source(source);
+            if source.contains(':') {
+                let rest = rest.to_owned();
+                *item = long_mount(&item.place, source, &rest);
+            } else {
+                *text = format!("{source}:{rest}");
+            }
         }
     }
+}
+
+/// A bind mount in the long syntax, for a `source` whose colon the short syntax would read as a separator. `rest`
+/// is `TARGET[:OPTIONS]`.
+fn long_mount(place: &Place, source: String, rest: &str) -> Item {
+    let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
+    let field = |name: &str, value| Field {
+        name: name.to_owned(),
+        place: place.clone(),
+        item: Item { place: place.clone(), value },
+    };
+    let flag = |name, is_set: bool| field(name, Value::Word(is_set.to_string()));
+    let mut bind = vec![flag("create_host_path", !source.ends_with(".sock"))];
+    let propagation = options.rsplit([',', ':']).find(|it| parse_propagation(it).is_ok());
+    bind.extend(propagation.map(|it| field("propagation", Value::Text(it.to_owned()))));
+    let fields = vec![
+        field("type", Value::Text("bind".to_owned())),
+        field("source", Value::Text(source)),
+        field("target", Value::Text(target.to_owned())),
+        flag("read_only", options.split([',', ':']).any(|it| it == "ro")),
+        field("bind", Value::Fields(bind)),
+    ];
+    Item::object(place, fields)
 }
 
 /// Whether the source of a mount is a path and not the name of a volume.

@@ -33,16 +33,28 @@ impl Published<'_> {
     }
 }
 
-/// The ports of a service, and the listen addresses of the ports that are bound to a specific address. Duplicates
-/// are dropped.
-pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> (Vec<Port>, Vec<ListenAddress>) {
+/// The published ports of a service.
+#[derive(Debug, Default)]
+pub(super) struct Ports {
+    /// All ports, without duplicates.
+    pub(super) all: Vec<Port>,
+    /// The addresses of the ports that are bound to a specific address.
+    pub(super) bound: Vec<ListenAddress>,
+    /// The ports that are published on 0.0.0.0, and not also on all addresses.
+    pub(super) ipv4_only: Vec<Port>,
+}
+
+/// Reads the key `ports` of a service.
+pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Ports {
     let (mut ports, mut bound) = (Vec::new(), Vec::new());
+    let (mut ipv4_only, mut both) = (Vec::new(), Vec::new());
     for item in service.item("ports").map(Item::items).unwrap_or_default() {
         let found = match &item.value {
             Value::Fields(_) => long(&service.entry("ports", item, PORT, notes), item, notes),
             _ => item.text().and_then(|text| short(text).map_err(|reason| item.fault(reason))),
         };
         let address = found.as_ref().ok().and_then(Published::bound);
+        let is_ipv4 = found.as_ref().is_ok_and(|it| it.address == "0.0.0.0");
         let found = found.and_then(|port| each(&port, item, notes));
         let found = found.map_err(|fault| fault.within("ports"));
         let found = found.map_err(|fault| service.fault(&fault.place, &fault.reason));
@@ -50,11 +62,17 @@ pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> (Vec<Port>, Vec
             if !ports.contains(&port) {
                 ports.push(port);
             }
+            if is_ipv4 {
+                ipv4_only.push(port);
+            } else if address.is_none() {
+                both.push(port);
+            }
             let listen = address.map(|address| ListenAddress::new(port, address));
             bound.extend(listen.filter(|it| !bound.contains(it)));
         }
     }
-    (ports, bound)
+    ipv4_only.retain(|port| !both.contains(port));
+    Ports { all: ports, bound, ipv4_only }
 }
 
 /// The ports that the services of a stack publish. Each port is mapped to the first service that publishes it.

@@ -2,6 +2,7 @@
 
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::name::Name;
+use swarm_model::port::Port;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
@@ -18,9 +19,9 @@ use super::item::Field;
 use super::keys::{DEPLOY, SERVICE};
 use super::logging;
 use super::membership::{Joined, joined};
-use super::mounts::mounts;
+use super::mounts::{mounts, take_folders};
 use super::objects::{Objects, Scope};
-use super::ports::ports;
+use super::ports::{Ports, ports};
 use super::section::Section;
 use crate::duration;
 
@@ -65,10 +66,13 @@ impl Scope<'_> {
         let named = |name: &str| self.name(name).map_err(|it| section.fault(&field.place, &it));
         let name = notes.kept(named(key))?;
         let image = self.image(key, &section, notes)?;
-        let template = self.template(key, image, &section, &deploy, (objects, others), notes);
+        let (template, ipv4_only) =
+            self.template(key, image, &section, &deploy, (objects, others), notes);
         let is_awaited = others.awaited.contains(key);
         let mode = deploy::mode(&section, &deploy, is_awaited, notes);
         let mut spec = ServiceSpec::new(name, mode, template);
+        spec.ipv4_only_ports = ipv4_only;
+        spec.failover.folders = take_folders(&mut spec.task_template.runtime.program_mut().mounts);
         spec.labels = self.labels(deploy.labels("labels", notes));
         let needs = others.needs.get(key).into_iter().flatten();
         let needs: Result<Vec<Name>, _> = needs.map(|name| named(name)).collect();
@@ -121,7 +125,7 @@ impl Scope<'_> {
         image
     }
 
-    /// The template of a service.
+    /// The template of a service, and those of its ports that stay closed over IPv6.
     fn template(
         &self,
         key: &str,
@@ -130,7 +134,7 @@ impl Scope<'_> {
         deploy: &Section<'_>,
         (objects, others): (&Objects, &Dependencies<'_>),
         notes: &mut Notes,
-    ) -> TaskTemplate {
+    ) -> (TaskTemplate, Vec<Port>) {
         let mut container = container(image, service, self.host, notes);
         container.program.env = self.environment(service, notes);
         container.labels = self.labels(std::mem::take(&mut container.labels));
@@ -141,15 +145,14 @@ impl Scope<'_> {
         container.program.configs = files::configs(service, objects, notes);
         container.program.secrets = files::secrets(service, objects, notes);
         let links = others.links.get(key).map_or(&[][..], Vec::as_slice);
-        let (mut ports, mut listen_addresses) = ports(service, notes);
+        let mut ports = ports(service, notes);
         match joined(key, service, links, objects, notes) {
             Joined::Own(network) => {
                 container.network = Some(network);
-                if !ports.is_empty() {
+                if !ports.all.is_empty() {
                     let reason = "ports has no effect: the service has no network of its own";
                     notes.warn(service.place_of("ports"), reason);
-                    ports.clear();
-                    listen_addresses.clear();
+                    ports = Ports::default();
                 }
             }
             Joined::Cluster(networks) => container.program.networks = networks,
@@ -168,9 +171,9 @@ impl Scope<'_> {
         template.stop_signal = signal.unwrap_or(template.stop_signal);
         let grace = service.parsed("stop_grace_period", notes, duration::parse);
         template.stop_grace_ms = grace.map_or(template.stop_grace_ms, duration::millis);
-        template.ports = ports;
-        template.listen_addresses = listen_addresses;
-        template
+        template.ports = ports.all;
+        template.listen_addresses = ports.bound;
+        (template, ports.ipv4_only)
     }
 }
 

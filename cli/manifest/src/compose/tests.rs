@@ -187,6 +187,15 @@ const TASKS: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
+fn writable_mounts_with_a_relative_source_are_declared_as_folders() {
+    let file = "services:\n  db:\n    image: db\n    volumes: ['./data:/b', './conf:/c:ro', '/srv:/d',\n      \
+                {type: bind, source: ../more, target: /a}]\n";
+    let stack = stack_of(&[("compose.yaml", file)], &[]);
+    assert_eq!(stack.services[0].failover.folders, Some(vec!["/a".to_owned(), "/b".to_owned()]));
+    assert!(!format!("{:?}", stack.services[0]).contains("/.\""), "the marks are removed");
+}
+
+#[test]
 fn each_key_becomes_its_field() {
     for (keys, path, want) in [PROGRAM, ISOLATION, TASKS].concat() {
         check(keys, path, &serde_json::from_str(want).expect(want), &[]);
@@ -741,7 +750,7 @@ volumes:
     let files = [("c.yaml", text)];
     let (merged, _) =
         with(&files, &[], |request, host| merged(request, host, true)).expect("valid");
-    assert!(merged.contains("image: web:1.10") && merged.contains("/shop/a:/a"), "{merged}");
+    assert!(merged.contains("image: web:1.10") && merged.contains("/shop/a/.:/a"), "{merged}");
     assert_eq!(read(&[("c.yaml", &merged)]).0, read(&files).0, "{merged}");
     let kept = with(&files, &[], |request, host| super::merged(request, host, false));
     let (kept, _) = kept.expect("valid");
@@ -770,4 +779,69 @@ fn a_network_without_ipv4_is_refused() {
 fn an_selinux_label_causes_a_warning() {
     let keys = "volumes: [{type: bind, source: /a, target: /b, bind: {selinux: z}}]";
     check(keys, "@/Mounts/0/Target", &json!("/b"), &["selinux has no effect"]);
+}
+
+#[test]
+fn every_expansion_has_a_limit() {
+    const PLAIN: &str = "services: {a: {image: a, env_file: own.env}}";
+    let said = "expand to more than 64 MiB";
+    let line = |at: usize| format!("A{at}={}\n", format!("${{A{}}}", at - 1).repeat(9));
+    let variables = format!("A0=lollollol\n{}", (1..12).map(line).collect::<String>());
+    refused(&[("c.yaml", PLAIN), (".env", &variables)], &[".env, line 9", said]);
+    refused(&[("c.yaml", PLAIN), ("own.env", &variables)], &["own.env, line 9", said]);
+
+    let large = "x".repeat(1 << 20);
+    let many = |keys: &str| (0..80).map(|at| format!("  s{at}: {{{keys}}}\n")).collect::<String>();
+    let variable = format!("A={large}");
+    for keys in ["image: $A", "image: a, environment: [A]", "image: a, env_file: .env"] {
+        refused(&[("c.yaml", &format!("services:\n{}", many(keys))), (".env", &variable)], &[said]);
+    }
+    let extends = format!("services:\n  a: {{image: &a {large}}}\n{}", many("extends: a"));
+    refused(&[("c.yaml", &extends)], &[said]);
+    refused(&[("c.yaml", &extends.replace("extends: a", "image: *a"))], &["with aliases"]);
+
+    let file = |at: usize| {
+        let name = if at == 0 { "c.yaml".to_owned() } else { format!("{at}.yaml") };
+        (name, format!("include: [{}]", format!("{}.yaml,", at + 1).repeat(9)))
+    };
+    let files: Vec<_> = (0..12).map(file).collect();
+    let mut files: Vec<_> = files.iter().map(|(name, text)| (&**name, &**text)).collect();
+    files.push(("12.yaml", "services: {}"));
+    refused(&files, &[said]);
+}
+
+#[test]
+fn the_name_of_the_directory_stays_text() {
+    let stack = "shop".parse().expect("a name");
+    let text = "services: {a: {image: a, volumes: [./data:/data:ro], env_file: own.env}}";
+    for folder in ["/at 10:00", "/a #b", "/a: b", "/$OWN", "/a\nb", "/a\u{85}b"] {
+        let (files, profiles) = ([Path::new(folder).join("c.yaml")], BTreeSet::new());
+        let request = Request {
+            stack: &stack,
+            files: &files,
+            folder: Path::new(folder),
+            profiles: &profiles,
+        };
+        let (own, env) = (format!("{folder}/c.yaml"), format!("{folder}/own.env"));
+        let host = |text: &str| memory(&[(own.as_str(), text), (env.as_str(), "A=1")]);
+        let read = |text: &str| translate(&request, &host(text)).expect(text).services.remove(0);
+        let template = read(text).task_template;
+        let mount = json!(template.runtime.program().mounts[0]);
+        assert_eq!(mount["Source"]["Bind"]["Path"], format!("{folder}/data"));
+        assert_eq!(mount["Source"]["Bind"]["ReadOnly"], true);
+        let writable = read("services: {a: {image: a, volumes: [./data:/data]}}");
+        assert_eq!(writable.failover.folders, Some(vec!["/data".to_owned()]), "{folder}");
+        for replaces in [true, false] {
+            let (written, _) = merged(&request, &host(text), replaces).expect(folder);
+            assert_eq!(read(&written).task_template, template, "{written}");
+        }
+    }
+}
+
+#[test]
+fn a_port_on_the_unspecified_ipv4_address_is_only_for_ipv4() {
+    let keys = "ports: ['0.0.0.0:80:80', '0.0.0.0:81:81', '[::]:81:81', '82:82']";
+    let port =
+        json!({"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 80, "PublishMode": "ingress"});
+    check(keys, "/IPv4OnlyPorts", &json!([port]), &[]);
 }

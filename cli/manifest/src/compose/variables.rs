@@ -3,6 +3,9 @@
 //! as in `${NAME-default}`, it counts as set. `$$` is a literal dollar sign.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::budget::Budget;
 
 /// Maximum nesting depth of variables in default values.
 const DEPTH_MAX: usize = 32;
@@ -13,24 +16,28 @@ pub(super) struct Variables<'a> {
     /// The environment of the command. It takes precedence over `files`.
     environment: &'a dyn Fn(&str) -> Option<String>,
     /// The variables from `.env` files.
-    files: BTreeMap<String, String>,
+    files: BTreeMap<Rc<str>, Rc<str>>,
+    /// Counts each value that is looked up.
+    pub(super) budget: &'a Budget,
 }
 
 impl<'a> Variables<'a> {
     /// Starts with only the environment's variables.
-    pub(super) fn new(environment: &'a dyn Fn(&str) -> Option<String>) -> Self {
-        Self { environment, files: BTreeMap::new() }
+    pub(super) fn new(environment: &'a dyn Fn(&str) -> Option<String>, budget: &'a Budget) -> Self {
+        Self { environment, files: BTreeMap::new(), budget }
     }
 
     /// The value of a variable.
     pub(super) fn value(&self, name: &str) -> Option<String> {
-        (self.environment)(name).or_else(|| self.files.get(name).cloned())
+        let own = (self.environment)(name);
+        let value = own.as_deref().or_else(|| self.files.get(name).map(|value| &**value));
+        value.map(|value| self.budget.copy(value))
     }
 
     /// Adds variables from a `.env` file. Variables that were added earlier keep their values.
     pub(super) fn add(&mut self, more: impl IntoIterator<Item = (String, String)>) {
         for (name, value) in more {
-            self.files.entry(name).or_insert(value);
+            self.files.entry(name.into()).or_insert_with(|| value.into());
         }
     }
 }

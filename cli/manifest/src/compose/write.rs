@@ -25,7 +25,7 @@ impl Writer {
     fn value(&mut self, item: &Item, depth: usize) {
         match &item.value {
             Value::Nothing => self.out.push('\n'),
-            Value::Word(word) if !word.contains(['\n', '$']) => {
+            Value::Word(word) if is_bare(word) => {
                 self.out.push(' ');
                 self.out.push_str(word);
                 self.out.push('\n');
@@ -84,6 +84,32 @@ fn quoted(text: &str) -> String {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || PLAIN.contains(c))
         && !text.ends_with(':')
         && !SPECIAL.contains(&text.to_lowercase().as_str());
-    // A JSON string is also a valid YAML string.
-    if is_plain { text.to_owned() } else { serde_json::Value::from(text).to_string() }
+    if is_plain {
+        return text.to_owned();
+    }
+    // A JSON string is also a valid YAML string, except for characters that YAML does not allow unescaped.
+    let mut out = String::new();
+    for c in serde_json::Value::from(text).to_string().chars() {
+        match is_active(c) {
+            true => out.push_str(&format!("\\u{:04x}", u32::from(c))),
+            false => out.push(c),
+        }
+    }
+    out
+}
+
+/// Whether a scalar that had no quotes still reads back as itself without them. It may have been changed since, as
+/// a path is, and a tag like `!!int` makes any text such a scalar.
+fn is_bare(word: &str) -> bool {
+    let start = word.strip_prefix('-').unwrap_or(word);
+    start.starts_with(|c: char| c.is_alphanumeric() || "/._+-".contains(c))
+        && !word.contains(|c: char| c == '$' || is_active(c))
+        && !word.contains(": ")
+        && !word.contains(" #")
+        && !word.ends_with([':', ' '])
+}
+
+/// Whether `c` ends a line in some version of YAML, or must not appear in a YAML file.
+fn is_active(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
