@@ -64,6 +64,8 @@ pub(crate) enum Command {
     Registry(commands::registry::Registry),
     #[command(subcommand)]
     Volume(commands::volume::Volume),
+    #[command(subcommand)]
+    System(commands::system::System),
     Exec(commands::exec::Exec),
     Cp(commands::cp::Cp),
     Forward(commands::forward::Forward),

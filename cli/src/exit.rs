@@ -11,6 +11,8 @@ use std::io;
 pub(crate) enum Exit {
     /// The action was tried and failed.
     Failed,
+    /// The tasks of a service keep failing.
+    Crashing,
     /// The command line or the input is wrong.
     Usage,
     /// The named object does not exist.
@@ -35,7 +37,7 @@ impl Exit {
     /// The exit code of the process.
     pub(crate) fn code(self) -> u8 {
         match self {
-            Self::Failed | Self::Interrupted => 1,
+            Self::Failed | Self::Crashing | Self::Interrupted => 1,
             Self::Usage => 2,
             Self::NotFound | Self::Ambiguous => 3,
             Self::Conflict | Self::Outdated => 4,
@@ -71,6 +73,14 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// If `has_begun`, adds that the command has left `what` incomplete.
+    pub(crate) fn of_partial(mut self, what: &str, has_begun: bool) -> Self {
+        if has_begun && !self.message.is_empty() && !self.message.contains("is incomplete") {
+            self.message = format!("{}; {what} is incomplete", self.message);
+        }
+        self
+    }
+
     /// A failure with this exit code.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self { exit, message: message.into(), others: Vec::new() }

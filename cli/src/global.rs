@@ -5,10 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 
 use crate::client::{Client, Endpoint};
+use crate::data_dir::{SYSTEM_DATA_DIR, users_data_dir};
 use crate::exit::Failure;
-
-/// The data directory of a node that runs as root.
-const SYSTEM_DATA_DIR: &str = "/var/lib/swarm";
 
 /// Environment variable with the data directory, used if the option is not given.
 const DATA_DIR: &str = "SWARM_DATA_DIR";
@@ -39,11 +37,9 @@ impl Global {
             }
             Some(dir) => dir.to_owned(),
             None if rustix::process::geteuid().is_root() => PathBuf::from(SYSTEM_DATA_DIR),
-            None => own_data_dir(
-                std::env::var_os("XDG_DATA_HOME").map(PathBuf::from),
-                std::env::var_os("HOME").map(PathBuf::from),
-            )
-            .ok_or_else(|| Failure::usage("HOME is not set: name a directory with --data-dir"))?,
+            None => users_data_dir().ok_or_else(|| {
+                Failure::usage("HOME is not set: name a directory with --data-dir")
+            })?,
         };
         if dir.exists() && !dir.is_dir() {
             let message = format!("--data-dir {} is not a directory", dir.display());
@@ -90,14 +86,6 @@ impl Global {
     }
 }
 
-/// The data directory of a node that runs as an ordinary user.
-fn own_data_dir(xdg: Option<PathBuf>, home: Option<PathBuf>) -> Option<PathBuf> {
-    let set = |path: &PathBuf| path.is_absolute();
-    xdg.filter(set)
-        .or_else(|| home.filter(set).map(|home| home.join(".local/share")))
-        .map(|base| base.join("swarm"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,14 +96,5 @@ mod tests {
         let global = Global { data_dir: Some(file.path().to_owned()), host: None };
         let failure = global.data_dir().expect_err("is a file");
         assert!(failure.message.contains("is not a directory"), "{failure}");
-    }
-
-    #[test]
-    fn ordinary_users_have_a_data_directory_at_home() {
-        let path = |text: &str| Some(PathBuf::from(text));
-        assert_eq!(own_data_dir(path("/x"), path("/h")), path("/x/swarm"));
-        assert_eq!(own_data_dir(None, path("/h")), path("/h/.local/share/swarm"));
-        assert_eq!(own_data_dir(path("relative"), path("/h")), path("/h/.local/share/swarm"));
-        assert_eq!(own_data_dir(None, None), None);
     }
 }

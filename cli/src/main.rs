@@ -4,6 +4,7 @@ mod args;
 mod client;
 mod clock;
 mod commands;
+mod data_dir;
 #[cfg(test)]
 mod documents;
 mod exit;

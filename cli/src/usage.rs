@@ -37,7 +37,11 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["deploy", "compose"],
         "`swarm stack deploy -c compose.yaml NAME` runs the services of a Compose file",
     ),
-    ("swarm", &["system"], "`swarm status`, `swarm events`, or `swarm image prune`"),
+    (
+        "swarm system",
+        &["info", "events", "prune"],
+        "`swarm status`, `swarm events`, or `swarm image prune`",
+    ),
     ("swarm", &["stop", "kill", "rm"], "`swarm service scale SERVICE=0`, or `swarm service rm`"),
     ("swarm", &["restart"], "`swarm service update --force SERVICE` replaces its tasks"),
     (

@@ -14,6 +14,7 @@ use swarm_node::config::CONFIG_FILE;
 use swarm_node::recovery::quarantine;
 
 use super::Endpoint;
+use crate::data_dir::{SYSTEM_DATA_DIR, needs_sudo};
 use crate::exit::{Exit, Failure};
 
 /// Maximum size of a response in bytes.
@@ -176,6 +177,10 @@ impl SendError {
                 io::ErrorKind::NotFound if dir.join(CONFIG_FILE).exists() => unreachable(format!(
                     "the node's daemon is not running: {socket} does not exist; start it with \
                      `swarm start --data-dir {data_dir}`"
+                )),
+                io::ErrorKind::NotFound if needs_sudo(dir) => unreachable(format!(
+                    "this user has no node, but {SYSTEM_DATA_DIR} exists: run the command with \
+                     sudo to use the node of root"
                 )),
                 io::ErrorKind::NotFound => unreachable(format!(
                     "no node runs here: {socket} does not exist; create a node with `swarm init` or \

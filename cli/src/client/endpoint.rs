@@ -48,6 +48,13 @@ impl Endpoint {
         &self.socket
     }
 
+    /// Path of the socket on which the node listens now; the primary socket if none answers.
+    pub(crate) fn served_socket(&self) -> &Path {
+        let answers = |path: &Path| std::os::unix::net::UnixStream::connect(path).is_ok();
+        let spare = self.spare.as_deref().filter(|spare| answers(spare) && !answers(&self.socket));
+        spare.unwrap_or(self.socket.as_path())
+    }
+
     /// Connects to the node.
     ///
     /// # Errors

@@ -38,8 +38,9 @@ use crate::exit::{Exit, Failure};
 use crate::output;
 use connection::{Reply, SendError};
 
-/// Maximum time for a request, retries included.
-const DEADLINE: Duration = Duration::from_secs(20);
+/// Maximum time for a request, retries included. The daemon reports a missing quorum earlier, even if the voters
+/// are far away: this limit is only for a daemon that hangs.
+const DEADLINE: Duration = Duration::from_secs(45);
 /// Pause before the first retry; doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long to wait for a stopped daemon to listen again. An upgrade restarts the daemon at once.

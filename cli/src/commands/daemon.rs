@@ -60,7 +60,7 @@ impl Daemon {
             return renew_unit(data_dir);
         }
         if let Some(program) = &self.print_unit {
-            return output::raw(systemd::unit(program, data_dir).as_bytes());
+            return output::raw(systemd::unit(program, data_dir)?.as_bytes());
         }
         if self.stop_tasks {
             return backend::stop_for_now(data_dir).await;

@@ -23,7 +23,7 @@ impl DockerEnv {
     /// # Errors
     /// When the node's socket cannot be determined, or stdout is closed.
     pub(crate) fn run(self, global: &Global) -> Result<(), Failure> {
-        let socket = global.endpoint()?.socket().with_file_name(SOCKET_NAME);
+        let socket = global.endpoint()?.served_socket().with_file_name(SOCKET_NAME);
         let path = socket.display().to_string().replace('\'', r"'\''");
         line(&format!("export DOCKER_HOST='unix://{path}'"))?;
         // Disable BuildKit, because the node serves only the API of Docker's classic builder.

@@ -1,10 +1,11 @@
 //! `swarm doctor`: checks this machine for problems that affect a node, and says how to fix them.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 
 use clap::Args;
 use serde_json::json;
-use swarm_node::api::types::{ClusterStatus, Info};
+use swarm_node::api::types::{ClusterStatus, Info, Risk, RiskKind};
 use swarm_node::config::NodeConfig;
 use swarm_node::doctor::peer_clocks::PeerClock;
 use swarm_node::doctor::{self, Finding, Inputs, Verdict};
@@ -13,10 +14,11 @@ use swarm_options::address::DEFAULT_PORT;
 use crate::args::Global;
 use crate::client::Client;
 use crate::clock::now;
+use crate::data_dir::{SYSTEM_DATA_DIR, needs_sudo};
 use crate::exit::Failure;
 use crate::output::escape::one_line;
 use crate::output::format::Format;
-use crate::output::{inspect, line, table};
+use crate::output::{inspect, line, table, warning};
 
 /// Check whether this machine is ready for a node, and show how to fix problems
 ///
@@ -24,6 +26,8 @@ use crate::output::{inspect, line, table};
 /// the packet size of the network, the clock, and whether the node's certificate has expired. The command works
 /// with or without a daemon, even before `init` or `join`. Run it as the daemon's user. The exit code is 1 if a
 /// finding is BAD.
+///
+/// With a daemon, the command also names the lost data and images of the cluster, and its single points of loss.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm doctor\n  \
@@ -46,7 +50,12 @@ impl Doctor {
                 "doctor checks this machine: run it on the other machine, without --host",
             ));
         }
-        let findings = doctor::examine(&inputs(global).await?);
+        let status = status(&global.client()?).await;
+        let mut findings = doctor::examine(&inputs(global, status.as_ref()).await?);
+        findings.extend(status.iter().flat_map(|status| &status.risks).map(of_risk));
+        if needs_sudo(&global.data_dir()?) {
+            advise_sudo(&mut findings);
+        }
         match self.format {
             Some(format) if format != Format::Table => {
                 for finding in &findings {
@@ -64,7 +73,36 @@ impl Doctor {
     }
 }
 
-async fn inputs(global: &Global) -> Result<Inputs, Failure> {
+/// Prints the problems of this machine on stderr, after `init` or `join` has started a node in `data_dir`.
+pub(super) fn warn_about_machine(data_dir: &Path) {
+    for Finding { check, found, fix, .. } in doctor::problems_of_new_node(data_dir, now()) {
+        warning(&format!("{check}: {found}\nto fix: {fix}"));
+    }
+}
+
+/// Points to the node of root. That node has the default port, so a taken port is no problem.
+fn advise_sudo(findings: &mut Vec<Finding>) {
+    findings.retain(|it| it.check != "port" || it.verdict == Verdict::Ok);
+    findings.push(Finding {
+        check: "node".to_owned(),
+        verdict: Verdict::Warn,
+        found: format!("this user has no node, but {SYSTEM_DATA_DIR} exists"),
+        fix: "run `sudo swarm doctor` to check the node of root".to_owned(),
+    });
+}
+
+/// The finding for a risk. Its message has the form `what: remedy`.
+fn of_risk(risk: &Risk) -> Finding {
+    let (found, fix) = risk.message.rsplit_once(": ").unwrap_or((&risk.message, ""));
+    let verdict = if risk.kind.is_loss() { Verdict::Bad } else { Verdict::Warn };
+    let check = match risk.kind {
+        RiskKind::LostData | RiskKind::UnkeptData => "data",
+        RiskKind::LostImage | RiskKind::SingleImage => "images",
+    };
+    Finding { check: check.to_owned(), verdict, found: found.to_owned(), fix: fix.to_owned() }
+}
+
+async fn inputs(global: &Global, status: Option<&ClusterStatus>) -> Result<Inputs, Failure> {
     let data_dir = global.data_dir()?;
     let client = global.client()?;
     let is_running = client.get::<serde_json::Value>("/v1/ping", &[]).await.is_ok();
@@ -73,7 +111,8 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
         false => (Vec::new(), None),
     };
     let (impersonated, rival) = info.map(|it| (it.impersonated, it.rival)).unwrap_or_default();
-    let lacks_quorum = is_running && has_lost_quorum(&client).await;
+    let lacks_quorum = status.is_some_and(|status| !status.quorum);
+    let reaches_majority = status.is_some_and(reaches_majority);
     // The default listen address applies if there is no node yet or its settings cannot be read. The node itself
     // reports unreadable settings when it starts.
     let listen = NodeConfig::load(&data_dir)
@@ -83,6 +122,7 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
         listen,
         is_running,
         lacks_quorum,
+        reaches_majority,
         now: now(),
         peers,
         impersonated,
@@ -90,10 +130,17 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
     })
 }
 
-/// Whether the daemon reports that it has no quorum.
-async fn has_lost_quorum(client: &Client) -> bool {
-    let status = client.get::<ClusterStatus>("/v1/status", &[("stale", "true")]).await;
-    status.is_ok_and(|status| !status.quorum)
+/// Whether gossip reaches a majority of the voters, not counting those in quarantine.
+fn reaches_majority(status: &ClusterStatus) -> bool {
+    let votes = |id| status.replicas.iter().any(|replica| replica.voter && replica.node_id == id);
+    let unable = status.quarantined.iter().filter(|node| votes(node.node_id)).count();
+    let unable = u32::try_from(unable).unwrap_or(u32::MAX);
+    status.voters_reachable.saturating_sub(unable) * 2 > status.voters
+}
+
+/// The state of the cluster according to the daemon.
+async fn status(client: &Client) -> Option<ClusterStatus> {
+    client.get("/v1/status", &[("stale", "true")]).await.ok()
 }
 
 /// The clocks of the other nodes. The list is empty if the request fails, as it does with an older daemon.
@@ -134,5 +181,13 @@ mod tests {
         let want = "CHECK   VERDICT   FOUND\nport    BAD       port seen\nmtu     ok        mtu seen\n\n\
                     To fix:\nport: end it";
         assert_eq!(screen(&ill), want);
+    }
+
+    #[test]
+    fn a_user_is_told_to_use_sudo_instead_of_stopping_the_daemon() {
+        let (check, found, fix) = ("port".to_owned(), String::new(), "stop it".to_owned());
+        let mut findings = vec![Finding { check, verdict: Verdict::Bad, found, fix }];
+        advise_sudo(&mut findings);
+        assert!(matches!(&findings[..], [only] if only.fix.contains("sudo")), "{findings:?}");
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarm_manifest::duration;
-use swarm_model::cluster::{ClusterSpec, WorkerChanges};
+use swarm_model::cluster::{ClusterSpec, DefaultNetwork, WorkerChanges};
 use swarm_node::api::types::TokenAnswer;
 use swarm_node::membership::interfaces;
 use swarm_node::setup::{InitOptions, Prepared};
@@ -37,7 +37,7 @@ pub(crate) struct Init {
     #[arg(long, conflicts_with_all = [
         "advertise_addr", "listen_addr", "availability", "cert_expiry", "task_history_limit",
         "snapshot_interval", "name", "generic_resources", "devices", "engine_labels", "labels", "max_voters",
-        "worker_changes",
+        "worker_changes", "default_network",
     ])]
     force_new_cluster: bool,
     /// Validity of node certificates, at least 1h
@@ -55,6 +55,9 @@ pub(crate) struct Init {
     /// Whether services and configs can be changed on workers, too: allow or refuse
     #[arg(long, value_name = "WORD", default_value = "refuse")]
     worker_changes: WorkerChanges,
+    /// Network of new services without --network: host (that of their node) or isolated (one of their own)
+    #[arg(long, value_name = "WORD", default_value = "host")]
+    default_network: DefaultNetwork,
 }
 
 impl Init {
@@ -87,6 +90,8 @@ impl Init {
                 cert_expiry_ms: duration::millis(self.cert_expiry),
                 max_voters: self.max_voters,
                 worker_changes: self.worker_changes,
+                timing: None,
+                default_network: self.default_network,
             },
             labels: self.node.labels(),
             offers: self.node.offers.offers(),
@@ -97,6 +102,7 @@ impl Init {
         }
         let (client, _daemon) = serving::in_background(data_dir, true).await?;
         announce(&client, &prepared).await?;
+        super::doctor::warn_about_machine(data_dir);
         systemd::advice_without_unit().into_iter().for_each(note);
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! `swarm join`: this machine becomes a node of an existing cluster.
 
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -12,7 +12,7 @@ use swarm_options::address;
 use super::node_options::NodeOptions;
 use crate::client::Client;
 use crate::commands::text_file;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::hosting::{addresses, backend, serving, systemd};
 use crate::output::{line, note};
 
@@ -67,7 +67,7 @@ impl Join {
     /// The reason for the failure. A failed attempt leaves nothing behind on this machine.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
         let token = self.read_token()?;
-        let managers = resolve(&self.managers)?;
+        let managers = resolve(&self.managers).await?;
         let machine = interfaces::list().unwrap_or_default();
         let source = managers.first().copied().and_then(interfaces::source_towards);
         let (listen, advertise) =
@@ -93,6 +93,7 @@ impl Join {
             .map_err(|failure| member_left(failure, &prepared))?;
         serving::until_ready(&client).await;
         line(&text(&prepared))?;
+        super::doctor::warn_about_machine(data_dir);
         systemd::advice_without_unit().into_iter().for_each(note);
         Ok(())
     }
@@ -109,6 +110,10 @@ fn read_token(path: &Path) -> Result<JoinToken, Failure> {
 /// Adds a hint to `failure`: the cluster already lists the node as a member, and only a manager can remove the
 /// node.
 fn member_left(failure: Failure, prepared: &Prepared) -> Failure {
+    // A daemon that is only slow keeps running, and the node stays a member.
+    if failure.exit == Exit::TimedOut {
+        return failure;
+    }
     let hint = format!(
         "{failure}; the cluster already lists this node: on a manager, run `swarm node rm --force \
          {}`, then join again",
@@ -122,11 +127,11 @@ fn text(prepared: &Prepared) -> String {
 }
 
 /// Resolves the managers' host names to addresses. Fails only if none of them can be resolved.
-fn resolve(managers: &[(String, u16)]) -> Result<Vec<SocketAddr>, Failure> {
+async fn resolve(managers: &[(String, u16)]) -> Result<Vec<SocketAddr>, Failure> {
     let mut found = Vec::new();
     let mut failed = Vec::new();
     for (host, port) in managers {
-        match (host.as_str(), *port).to_socket_addrs() {
+        match swarm_images::host_addresses(host, *port).await {
             Ok(addresses) => found.extend(addresses),
             Err(error) => failed.push(format!("{host}: {error}")),
         }

@@ -42,7 +42,7 @@ const END_PAUSE: Duration = Duration::from_millis(20);
     swarm leave --force        # also as the last manager: ends the cluster")]
 pub(crate) struct Leave {
     /// Leave even if this is the last manager, the cluster cannot be reached, or the daemon does
-    /// not run
+    /// not run; discards the node's volumes, and images that no other node has
     #[arg(short, long)]
     force: bool,
 }

@@ -34,6 +34,7 @@ mod shared;
 pub(crate) mod stack;
 pub(crate) mod start;
 pub(crate) mod status;
+pub(crate) mod system;
 pub(crate) mod top;
 pub(crate) mod update;
 pub(crate) mod upgrade;
@@ -126,6 +127,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Registry(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Image(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Volume(command) => Box::pin(command.run(&global.client()?)).await,
+        Command::System(command) => command.run(&global.client()?).await,
         Command::Exec(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Forward(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Cp(command) => Box::pin(command.run(&global.client()?)).await,

@@ -308,7 +308,7 @@ fn lost_volumes(lost: &[RecoveryMember]) -> String {
     }
     format!(
         "\n\nThe data of these volumes stays on the excluded managers:\n{}\n\
-         The tasks that used this data start on EMPTY volumes on other nodes.",
+         The tasks that used this data wait for `swarm volume import --replace` or `swarm service accept-loss`.",
         lines.join("\n")
     )
 }
@@ -370,7 +370,7 @@ mod tests {
             "2 managers",
             "gamma",
             "excluded permanently",
-            "managers:\n  beta: pgdata\nThe tasks that used this data start on EMPTY volumes",
+            "managers:\n  beta: pgdata\nThe tasks that used this data wait for `swarm volume import",
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }

@@ -1,13 +1,14 @@
 //! `swarm status`: an overview of the cluster on one screen.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
 use swarm_manifest::duration;
 use swarm_model::units::{Bytes, Timestamp};
 use swarm_node::api::json;
-use swarm_node::api::types::ClusterStatus;
+use swarm_node::api::types::{ClusterStatus, Risk};
 
 use crate::client::Client;
 use crate::clock::now;
@@ -16,10 +17,14 @@ use crate::output::escape::one_line;
 use crate::output::format::Format;
 use crate::output::{inspect, line, table};
 
+/// Maximum number of risks on the screen.
+const RISKS_MAX: usize = 10;
+
 /// Show the cluster on one screen
 ///
 /// Without a quorum, no leader is shown, and nodes that this node cannot reach are Unknown. LAG is unknown for
-/// replicas that do not answer. Disk writes are averaged over the last hour.
+/// replicas that do not answer. Disk writes are averaged over the last hour. Lines with Missing name lost data and
+/// images. Lines with At risk name images on one node, and data outside a volume.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm status\n  \
@@ -69,17 +74,37 @@ fn quorum(status: &ClusterStatus) -> String {
     format!("{state} ({reachable} of {voters} voters)")
 }
 
+/// The step of the timing, and what it means. The step of a node without a vote does not affect the failover.
+fn timing(status: &ClusterStatus) -> Option<String> {
+    let timing = status.timing?;
+    let source = if timing.pinned { "pinned" } else { "measured" };
+    let effect = if status.info.voter || timing.pinned {
+        let failover = Duration::from_millis(timing.failover_ms).as_secs_f32();
+        format!("failover in about {failover:.1} s")
+    } else {
+        "only for this node, which does not vote".to_owned()
+    };
+    Some(format!("{} ({source}), {effect}", timing.step))
+}
+
+/// The lines for the first risks.
+fn risks(all: &[Risk]) -> impl Iterator<Item = (&'static str, String)> {
+    let title = |risk: &Risk| if risk.kind.is_loss() { "Missing" } else { "At risk" };
+    let more = all.len().saturating_sub(RISKS_MAX);
+    let more = (more > 0).then(|| ("At risk", format!("{more} more: see `swarm doctor`")));
+    all.iter().take(RISKS_MAX).map(move |risk| (title(risk), risk.message.clone())).chain(more)
+}
+
+/// The id and the host name of the leader.
+fn leader(status: &ClusterStatus) -> String {
+    let Some(leader) = status.info.leader else { return "none known".to_owned() };
+    let name = status.replicas.iter().find(|replica| replica.node_id == leader);
+    format!("{} {}", leader.short(), name.map_or("", |replica| replica.hostname.as_str()))
+}
+
 /// The whole screen.
 fn screen(status: &ClusterStatus, now: Timestamp) -> String {
     let info = &status.info;
-    let leader = match info.leader {
-        None => "none known".to_owned(),
-        Some(leader) => {
-            let name = status.replicas.iter().find(|replica| replica.node_id == leader);
-            let name = name.map_or("", |replica| replica.hostname.as_str());
-            format!("{} {name}", leader.short())
-        }
-    };
     let certificate = match info.certificate_expires_at.since(now) {
         left if left.is_zero() => "EXPIRED: renewed as soon as a manager is reached".to_owned(),
         left => format!("ends in {}", duration::in_words(left).to_lowercase()),
@@ -87,7 +112,7 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
     let facts = [
         ("Cluster", info.cluster_id.short()),
         ("Quorum", quorum(status)),
-        ("Leader", leader),
+        ("Leader", leader(status)),
         ("Term", format!("{}, revision {}, epoch {}", info.term, info.revision, info.epoch)),
         ("Nodes", nodes(status)),
         ("Services", format!("{}, {} short", status.services, status.services_short.len())),
@@ -101,6 +126,7 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
             ),
         ),
     ];
+    let timing = timing(status).map(|text| ("Timing", text));
     let trouble = [("Rival", &info.rival), ("Differs", &info.difference), ("Lost", &info.lost)];
     let trouble = trouble.into_iter().filter_map(|(name, what)| Some((name, what.clone()?)));
     let quarantined = status.quarantined.iter().map(|node| {
@@ -111,7 +137,13 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
         ("Disk", format!("{} {}: {}", disk.node_id.short(), disk.hostname, disk.reason))
     });
     let mut text = String::new();
-    for (name, value) in facts.into_iter().chain(trouble).chain(quarantined).chain(full) {
+    let problems = timing
+        .into_iter()
+        .chain(trouble)
+        .chain(quarantined)
+        .chain(full)
+        .chain(risks(&status.risks));
+    for (name, value) in facts.into_iter().chain(problems) {
         // Writing to a `String` cannot fail.
         let _infallible = writeln!(text, "{:<13}{}", format!("{name}:"), one_line(&value));
     }
@@ -160,6 +192,7 @@ mod tests {
                 "Nodes": 2, "DiskBytesWritten": 1, "StartedAt": "2026-01-01T00:00:00Z"
             },
             "Quorum": true, "Voters": 1, "VotersReachable": 1,
+            "Timing": {"Step": "lan", "Pinned": false, "FailoverMs": 900},
             "Replicas": [{"NodeID": format!("{id}1"), "Hostname": "alpha", "Voter": true, "Lag": 0}],
             "NodesReady": 1, "NodesDown": 1, "NodesUnknown": 2, "Services": 2,
             "FullDisks": [{
@@ -180,6 +213,7 @@ Services:    2, 1 short
 This node:   000000000000 alpha (manager)
 Certificate: ends in 3 days
 Disk writes: 2MiB a day, based on the last hour
+Timing:      lan (measured), failover in about 0.9 s
 Rival:       node 9
 Lost:        revisions 3 to 4
 Disk:        000000000000 beta: /srv has 3 KiB left

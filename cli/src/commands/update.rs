@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use serde_json::{Value, json};
 use swarm_manifest::duration;
-use swarm_model::cluster::{Cluster, ClusterSpec, WorkerChanges};
+use swarm_model::cluster::{Cluster, ClusterSpec, DefaultNetwork, WorkerChanges};
+use swarm_model::timing::Timing;
+use swarm_model::unknown_variant::UnknownVariant;
 use swarm_node::api::types::Written;
 
 use crate::client::Client;
@@ -19,6 +22,7 @@ use crate::output;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm update --max-voters 3\n  \
+    swarm update --default-network isolated\n  \
     swarm update --task-history-limit 2 --cert-expiry 720h")]
 pub(crate) struct Update {
     #[command(flatten)]
@@ -35,6 +39,12 @@ struct Changes {
     /// Whether services and configs can be changed on workers, too: allow or refuse
     #[arg(long, value_name = "WORD")]
     worker_changes: Option<WorkerChanges>,
+    /// How long nodes wait for their leader: auto (by measured round trips), lan, wan or satellite
+    #[arg(long, value_name = "WORD", value_parser = pinned_timing)]
+    timing: Option<PinnedTiming>,
+    /// Network of new services without --network: host (that of their node) or isolated (one of their own)
+    #[arg(long, value_name = "WORD")]
+    default_network: Option<DefaultNetwork>,
     /// Number of ended tasks kept in each slot
     #[arg(long, value_name = "N")]
     task_history_limit: Option<u32>,
@@ -44,6 +54,18 @@ struct Changes {
     /// Validity of node certificates, at least 1h; takes effect at their next renewal
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
+}
+
+/// The value of `--timing`; `None` stands for `auto`.
+#[derive(Debug, Clone, Copy)]
+struct PinnedTiming(Option<Timing>);
+
+fn pinned_timing(text: &str) -> Result<PinnedTiming, UnknownVariant> {
+    if text == "auto" {
+        return Ok(PinnedTiming(None));
+    }
+    let step = text.parse::<Timing>().map(|step| PinnedTiming(Some(step)));
+    step.map_err(|error| UnknownVariant { allowed: "auto, lan, wan, satellite", ..error })
 }
 
 impl Update {
@@ -56,9 +78,21 @@ impl Update {
         let spec = self.changes.applied(&cluster.spec)?;
         let version = cluster.meta.version.to_string();
         let query = self.guard.query(&[("version", &version)]);
-        let written: Written = client.post("/v1/cluster/update", &query, &spec).await?;
+        let body = body(&cluster.spec, &spec);
+        let written: Written = client.post("/v1/cluster/update", &query, &body).await?;
         output::line(&written.id)
     }
+}
+
+/// The request that changes `old` to `spec`. It omits the newer settings that do not change: an older node refuses
+/// them, and a newer node keeps their values.
+fn body(old: &ClusterSpec, spec: &ClusterSpec) -> Value {
+    let (mut body, old) = (json!(spec), json!(old));
+    if let Some(fields) = body.as_object_mut() {
+        let is_newer = |name: &str| matches!(name, "Timing" | "DefaultNetwork");
+        fields.retain(|name, value| !is_newer(name) || *value != old[name.as_str()]);
+    }
+    body
 }
 
 impl Changes {
@@ -70,6 +104,8 @@ impl Changes {
             cert_expiry_ms: self.cert_expiry.map_or(old.cert_expiry_ms, duration::millis),
             max_voters: self.max_voters.unwrap_or(old.max_voters),
             worker_changes: self.worker_changes.unwrap_or(old.worker_changes),
+            timing: self.timing.map_or(old.timing, |pinned| pinned.0),
+            default_network: self.default_network.unwrap_or(old.default_network),
         };
         if spec == *old {
             let message = "nothing to change: the cluster already has these settings; `swarm update \
@@ -98,13 +134,29 @@ mod tests {
     }
 
     #[test]
+    fn a_request_has_the_newer_settings_only_if_they_change() {
+        let newer = |line: &str| {
+            let body = body(&ClusterSpec::default(), &applied(line).expect(line));
+            ["Timing", "DefaultNetwork"].map(|name| body.get(name).is_some())
+        };
+        assert_eq!(newer("update --max-voters 3"), [false, false]);
+        assert_eq!(newer("update --timing wan --default-network isolated"), [true, true]);
+        let set = applied("update --timing wan --default-network isolated").expect("valid");
+        assert_eq!(body(&set, &ClusterSpec::default()), json!(ClusterSpec::default()));
+    }
+
+    #[test]
     fn absent_options_change_nothing_and_invalid_ones_are_refused() {
         let changed =
             ClusterSpec { max_voters: 3, cert_expiry_ms: 7_200_000, ..Default::default() };
         assert_eq!(applied("update --max-voters 3 --cert-expiry 2h"), Ok(changed));
         let refusing = ClusterSpec { worker_changes: WorkerChanges::Refuse, ..Default::default() };
         assert_eq!(applied("update --worker-changes refuse"), Ok(refusing));
-        for line in ["update", "update --max-voters 5", "update --max-voters 4"] {
+        let pinned = ClusterSpec { timing: Some(Timing::Wan), ..Default::default() };
+        assert_eq!(applied("update --timing wan"), Ok(pinned));
+        for line in
+            ["update", "update --timing auto", "update --max-voters 5", "update --max-voters 4"]
+        {
             assert_eq!(applied(line).map_err(|failure| failure.exit.code()), Err(2), "{line}");
         }
     }

@@ -14,13 +14,18 @@ use tokio::time::{Instant, sleep};
 use super::{daemon_log, systemd};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
+use crate::output;
 
-/// Time limit for a daemon to start serving.
-const SERVE_WITHIN: Duration = Duration::from_secs(30);
+/// How long a command waits for a daemon to start serving. The daemon keeps starting afterwards.
+const SERVE_WITHIN: Duration = Duration::from_secs(300);
+/// After this time, the user is told that the daemon is slow.
+const SERVE_USUALLY: Duration = Duration::from_secs(15);
 /// Time for a daemon to stop before it is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Pause between two checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(5);
+/// The longest pause while a daemon starts. The checks must leave the CPU of a slow machine to the daemon.
+const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A daemon started by this process.
 #[derive(Debug)]
@@ -85,7 +90,7 @@ pub(crate) async fn wait_until_serving(
     data_dir: &Path,
 ) -> Result<Client, Failure> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
-    let end = Instant::now() + SERVE_WITHIN;
+    let (began, mut has_told) = (Instant::now(), false);
     loop {
         if client.get::<Value>("/v1/ping", &[]).await.is_ok() {
             return Ok(client);
@@ -95,12 +100,19 @@ pub(crate) async fn wait_until_serving(
             let said = if said.is_empty() { how } else { said };
             return Err(Failure::failed(format!("the node's daemon does not start: {said}")));
         }
-        if Instant::now() >= end {
+        let waited = began.elapsed();
+        if waited >= SERVE_WITHIN {
             let said = daemon_log::last_error(data_dir);
-            let message = format!("the node's daemon does not answer; the end of its log: {said}");
+            let message = format!(
+                "the node's daemon is running, but does not answer yet: check it later with `swarm status`; the \
+                 end of its log: {said}"
+            );
             return Err(Failure::new(Exit::TimedOut, message));
         }
-        sleep(LOOK_PAUSE).await;
+        if waited >= SERVE_USUALLY && !std::mem::replace(&mut has_told, true) {
+            output::note("the node's daemon is still starting");
+        }
+        sleep((waited / 20).clamp(LOOK_PAUSE, LOOK_PAUSE_MAX)).await;
     }
 }
 

@@ -10,8 +10,12 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// Time for systemd to report its state.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// Time for systemd to report its state. A slow machine that stops all its units at once can take many seconds.
+const ANSWER_WITHIN: Duration = Duration::from_secs(120);
+/// Pause before systemd is asked again.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// How often systemd is asked if `systemctl` ends without an answer, as it does when the shutdown kills it.
+const ATTEMPTS: u32 = 3;
 /// How often more time is requested from systemd, and how much is requested each time.
 const EXTEND_EVERY: Duration = Duration::from_secs(20);
 const EXTENSION: Duration = Duration::from_secs(60);
@@ -25,11 +29,27 @@ pub(crate) async fn is_shutting_down() -> bool {
     if !Path::new("/run/systemd/system").is_dir() {
         return false;
     }
-    let asked = Command::new("systemctl").arg("is-system-running").stdin(Stdio::null()).output();
-    match timeout(ANSWER_WITHIN, asked).await {
-        Ok(Ok(output)) => output.stdout.trim_ascii() == b"stopping",
-        Ok(Err(_)) | Err(_) => false,
+    let ask = async || {
+        let mut command = Command::new("systemctl");
+        command.arg("is-system-running").stdin(Stdio::null()).kill_on_drop(true);
+        command.output().await.map(|output| output.stdout).unwrap_or_default()
+    };
+    extend_stop(is_stopping(ask)).await
+}
+
+/// Whether `ask`, which returns the output of `systemctl is-system-running`, reports a shutdown.
+async fn is_stopping(ask: impl AsyncFn() -> Vec<u8>) -> bool {
+    for _ in 0..ATTEMPTS {
+        let Ok(state) = timeout(ANSWER_WITHIN, ask()).await else { break };
+        match state.trim_ascii() {
+            b"" | b"unknown" => tokio::time::sleep(ASK_AGAIN).await,
+            state => return state == b"stopping",
+        }
     }
+    tracing::error!(
+        "systemd does not say whether the machine is shutting down: the tasks keep running"
+    );
+    false
 }
 
 /// Runs `work`, and meanwhile keeps systemd from killing this daemon.
@@ -57,5 +77,32 @@ fn notify(text: &str) {
         .and_then(|address| UnixDatagram::unbound()?.send_to_addr(text.as_bytes(), &address));
     if let Err(error) = sent {
         tracing::warn!(%error, "cannot ask systemd for more time to stop tasks");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// Each answer of systemd has its delay in seconds, and its text.
+    async fn check(answers: &[(u64, &str)], expect: bool) {
+        let asked = Cell::new(0);
+        let ask = async || {
+            let (delay, text) = answers[asked.replace(asked.get() + 1)];
+            tokio::time::sleep(Duration::from_secs(delay)).await;
+            text.as_bytes().to_vec()
+        };
+        assert_eq!(is_stopping(ask).await, expect, "{answers:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_answer_of_systemd_counts() {
+        check(&[(0, "running\n")], false).await;
+        check(&[(60, "stopping\n")], true).await;
+        check(&[(25, ""), (1, "stopping\n")], true).await;
+        check(&[(0, ""), (0, ""), (0, "")], false).await;
+        check(&[(9999, "stopping\n")], false).await;
     }
 }

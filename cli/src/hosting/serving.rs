@@ -18,10 +18,11 @@ use crate::exit::{Exit, Failure};
 const LEADER_WITHIN: Duration = Duration::from_secs(15);
 /// Pause between two checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(10);
-/// Time for a new node to become ready.
-const READY_WITHIN: Duration = Duration::from_secs(5);
+/// Time for a new node to become ready. Over a slow link, that takes some twenty round trips.
+const READY_WITHIN: Duration = Duration::from_secs(20);
 
-/// Starts the daemon in the background. If the daemon does not start serving, the node is removed.
+/// Starts the daemon in the background. If the daemon exits before it serves, the node is removed. A daemon that
+/// is only slow keeps running.
 ///
 /// # Errors
 /// The last error in the log of the daemon.
@@ -34,6 +35,7 @@ pub(crate) async fn in_background(
         Err(failure) => failure,
         Ok(mut daemon) => match launch::wait_until_serving(&mut daemon, data_dir).await {
             Ok(client) => return Ok((client, daemon)),
+            Err(failure) if failure.exit == Exit::TimedOut => return Err(failure),
             Err(failure) => {
                 daemon.stop(data_dir).await;
                 failure

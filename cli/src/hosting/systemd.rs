@@ -60,6 +60,18 @@ pub(crate) fn has_unit(data_dir: &Path) -> bool {
     is_in_charge() && (unit_path(data_dir).exists() || packaged(data_dir).exists())
 }
 
+/// Refuses paths that a unit cannot hold. A line break would start another setting, and some settings have no
+/// escape for it.
+fn check_paths(paths: [&Path; 2]) -> Result<(), Failure> {
+    let is_text = |path: &&Path| path.to_str().is_some_and(|it| !it.contains(char::is_control));
+    paths.into_iter().find(|path| !is_text(path)).map_or(Ok(()), |path| {
+        Err(Failure::usage(format!(
+            "a systemd unit cannot name the path \"{}\": choose one in UTF-8 and without control characters",
+            path.to_string_lossy().escape_debug()
+        )))
+    })
+}
+
 /// An argument, quoted for a unit's command line.
 fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
@@ -107,11 +119,15 @@ fn escaped(path: &Path) -> String {
 
 /// The content of the unit. Tasks outlive the daemon, so systemd stops only the daemon itself. When the machine
 /// shuts down, the daemon stops the tasks while the network and disks are still available.
-pub(crate) fn unit(program: &Path, data_dir: &Path) -> String {
+///
+/// # Errors
+/// When a path cannot be written into a unit.
+pub(crate) fn unit(program: &Path, data_dir: &Path) -> Result<String, Failure> {
+    check_paths([program, data_dir])?;
     let log = data_dir.join(DAEMON_LOG);
     // Mount units are named after the resolved path.
     let mounted = fs::canonicalize(data_dir).unwrap_or_else(|_missing| data_dir.to_owned());
-    format!(
+    Ok(format!(
         "[Unit]\n\
          Description=swarm node ({dir})\n\
          Wants={mounts}\n\
@@ -137,7 +153,7 @@ pub(crate) fn unit(program: &Path, data_dir: &Path) -> String {
         program = quoted(program),
         quoted_dir = quoted(data_dir),
         log = plain(&log),
-    )
+    ))
 }
 
 fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
@@ -191,6 +207,7 @@ fn upgrade_name(data_dir: &Path) -> (String, PathBuf) {
 /// The message of systemctl.
 pub(crate) fn install_upgrade(helper: &Path, data_dir: &Path) -> Result<(), Failure> {
     let (name, path) = upgrade_name(data_dir);
+    check_paths([helper, data_dir])?;
     write_unit(&path, &upgrade_unit(helper, data_dir))?;
     enable(&name)
 }
@@ -258,7 +275,7 @@ pub(crate) fn renew(program: &Path, data_dir: &Path) -> Result<String, Failure> 
 /// Writes the unit and makes systemd load it. If a package has installed a unit with the same content, the
 /// packaged unit is used instead, because the package keeps that unit up to date.
 fn write(program: &Path, data_dir: &Path) -> Result<(), Failure> {
-    let (path, text) = (unit_path(data_dir), unit(program, data_dir));
+    let (path, text) = (unit_path(data_dir), unit(program, data_dir)?);
     if path.is_symlink() {
         let message =
             format!("{} is masked or links to another file: remove the link first", path.display());
@@ -338,15 +355,23 @@ mod tests {
 
     #[test]
     fn the_unit_stops_the_daemon_but_not_the_tasks() {
-        let text = unit(Path::new("/usr/bin/swarm"), Path::new("/data/a \"b\" 100%"));
+        let text = unit(Path::new("/usr/bin/swarm"), Path::new("/data/a \"b\" 100%"))
+            .expect("valid paths");
         assert!(text.contains("KillMode=process\n"));
         let command = r#"ExecStart="/usr/bin/swarm" daemon --data-dir "/data/a \"b\" 100%%""#;
         assert!(text.contains(command), "{text}");
     }
 
     #[test]
+    fn a_path_cannot_add_a_line_to_the_unit() {
+        let (plain, odd) = (Path::new("/usr/bin/swarm"), Path::new("/data\nUser=nobody"));
+        assert!(unit(plain, odd).is_err() && unit(odd, plain).is_err());
+    }
+
+    #[test]
     fn systemd_starts_the_daemon_without_a_network_and_always_restarts_it() {
-        let text = unit(Path::new("/usr/bin/swarm"), Path::new("/no such disk/a-b/.node"));
+        let text = unit(Path::new("/usr/bin/swarm"), Path::new("/no such disk/a-b/.node"))
+            .expect("valid paths");
         assert!(text.contains("\nStartLimitIntervalSec=0\n") && !text.contains("network-online"));
         // The names match `systemd-escape --path --suffix=mount`. A failed mount must not keep the daemon from
         // starting.

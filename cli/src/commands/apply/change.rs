@@ -9,12 +9,12 @@ use swarm_node::api::json;
 use swarm_node::api::types::{ApplyAnswer, ApplyRequest, ObjectChange, ServiceEntry};
 use tokio::time::{sleep, timeout};
 
-use super::show;
+use super::{older_node, show};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::commands::plan;
-use crate::commands::service::{Awaited, WaitOptions, shell_words, wait_for_all};
+use crate::commands::service::{Awaited, WaitOptions, wait_for_all, wait_until_removed};
 use crate::exit::{Exit, Failure};
 use crate::interrupt;
 use crate::output::format::Format;
@@ -59,9 +59,9 @@ impl Change<'_> {
     /// When the node refuses, or the timeout expires.
     pub(crate) async fn make(&self, client: &Client, global: &Global) -> Result<(), Failure> {
         let query = self.guard.query(self.query);
-        let object: Value = client.post("/v1/apply", &query, self.request).await?;
+        let object = older_node::post(client, &query, self.request).await?;
         let answer = understood(object.clone())?;
-        self.warn(&answer);
+        answer.warnings.iter().for_each(|warning| output::warning(warning));
         if let Some(forecast) = &answer.plan {
             return self.show_plan(&answer, forecast, object);
         }
@@ -82,6 +82,11 @@ impl Change<'_> {
         }
         let awaited = Box::pin(self.awaited(client, &answer)).await?;
         wait_for_all(client, global, &awaited, self.wait).await?;
+        let removed = answer.objects.iter();
+        let removed =
+            removed.filter(|it| it.kind == "service" && it.change == ObjectChange::Removed);
+        let removed: Vec<_> = removed.map(|it| (it.id.clone(), it.name.clone())).collect();
+        Box::pin(wait_until_removed(client, &removed, self.wait)).await?;
         self.complete(client, answer).await
     }
 
@@ -97,7 +102,7 @@ impl Change<'_> {
             while !state.is_empty() {
                 progress.show(&format!("{state}: waiting for the tasks to stop"));
                 sleep(PAUSE).await;
-                let next = understood(client.post("/v1/apply", &query, self.request).await?)?;
+                let next = understood(older_node::post(client, &query, self.request).await?)?;
                 for warning in next.warnings.iter().filter(|it| !answer.warnings.contains(it)) {
                     output::warning(warning);
                 }
@@ -139,22 +144,6 @@ impl Change<'_> {
             }
         }
         plan::judge(forecast)
-    }
-
-    /// Prints the node's warnings. Also warns about arguments like `$PORT`, which stay literal because no shell
-    /// expands them.
-    fn warn(&self, answer: &ApplyAnswer) {
-        answer.warnings.iter().for_each(|warning| output::warning(warning));
-        for spec in &self.request.services {
-            let changed = answer.objects.iter().any(|object| {
-                object.kind == "service"
-                    && object.name == spec.name.as_str()
-                    && object.change != ObjectChange::Unchanged
-            });
-            if let Some(warning) = shell_words::warning(spec).filter(|_| changed) {
-                output::warning(&format!("service {}: {warning}", spec.name));
-            }
-        }
     }
 
     /// The services to wait for. A job that did not change is left out, unless it has no schedule and its last run

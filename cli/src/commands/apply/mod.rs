@@ -4,6 +4,7 @@
 //! result and waits for the services.
 
 mod change;
+mod older_node;
 mod show;
 mod sources;
 

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,13 +12,14 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use serde_json::json;
 use swarm_node::api::types::BackupAnswer;
+use swarm_node::backup::omissions::Omissions;
 use swarm_node::backup::{self, Manifest, envelope};
 
 use super::PassphraseFile;
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::output::format::Format;
-use crate::output::{inspect, line};
+use crate::output::{self, inspect, line};
 
 /// Time limit for creating the backup. It allows for a large state.
 const DEADLINE: Duration = Duration::from_secs(300);
@@ -31,13 +32,15 @@ const EXTENSION: &str = "swarmbak";
 /// authority, so anyone who can read the file controls the cluster. The file is therefore readable only by its
 /// owner and, unless --plain is given, encrypted with a passphrase (Argon2id, ChaCha20-Poly1305). The file gets
 /// its final name only after it has been verified.
+///
+/// The file holds no volumes and no images. The command names those that you have to save separately.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm backup create --passphrase-file ./secret cluster.swarmbak\n  \
     swarm backup create --passphrase-file ./secret /mnt/usb/    # chooses the file name\n  \
     swarm backup create --plain --stale                         # not encrypted, without quorum")]
 pub(crate) struct Create {
-    /// File to write, or a directory for a file named after cluster and revision [default: .]
+    /// File to write, or a directory for a file named after cluster and revision; - is stdout [default: .]
     #[arg(value_name = "FILE|DIR")]
     to: Option<PathBuf>,
     #[command(flatten)]
@@ -66,6 +69,12 @@ impl Create {
                  --plain",
             ));
         }
+        let is_stdout = self.to.as_ref().is_some_and(|to| to.as_os_str() == "-");
+        if is_stdout && (self.format.is_some() || io::stdout().is_terminal()) {
+            return Err(Failure::usage(
+                "a backup on stdout needs a pipe or a redirection, and leaves no room for --format",
+            ));
+        }
         if let Some(to) = &self.to {
             check_place(to)?;
         }
@@ -75,34 +84,60 @@ impl Create {
             client.post_within("/v1/backup", query, &empty, DEADLINE).await?;
         let archive = answer.archive.as_slice().to_vec();
         let read = backup::read(&archive).map_err(|error| failed(&error))?;
-        let to = self.to.clone().unwrap_or_else(|| PathBuf::from("."));
-        let path = place(&to, &read.manifest)?;
         let file =
             envelope::seal(archive, passphrase.as_deref()).map_err(|error| failed(&error))?;
-        let verify = |at: &Path| verify(at, passphrase.as_deref(), &read.manifest);
-        write(&path, &file, verify)?;
-        self.show(&path, file.len(), &read.manifest)
+        let lacks = Omissions::of(read.machine.view());
+        if is_stdout {
+            let mut stdout = io::stdout().lock();
+            stdout.write_all(&file).and_then(|()| stdout.flush()).map_err(|error| {
+                Failure::failed(format!(
+                    "cannot write to stdout: {error}; the backup is incomplete"
+                ))
+            })?;
+            output::note(&self.summary("stdout", file.len(), &read.manifest));
+        } else {
+            let path = place(self.to.as_deref().unwrap_or(Path::new(".")), &read.manifest)?;
+            write(&path, &file, |at| verify(at, passphrase.as_deref(), &read.manifest))?;
+            self.show(&path, file.len(), &read.manifest, &lacks)?;
+        }
+        super::omissions::warn_of(
+            &lacks,
+            "the backup lacks",
+            "save them with `swarm volume export`",
+            "save",
+        );
+        Ok(())
     }
 
-    fn show(&self, path: &Path, bytes: usize, manifest: &Manifest) -> Result<(), Failure> {
+    fn summary(&self, place: &str, bytes: usize, manifest: &Manifest) -> String {
+        format!(
+            "{place}: {bytes} bytes, revision {}, epoch {}, {} nodes, {} services{}{}",
+            manifest.revision,
+            manifest.epoch,
+            manifest.nodes,
+            manifest.services,
+            if self.plain { ", NOT ENCRYPTED" } else { ", encrypted" },
+            if manifest.stale { ", STALE: made without quorum" } else { "" },
+        )
+    }
+
+    fn show(
+        &self,
+        path: &Path,
+        bytes: usize,
+        manifest: &Manifest,
+        lacks: &Omissions,
+    ) -> Result<(), Failure> {
         let mut object = json!(manifest);
         if let Some(object) = object.as_object_mut() {
             object.insert("File".to_owned(), json!(path.display().to_string()));
             object.insert("Bytes".to_owned(), json!(bytes));
             object.insert("Encrypted".to_owned(), json!(!self.plain));
+            object.insert("Lacks".to_owned(), json!(lacks));
         }
         match &self.format {
             Some(format) if *format != Format::Table => inspect::one(&object, format),
-            Some(_) | None => line(&format!(
-                "{}: {bytes} bytes, revision {}, epoch {}, {} nodes, {} services{}{}",
-                path.display(),
-                manifest.revision,
-                manifest.epoch,
-                manifest.nodes,
-                manifest.services,
-                if self.plain { ", NOT ENCRYPTED" } else { ", encrypted" },
-                if manifest.stale { ", STALE: made without quorum" } else { "" },
-            )),
+            Some(_) | None => line(&self.summary(&path.display().to_string(), bytes, manifest)),
         }
     }
 }
@@ -132,11 +167,6 @@ fn name(manifest: &Manifest, number: u32) -> String {
 /// Fails if the directory that would contain the file `to` does not exist. A path that ends with a slash names a
 /// directory.
 fn check_place(to: &Path) -> Result<(), Failure> {
-    if to.as_os_str() == "-" {
-        return Err(Failure::usage(
-            "a backup is not written to stdout: name a file or a directory",
-        ));
-    }
     let is_dir_name = to.as_os_str().as_encoded_bytes().ends_with(b"/");
     let dir = match to.parent().filter(|_| !is_dir_name) {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
@@ -307,7 +337,6 @@ mod tests {
         check("usb/x.swarmbak", Some("/usb does not exist"));
         check("file/x.swarmbak", Some("/file is not a directory"));
         assert_eq!(check_place(Path::new("x.swarmbak")), Ok(()));
-        assert_eq!(check_place(Path::new("-")).expect_err("is stdout").exit, Exit::Usage);
     }
 
     #[test]

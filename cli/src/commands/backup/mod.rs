@@ -1,6 +1,7 @@
 //! `swarm backup`: saves the whole cluster to a file and restores it.
 
 mod create;
+mod omissions;
 mod passphrase;
 mod restore;
 

@@ -18,6 +18,11 @@ pub(crate) struct PassphraseFile {
 }
 
 impl PassphraseFile {
+    /// Whether the passphrase comes from stdin.
+    pub(super) fn is_stdin(&self) -> bool {
+        self.passphrase_file.as_ref().is_some_and(|path| path.as_os_str() == "-")
+    }
+
     /// Reads the passphrase, if a file was given.
     ///
     /// # Errors

@@ -1,10 +1,12 @@
 //! `swarm backup restore`: restores a cluster from a backup, with this machine as its first node.
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
 use swarm_model::node::Availability;
+use swarm_node::backup::omissions::Omissions;
 use swarm_node::backup::restore::{RestoreOptions, Restored};
 use swarm_node::backup::{self, BackupError, envelope};
 use swarm_node::membership::interfaces;
@@ -34,7 +36,7 @@ use crate::output::{inspect, line};
     swarm backup restore --passphrase-file ./secret /mnt/usb/cluster.swarmbak\n  \
     swarm backup restore --data-dir /tmp/a --advertise-addr 127.0.0.1 plain.swarmbak")]
 pub(crate) struct Restore {
-    /// The backup file
+    /// The backup file; - is stdin
     #[arg(value_name = "FILE")]
     from: PathBuf,
     #[command(flatten)]
@@ -71,13 +73,7 @@ impl Restore {
     /// The reason for the failure. If the restore succeeds but the daemon does not start, the node is kept. Other
     /// failures leave nothing behind.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
-        let file = std::fs::read(&self.from).map_err(|error| {
-            let exit = match error.kind() {
-                std::io::ErrorKind::NotFound => Exit::NotFound,
-                _ => Exit::Failed,
-            };
-            Failure::new(exit, format!("cannot read {}: {error}", self.from.display()))
-        })?;
+        let file = self.read()?;
         let passphrase = self.passphrase.read()?;
         let opened = match &passphrase {
             Some(passphrase) => passphrase.open(&file),
@@ -98,17 +94,40 @@ impl Restore {
             backend::check_ended(&backup).await?;
         }
         let restored = backend::restore(&options, &backup)?;
+        let lacks = Omissions::lost_by_restore(backup.machine.view());
+        let advice =
+            "their tasks wait for `swarm volume import --replace` or `swarm service accept-loss`";
+        super::omissions::warn_of(&lacks, "the restored cluster lacks", advice, "load");
         if self.foreground {
-            let announce = async |_: &Client| self.show(&restored);
+            let announce = async |_: &Client| self.show(&restored, &lacks);
             return serving::in_foreground_kept(data_dir, announce).await;
         }
         let started = recover::start(data_dir).await;
         let client = started.map_err(|failure| stays(&failure, data_dir))?;
         serving::until_ready(&client).await;
-        self.show(&restored)
+        self.show(&restored, &lacks)
     }
 
-    fn show(&self, restored: &Restored) -> Result<(), Failure> {
+    /// The bytes of the backup.
+    fn read(&self) -> Result<Vec<u8>, Failure> {
+        let read = if self.from.as_os_str() != "-" {
+            std::fs::read(&self.from)
+        } else if self.passphrase.is_stdin() {
+            return Err(Failure::usage("stdin cannot have both the backup and its passphrase"));
+        } else {
+            let mut bytes = Vec::new();
+            std::io::stdin().lock().read_to_end(&mut bytes).map(|_count| bytes)
+        };
+        read.map_err(|error| {
+            let exit = match error.kind() {
+                std::io::ErrorKind::NotFound => Exit::NotFound,
+                _ => Exit::Failed,
+            };
+            Failure::new(exit, format!("cannot read {}: {error}", self.from.display()))
+        })
+    }
+
+    fn show(&self, restored: &Restored, lacks: &Omissions) -> Result<(), Failure> {
         let object = json!({
             "NodeID": restored.prepared.node_id,
             "ClusterID": restored.prepared.cluster_id,
@@ -116,6 +135,7 @@ impl Restore {
             "Revision": restored.revision,
             "StateSha256": restored.state_sha256,
             "LeftOut": restored.lost,
+            "Lacks": lacks,
         });
         match &self.format {
             Some(format) if *format != Format::Table => return inspect::one(&object, format),

@@ -116,9 +116,11 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
         }
         Place::Pipe | Place::Task { .. } => None,
     };
-    let mut messages = Messages::default();
+    let (mut messages, mut has_begun) = (Messages::default(), false);
     let ended = loop {
-        match reader.next().await {
+        let chunk = reader.next().await;
+        has_begun |= matches!(chunk, Ok(Some(Chunk::Output(_))));
+        match chunk {
             Ok(Some(Chunk::Output(data))) if unpacking.is_none() => output::raw(&data)?,
             // If unpacking failed, its error is reported below.
             Ok(Some(Chunk::Output(data))) => {
@@ -131,8 +133,10 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
             Ok(Some(Chunk::Errors(text))) => messages.push(&text),
             Ok(Some(Chunk::Ended(ended))) => break ended,
             Ok(Some(_)) => {}
-            Ok(None) => return Err(lost("the stream ended early")),
-            Err(error) => return Err(lost(&error.to_string())),
+            Ok(None) => {
+                return Err(lost("the stream ended early").of_partial("the copy", has_begun));
+            }
+            Err(error) => return Err(lost(&error.to_string()).of_partial("the copy", has_begun)),
         }
     };
     drop(parts);
@@ -141,7 +145,7 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
         None => Ok(SkippedFiles::default()),
     };
     // An error in the task takes precedence, since it explains an incomplete archive.
-    messages.verdict(&ended)?;
+    messages.verdict(&ended).map_err(|it| it.of_partial("the copy", has_begun))?;
     let left_out = unpacked.map_err(|error| Failure::failed(error.to_string()))?;
     left_out.sentences().for_each(|it| output::warning(&it));
     Ok(())

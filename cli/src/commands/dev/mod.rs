@@ -11,6 +11,7 @@ use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde_json::Value;
+use swarm_manifest::words::quote;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_node::api::types::{ApplyAnswer, ApplyRequest};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -151,9 +152,10 @@ async fn show(
     let name = services.first().map_or("NAME", |spec| spec.name.as_str());
     let info: Value = client.get("/v1/info", &[]).await?;
     let mut hints = vec![
-        format!("alias swarm={}", shell_word(&program())),
+        // The shell reads the value of an alias a second time when the alias is used.
+        format!("alias swarm={}", quote(&quote(&program()))),
         // Use the last node. The first node is the leader, which the user may kill with the command below.
-        format!("export SWARM_HOST={}", cluster.last_endpoint()?),
+        format!("export SWARM_HOST={}", quote(&cluster.last_endpoint()?.to_string())),
         "swarm status".to_owned(),
         format!("swarm service logs -f {name}"),
         format!("swarm service ps {name}"),
@@ -183,9 +185,4 @@ fn twice_as_many(spec: &ServiceSpec) -> Option<String> {
 /// Path of this program.
 fn program() -> String {
     std::env::current_exe().map_or_else(|_| "swarm".to_owned(), |path| path.display().to_string())
-}
-
-/// The text, quoted for a shell.
-fn shell_word(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "'\\''"))
 }

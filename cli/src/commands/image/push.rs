@@ -5,7 +5,7 @@ use clap::Args;
 use super::transfer::registry;
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::output::line;
+use crate::output::{line, warning};
 
 /// Upload an image of this node to a registry
 ///
@@ -28,6 +28,9 @@ impl Push {
     /// The reason for the failure.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let pushed = registry(client, "/v1/images/push", self.name, self.quiet).await?;
+        if let Some(text) = &pushed.warning {
+            warning(text);
+        }
         line(&pushed.name.unwrap_or(pushed.id))
     }
 }

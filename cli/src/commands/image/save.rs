@@ -19,7 +19,7 @@ pub(crate) struct Save {
     /// Names or ids
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
-    /// The archive; a file that exists is replaced [default: stdout]
+    /// The archive; a file that exists is replaced; - is stdout [default: stdout]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }

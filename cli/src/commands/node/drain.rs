@@ -18,7 +18,8 @@ use crate::output::progress::Progress;
 
 /// Move all tasks off a node and wait until the node is empty
 ///
-/// Each task stops after its replacement runs on another node. Shows which tasks cannot move, and why. The node
+/// Each task stops after its replacement runs on another node. Shows which tasks cannot move, and why. A task
+/// whose data are on the node keeps running, and the command fails, unless --deadline is given. The node
 /// accepts no new tasks until `swarm node update --availability active`.
 ///
 /// Run the command on a manager. To drain a worker, give the worker's name; `self` would refer to the manager.

@@ -3,6 +3,7 @@
 //!
 //! The arguments are handled as text, so this module does not need to know the options of the planned command.
 
+use swarm_manifest::words::quote;
 use swarm_model::meta::Revision;
 
 /// Options that only a plan has, and whether they take a value.
@@ -98,15 +99,6 @@ fn option(word: &str) -> &str {
 
 fn has_name(words: &[String]) -> bool {
     words.iter().take_while(|word| *word != "--").any(|word| option(word) == "--name")
-}
-
-/// Quotes an argument for a shell, if necessary.
-fn quote(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=,@%+".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use crate::args::Global;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::format::Format;
-use crate::output::{inspect, line};
+use crate::output::{inspect, line, warning};
 
 /// Show what a change would do, without making it
 ///
@@ -38,7 +38,7 @@ use crate::output::{inspect, line};
 /// this change; that command fails if a spec, node or config has changed in the meantime. `swarm plan` exits with
 /// 1 if something would not run.
 ///
-/// JSON fields: Revision Finished LastsMs LeftOut Services Steps Apply.
+/// JSON fields: Revision Finished LastsMs LeftOut Services Steps Warnings Apply.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  \
     swarm plan service update --reserve-memory 2g web\n  \
@@ -179,6 +179,7 @@ impl PlanOptions {
         let forecast: Forecast = json::from_value(&object).map_err(|error| {
             Failure::failed(format!("the node's answer is not understood: {error}"))
         })?;
+        forecast.warnings.iter().for_each(|text| warning(text));
         let name = request.changes.iter().find_map(|change| match change {
             Planned::CreateService { spec } => Some(spec.name.as_str()),
             Planned::UpdateService { .. }

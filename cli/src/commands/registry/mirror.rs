@@ -3,10 +3,11 @@
 use clap::Args;
 use swarm_images::Mirrors;
 use swarm_model::config::ConfigSpec;
+use swarm_model::encoding::Format;
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::secret::REGISTRY_LABEL;
-use swarm_node::api::types::Written;
+use swarm_node::api::types::{NodeEntry, Written};
 
 use super::{host, object_name};
 use crate::client::Client;
@@ -60,6 +61,9 @@ impl Mirror {
         let name = object_name(registry).parse::<Name>().map_err(|error| {
             Failure::usage(format!("{registry} is not the name of a registry: {error}"))
         })?;
+        if self.addresses.iter().any(|address| address.matches('/').count() > 2) {
+            check_paths_are_read(client).await?;
+        }
         let labels = [(REGISTRY_LABEL.to_owned(), registry.to_owned())].into();
         let data = self.addresses.join("\n").into_bytes().into();
         let target = known.map_or("/v1/configs/create".to_owned(), |_old| format!("{path}/update"));
@@ -67,5 +71,18 @@ impl Mirror {
         let _written: Written = client.post(&target, &[], &spec).await?;
         output::note(&format!("all nodes use this mirror setting for images of {registry}"));
         Ok(())
+    }
+}
+
+/// Fails if a node is too old for a mirror with a path. Such a node would refuse every pull from the registry.
+async fn check_paths_are_read(client: &Client) -> Result<(), Failure> {
+    let nodes: Vec<NodeEntry> = client.get("/v1/nodes", &[]).await?;
+    let mut all = nodes.iter().map(|entry| &entry.node.description);
+    match all.find(|node| Format::of_program(&node.version) < Format::Eighth) {
+        Some(old) => Err(Failure::failed(format!(
+            "a mirror with a path needs version 0.7 on all nodes: upgrade {} first",
+            old.hostname
+        ))),
+        None => Ok(()),
     }
 }

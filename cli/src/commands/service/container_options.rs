@@ -8,6 +8,7 @@ use swarm_manifest::{quantity, words};
 use swarm_model::container::{
     ContainerSpec, DeviceMapping, Dns, HostEntry, Network, Seccomp, Ulimit,
 };
+use swarm_model::ingress;
 use swarm_model::mount::Mount;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::units::Bytes;
@@ -331,11 +332,17 @@ impl RemovedFromContainer {
     /// # Errors
     /// When the service runs no container.
     pub(super) fn apply(mut self, runtime: &mut RuntimeSpec) -> Result<(), Failure> {
+        let is_program = runtime.container().is_none();
         let networks = &mut runtime.program_mut().networks;
         let gone = std::mem::take(&mut self.network_rm);
+        let had_networks = !networks.is_empty();
         remove("network", networks, &gone, |it, name| it.name == *name);
         let added = std::mem::take(&mut self.network_add);
         replace(networks, added, |one, other| one.name == other.name);
+        // The node keeps containers isolated. For a host program, no network means the network of the node.
+        if is_program && had_networks && networks.is_empty() {
+            networks.push(ingress::reference());
+        }
         if self == Self::default() {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use swarm_node::api::types::Written;
 use super::list_options::Lists;
 use super::ps::warn_of_conflicts;
 use super::spec_options::SpecOptions;
-use super::{WaitOptions, shell_words, wait_until_running};
+use super::{WaitOptions, wait_until_running};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
@@ -152,7 +152,6 @@ impl Create {
         let spec = self.options.declared(client).await?;
         let query = self.guard.query(&[]);
         let written: Written = client.post("/v1/services/create", &query, &spec).await?;
-        shell_words::warning(&spec).iter().for_each(|warning| output::warning(warning));
         output::line(&written.id)?;
         written.warnings.iter().for_each(|warning| output::warning(warning));
         if wait.detach {

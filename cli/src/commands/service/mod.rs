@@ -1,5 +1,6 @@
 //! `swarm service`: manages services.
 
+mod accept_loss;
 mod add_suffix;
 mod autoscale_options;
 mod container_options;
@@ -31,7 +32,6 @@ pub(crate) mod rollback;
 mod runs;
 pub(crate) mod scale;
 mod scaling;
-pub(crate) mod shell_words;
 mod spec_options;
 pub(crate) mod update;
 mod update_options;
@@ -50,7 +50,7 @@ pub(crate) use options::with_registry_auth;
 pub(crate) use ps::Ps;
 pub(crate) use reference::path;
 use wait::{Expect, wait_for_update, wait_until_running};
-pub(crate) use wait::{WaitOptions, watch};
+pub(crate) use wait::{WaitOptions, wait_until_removed, watch};
 pub(crate) use wait_all::{Awaited, wait_for_all};
 
 /// Manage services
@@ -61,6 +61,7 @@ pub(crate) use wait_all::{Awaited, wait_for_all};
     swarm service scale web=5\n  \
     swarm service logs -f web")]
 pub(crate) enum Service {
+    AcceptLoss(accept_loss::AcceptLoss),
     Create(Box<create::Create>),
     Diff(diff::Diff),
     Endpoints(endpoints::Endpoints),
@@ -101,6 +102,7 @@ impl Service {
             Self::Logs(command) => command.run(client).await,
             Self::Ls(command) => command.run(client).await,
             Self::Pause(command) => command.run(client).await,
+            Self::AcceptLoss(command) => command.run(client).await,
             Self::Promote(command) => command.run(client, global).await,
             Self::Ps(command) => command.run(client).await,
             Self::Resume(command) => command.run(client, global).await,

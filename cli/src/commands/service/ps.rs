@@ -16,11 +16,11 @@ use crate::output::list::ListOptions;
 /// List the tasks of services
 ///
 /// Lists the current task of each slot, with its predecessors below it. ERROR says why a task waits or why it
-/// ended, with the last line that the task wrote to stderr; `swarm service logs` shows all lines. Filters: id,
+/// ended, with the error line of its program; `swarm service logs` shows all lines. Filters: id,
 /// name, node, label, desired-state.
 ///
 /// JSON fields: ID Name Node NodeID Service DesiredState CurrentState State Since Error Health
-/// Outlook Note NextAttemptAt PID ExitCode Image Command Ports.
+/// Outlook Note NextAttemptAt PID ExitCode Restarts Image Command Ports.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service ps web\n  \

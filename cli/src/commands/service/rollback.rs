@@ -51,6 +51,7 @@ impl Rollback {
         let query: Vec<_> = to.iter().map(|version| ("to", version.as_str())).collect();
         let written: Written = client.post(&target, &self.guard.query(&query), &()).await?;
         output::line(&service)?;
+        written.warnings.iter().for_each(|warning| output::warning(warning));
         if !self.wait.quiet {
             note_target(client, &written).await;
         }

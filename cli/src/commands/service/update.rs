@@ -1,7 +1,9 @@
 //! `swarm service update`: changes a service.
 
 use clap::{Arg, Args};
+use serde_json::{Value, json};
 use swarm_manifest::words;
+use swarm_model::cluster::DefaultNetwork;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::update::{UpdatePhase, UpdateState};
 use swarm_node::api::types::{ServiceEntry, Written};
@@ -13,7 +15,7 @@ use super::list_options::{Lists, Removed};
 use super::ps::warn_of_conflicts;
 use super::scaling::rebase;
 use super::spec_options::SpecOptions;
-use super::{Expect, WaitOptions, path, shell_words, wait_for_update};
+use super::{Expect, WaitOptions, path, wait_for_update};
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::guard::Guard;
@@ -101,9 +103,6 @@ impl Update {
     /// When an option is invalid, the node refuses, or the timeout expires.
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
         let (entry, spec) = self.options.declared(client).await?;
-        if entry.service.spec.task_template != spec.task_template {
-            shell_words::warning(&spec).iter().for_each(|warning| output::warning(warning));
-        }
         let mut guard = self.guard;
         write(client, global, &entry, &spec, &self.wait, &mut guard).await
     }
@@ -161,6 +160,8 @@ impl ChangeOptions {
         if !self.command.is_empty() {
             process.command = self.command;
         }
+        // The node chooses again, with the cluster's default. The choice here is needed for the validation.
+        spec.task_template.choose_network(Some(&old.task_template), DefaultNetwork::Host);
         spec.declared().map_err(|error| Failure::usage(error.to_string()))
     }
 }
@@ -257,7 +258,7 @@ async fn post(
     loop {
         let version = service.meta.version.to_string();
         let query = guard.query(&[("version", &version)]);
-        let refused = match client.post(&target, &query, &spec).await {
+        let refused = match client.post(&target, &query, &body(&service.spec, &spec)).await {
             Err(failure) if failure.exit == Exit::Conflict => failure,
             other => return other,
         };
@@ -275,6 +276,16 @@ async fn post(
     }
 }
 
+/// The request that changes `old` to `spec`. The node keeps omitted failover settings, so a reset has to name
+/// them.
+fn body(old: &ServiceSpec, spec: &ServiceSpec) -> Value {
+    let mut body = json!(spec);
+    if old.failover != spec.failover {
+        body["Failover"] = json!(spec.failover);
+    }
+    body
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -287,7 +298,7 @@ mod tests {
     use swarm_model::service::Priority;
 
     fn old() -> ServiceSpec {
-        serde_json::from_value(serde_json::json!({
+        serde_json::from_value(json!({
             "Name": "web", "Labels": {"a": "1"}, "Mode": {"Replicated": {"Replicas": 2}},
             "DependsOn": ["cache"],
             "TaskTemplate": {
@@ -653,5 +664,13 @@ mod tests {
     fn invalid_results_are_usage_errors() {
         let failure = changed(&["--workdir", "relative"]).expect_err("not absolute");
         assert_eq!(failure.exit, Exit::Usage);
+    }
+
+    #[test]
+    fn a_request_names_the_failover_settings_that_it_resets() {
+        let (plain, mut delayed) = (old(), old());
+        delayed.failover.after_ms = Some(1000);
+        assert_eq!(body(&delayed, &plain)["Failover"], json!(plain.failover));
+        assert!(body(&plain, &plain).get("Failover").is_none(), "an older node refuses the field");
     }
 }

@@ -82,6 +82,9 @@ pub(super) struct UpdateOptions {
     /// [default: 0]
     #[arg(long, value_name = "N|N%")]
     min_available: Option<Share>,
+    /// How long a task waits for a node that is down before it is replaced [default: 0s; 5m for jobs]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, help_heading = "Restart")]
+    reschedule_after: Option<Duration>,
     /// Like --update-parallelism, for rollbacks [default: 1]
     #[arg(long, value_name = "N")]
     rollback_parallelism: Option<u32>,
@@ -140,6 +143,10 @@ impl UpdateOptions {
         let some = |share: Share| !matches!(share, Share::Count(0) | Share::Percent(0));
         if let Some(share) = self.min_available {
             spec.min_available = Some(share).filter(|share| some(*share));
+        }
+        if let Some(span) = self.reschedule_after {
+            let is_default = span.is_zero() && !spec.mode.is_job();
+            spec.failover.after_ms = (!is_default).then(|| duration::millis(span));
         }
         if let Some(share) = self.canary {
             spec.update.canary = Some(share).filter(|share| some(*share));

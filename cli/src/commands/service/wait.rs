@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{ArgAction, Args};
 use swarm_manifest::duration;
 use swarm_model::meta::Version;
+use tokio::time::Instant;
 
 use super::path;
 use crate::args::Global;
@@ -13,12 +14,13 @@ use crate::client::Client;
 use crate::commands::progress_watch::{Late, Watch};
 use crate::exit::{Exit, Failure};
 use crate::interrupt;
+use crate::output;
 use crate::output::progress::Progress;
 
 /// Options of commands that wait until a service runs.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct WaitOptions {
-    /// Return at once instead of waiting until tasks run
+    /// Return at once instead of waiting until tasks run or have stopped
     #[arg(short, long, value_name = "true|false", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "false", default_missing_value = "true", action = ArgAction::Set)]
     #[arg(hide_default_value = true, hide_possible_values = true)]
@@ -140,6 +142,34 @@ pub(super) async fn watch_beside(
             let verb = if is_job { "not complete" } else { "not running" };
             let message = format!("{verb} after {span}: {state}; the change continues: {hint}");
             return Err(Failure::new(Exit::TimedOut, message));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the removed `services` are gone, with their tasks. Each is given by its id and its name.
+///
+/// # Errors
+/// When the timeout expires, or the node does not answer.
+pub(crate) async fn wait_until_removed(
+    client: &Client,
+    services: &[(String, String)],
+    options: &WaitOptions,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    for (id, name) in services {
+        let query = vec![("removed", "true".to_owned())];
+        let mut watch = Watch::new(path(id), query, "", Progress::new(options.quiet));
+        let rest = format!("service {name} is removed, and its tasks stop without this command");
+        let left = options.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
+        match interrupt::watch(watch.run_within(client, left), &rest).await? {
+            Ok(Ok(_removed)) => {}
+            Ok(Err(Late { state, .. })) => {
+                return Err(Failure::new(Exit::TimedOut, format!("{state}; {rest}")));
+            }
+            // An older daemon does not know the parameter.
+            Err(failure) if failure.exit == Exit::Usage => output::warning(&rest),
+            Err(failure) => return Err(failure),
         }
     }
     Ok(())

@@ -1,22 +1,36 @@
 //! Waits for several services at the same time.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarm_model::meta::Version;
 use swarm_model::update::{PAUSED_BY_USER, UpdatePhase};
 use swarm_node::api::types::ServiceEntry;
+use tokio::time::Instant;
 
 use super::ps::warn_of_conflicts;
 use super::wait::{Expect, watch_beside};
 use super::{WaitOptions, path};
 use crate::args::Global;
 use crate::client::Client;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::interrupt;
 use crate::output;
 use crate::output::progress::{Group, Progress};
+
+/// A crashing service is awaited again if another service has started within this time.
+const RECENT: Duration = Duration::from_secs(20);
+
+/// How far the wait for one service has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Starting,
+    Failed,
+    Started(Instant),
+}
 
 /// A service that has to run.
 #[derive(Debug)]
@@ -42,12 +56,22 @@ pub(crate) async fn wait_for_all(
     options: &WaitOptions,
 ) -> Result<(), Failure> {
     let group = Group::default();
+    let (group, stages) = (&group, &RefCell::new(vec![Stage::Starting; services.len()]));
     let each = services.iter().enumerate().map(|(at, Awaited { id, name, update, .. })| {
-        let progress = Progress::among(&group, options.quiet, format!("service {name}: "));
         let hint = format!("see `{} service ps {name}`", global.invocation());
         async move {
             let expect = Box::pin(expectation(client, id, *update)).await;
-            (at, watch_beside(client, &hint, id, options, expect, progress).await)
+            loop {
+                let progress = Progress::among(group, options.quiet, format!("service {name}: "));
+                let ended = watch_beside(client, &hint, id, options, expect, progress).await;
+                let now = Instant::now();
+                stages.borrow_mut()[at] =
+                    if ended.is_ok() { Stage::Started(now) } else { Stage::Failed };
+                let crashes = ended.as_ref().is_err_and(|it| it.exit == Exit::Crashing);
+                if !crashes || !may_recover(services, &stages.borrow(), now) {
+                    return (at, ended);
+                }
+            }
         }
     });
     let mut kept = (0..services.len()).filter(|at| services[*at].update.is_some()).collect();
@@ -70,6 +94,24 @@ pub(crate) async fn wait_for_all(
     }
     first.others.extend(failed.map(|failure| failure.message));
     Err(first)
+}
+
+/// Whether a crashing service may only lack another service, which is still starting or has just started. A
+/// service that depends on a failed one does not count, because it never starts.
+fn may_recover(services: &[Awaited], stages: &[Stage], now: Instant) -> bool {
+    let all = || services.iter().zip(stages);
+    let failed = all().filter(|(_, stage)| **stage == Stage::Failed);
+    let mut blocked: BTreeSet<&String> = failed.map(|(service, _)| &service.name).collect();
+    while let Some((dependent, _)) = all().find(|(it, _)| {
+        !blocked.contains(&it.name) && it.needs.iter().any(|name| blocked.contains(name))
+    }) {
+        blocked.insert(&dependent.name);
+    }
+    all().filter(|(service, _)| !blocked.contains(&service.name)).any(|(_, stage)| match stage {
+        Stage::Starting => true,
+        Stage::Failed => false,
+        Stage::Started(at) => now.duration_since(*at) < RECENT,
+    })
 }
 
 /// The update to wait for. An earlier update that has failed and is still paused counts too, because the service
@@ -128,4 +170,27 @@ async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
         }
     }
     failed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crashing_service_is_awaited_while_an_independent_one_starts() {
+        let service = |name: &str, needs: &[&str]| Awaited {
+            id: String::new(),
+            name: name.to_owned(),
+            update: None,
+            needs: needs.iter().map(|it| (*it).to_owned()).collect(),
+        };
+        let services = [service("app", &[]), service("proxy", &["app"]), service("db", &[])];
+        let now = Instant::now();
+        let check =
+            |db, later| may_recover(&services, &[Stage::Failed, Stage::Starting, db], now + later);
+        assert!(check(Stage::Starting, RECENT));
+        assert!(check(Stage::Started(now), Duration::ZERO));
+        assert!(!check(Stage::Started(now), RECENT), "the proxy only waits for the app");
+        assert!(!check(Stage::Failed, Duration::ZERO));
+    }
 }

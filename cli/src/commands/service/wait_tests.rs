@@ -123,21 +123,6 @@ async fn a_command_that_continues_a_canary_waits_for_its_update() {
 }
 
 #[tokio::test]
-async fn a_wait_without_a_limit_says_once_that_it_outlasts_failures() {
-    for (command, count) in [("service update --force web", 1), (UPDATE, 0)] {
-        let lines = vec![
-            progress("starting", "", "0 of 3 tasks of web run", &["web.1: failed"]),
-            progress("starting", "", "1 of 3 tasks of web run", &["web.2: failed"]),
-            progress("done", "converged", "converged: 3 of 3 tasks run", &[]),
-        ];
-        let (ended, said) = watched(command, lines).await;
-        assert_eq!(ended, Ok(()));
-        let notes = said.iter().filter(|line| line.contains("Ctrl-C or --timeout"));
-        assert_eq!(notes.count(), count, "{said:?}");
-    }
-}
-
-#[tokio::test]
 async fn a_port_that_a_node_cannot_publish_is_named_after_the_wait() {
     let node = FakeNode::new(|request| match request {
         _ if request.contains("/progress?") => {

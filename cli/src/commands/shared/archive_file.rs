@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 use tokio::fs::File;
 use tokio::io::AsyncWrite;
+use tokio_util::io::InspectWriter;
 
 use crate::commands::exit_signals::ExitSignals;
 use crate::exit::{Exit, Failure};
@@ -28,7 +29,7 @@ enum Place {
     Beside(PathBuf),
 }
 
-/// Calls `fill` to write an archive to `file`, or to stdout if `file` is `None`. If `fill` fails or is
+/// Calls `fill` to write an archive to `file`, or to stdout if `file` is `None` or `-`. If `fill` fails or is
 /// interrupted, an existing file is left unchanged, unless it is written directly (see [`Place::Itself`]).
 ///
 /// # Errors
@@ -37,14 +38,14 @@ pub(crate) async fn write(
     file: Option<&Path>,
     fill: impl AsyncFnOnce(Output<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let Some(file) = file else {
+    let Some(file) = file.filter(|file| file.as_os_str() != "-") else {
         if io::stdout().is_terminal() {
             return Err(Failure::usage(
                 "an archive cannot be written to a terminal: name a file with \
                  --output, or redirect the output",
             ));
         }
-        return fill(&mut tokio::io::stdout()).await;
+        return stream(tokio::io::stdout(), fill).await;
     };
     let failed =
         |error: io::Error| Failure::failed(format!("cannot write {}: {error}", file.display()));
@@ -56,8 +57,8 @@ pub(crate) async fn write(
         Some(Place::Itself) => {
             // Appending preserves whatever other programs write to the same file. Devices and pipes ignore the
             // append flag.
-            let mut open = File::options().append(true).open(file).await.map_err(failed)?;
-            return fill(&mut open).await;
+            let open = File::options().append(true).open(file).await.map_err(failed)?;
+            return stream(open, fill).await;
         }
         Some(Place::Beside(path)) => path,
     };
@@ -70,7 +71,20 @@ pub(crate) async fn write(
     }
     archive.sync_all().await.map_err(failed)?;
     beside.persist(&path).map_err(|error| failed(error.error))?;
+    // Without this sync, a power cut could take the archive's name. Some file systems cannot sync a directory.
+    fs::File::open(above(&path)).and_then(|dir| dir.sync_all()).ok();
     Ok(())
+}
+
+/// Writes an archive to `to`, from where no data can be taken back. A failure therefore says what it leaves
+/// behind.
+async fn stream(
+    to: impl AsyncWrite + Unpin + Send,
+    fill: impl AsyncFnOnce(Output<'_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut has_begun = false;
+    let filled = fill(&mut InspectWriter::new(to, |_part: &[u8]| has_begun = true)).await;
+    filled.map_err(|failure| failure.of_partial("the archive", has_begun))
 }
 
 fn above(path: &Path) -> &Path {
@@ -142,6 +156,17 @@ mod tests {
         assert_eq!(fs::read_to_string(&file).expect("read"), "two");
         assert_eq!(names(home.path()), ["a.tar", "link"]);
         assert!(link.is_symlink());
+    }
+
+    #[tokio::test]
+    async fn a_failure_says_that_a_stream_has_a_part_of_the_archive() {
+        for (text, want) in [("", "lost"), ("half", "lost; the archive is incomplete")] {
+            let cut = stream(Vec::new(), async |to| {
+                says(to, text).await?;
+                Err(Failure::failed("lost"))
+            });
+            assert_eq!(cut.await.expect_err("fails").message, want);
+        }
     }
 
     #[tokio::test]

@@ -73,7 +73,7 @@ mod tests {
             "service pause --if-revision 7 web",
             "service promote --detach --if-revision 7 web",
             "service resume --detach --if-revision 7 web",
-            "service rm --if-revision 7 web api",
+            "service rm --detach --if-revision 7 web api",
             "service run --detach --if-revision 7 batch",
             "service stop-run --if-revision 7 batch 3",
             "node update --if-revision 7 --availability pause self",

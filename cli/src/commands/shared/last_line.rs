@@ -1,4 +1,4 @@
-//! The last line that a failed program wrote to stderr. It often explains the failure better than the exit code.
+//! The last error line of a failed program. It often explains the failure better than the exit code.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Maximum number of tasks in a list whose lines are fetched.
 const TASKS_MAX: usize = 10;
 
-/// In a task list, appends each failed task's last stderr line to the task's error. Among tasks with the same
+/// In a task list, appends each failed task's last error line to the task's error. Among tasks with the same
 /// name, only the newest task gets a line.
 pub(crate) async fn list(client: &Client, tasks: &mut [TaskEntry]) {
     let mut newest = BTreeMap::<String, &mut TaskEntry>::new();
@@ -33,7 +33,7 @@ pub(crate) async fn list(client: &Client, tasks: &mut [TaskEntry]) {
     join_all(newest.into_values().take(TASKS_MAX).map(tell)).await;
 }
 
-/// The last line that the task wrote to stderr, if it can be fetched in time.
+/// The last error line of the task, if it can be fetched in time.
 async fn of(client: &Client, entry: &TaskEntry) -> Option<String> {
     let path = format!("/v1/tasks/{}/logs", entry.task.id);
     let read = async {
@@ -41,7 +41,7 @@ async fn of(client: &Client, entry: &TaskEntry) -> Option<String> {
         let mut lines = client.stream(&path, &[("tail", &tail)]).await.ok()?;
         let mut last = LastLine::default();
         while let Ok(Some(line)) = lines.next::<LogEntry>().await {
-            last.push(line.stream == "stderr", &line.line);
+            last.push(line.at, line.stream == "stderr", &line.line);
         }
         last.into_text()
     };

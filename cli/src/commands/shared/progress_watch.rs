@@ -11,15 +11,17 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::client::Client;
 use crate::clock::now;
 use crate::exit::{Exit, Failure};
+use crate::output;
 use crate::output::progress::Progress;
 
 /// Pause before the node is asked again after a lost connection.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long to keep retrying after a lost connection, because the daemon may be restarting.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// The node reports the reasons for a delay, each with a code. Reasons with these codes can repeat without end,
-/// because the task is replaced each time.
-const REPEATING: [&str; 3] = ["failed", "rejected", "restarts"];
+/// The code with which the node ends the wait for tasks that keep failing.
+const CRASHING: &str = "crashing";
+/// The code of a task that cannot be stopped. It is a warning, even if the wait succeeds.
+const NODE_DOWN: &str = "node_down";
 
 /// The state of a wait that did not end in time.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,9 +47,8 @@ pub(crate) struct Watch {
     last: String,
     /// Whether a run of a job is active.
     is_job: bool,
-    /// Whether the user knows how long the wait can last. True if the wait has a time limit, or if the user has
-    /// been told that there is no limit.
-    is_end_known: bool,
+    /// Whether the user has set a time limit. Tasks may then keep failing until that limit.
+    has_limit: bool,
     /// When the connection was lost.
     silent_since: Option<Instant>,
 }
@@ -67,7 +68,7 @@ impl Watch {
             progress,
             last: "the state of its tasks is not known yet".to_owned(),
             is_job: false,
-            is_end_known: false,
+            has_limit: false,
             silent_since: None,
         }
     }
@@ -81,7 +82,7 @@ impl Watch {
         client: &Client,
         limit: Option<Duration>,
     ) -> Result<Result<String, Late>, Failure> {
-        self.is_end_known = limit.is_some();
+        self.has_limit = limit.is_some();
         let Some(limit) = limit else { return self.run(client).await.map(Ok) };
         if let Ok(ended) = timeout(limit, self.run(client)).await {
             return ended.map(Ok);
@@ -99,6 +100,7 @@ impl Watch {
     async fn run(&mut self, client: &Client) -> Result<String, Failure> {
         loop {
             let lost = match self.follow(client).await {
+                Ok(Some(end)) if end.code == CRASHING && self.has_limit => continue,
                 Ok(Some(end)) => return ended(&end),
                 Ok(None) => Failure::new(Exit::Unreachable, "the node ended the connection"),
                 Err(failure) if failure.exit == Exit::Unreachable => failure,
@@ -143,21 +145,14 @@ impl Watch {
     fn show(&mut self, entry: &ProgressEntry) {
         self.is_job = entry.state == ProgressState::Running;
         // Skip reasons that the message already contains. The message of a failure includes its reasons.
-        let reasons = entry.reasons.iter().map(|reason| &reason.message);
-        for reason in reasons.filter(|reason| !entry.message.contains(*reason)) {
-            self.progress.say(reason);
+        for reason in entry.reasons.iter().filter(|it| !entry.message.contains(&it.message)) {
+            match reason.code.as_str() {
+                NODE_DOWN => output::warning(&reason.message),
+                _ => self.progress.say(&reason.message),
+            }
         }
         if entry.state.is_end() {
             return;
-        }
-        let repeats = entry.reasons.iter().any(|reason| REPEATING.contains(&reason.code.as_str()));
-        if repeats && entry.state == ProgressState::Starting && !self.is_end_known {
-            self.is_end_known = true;
-            self.progress.say(&format!(
-                "still waiting ({}): there is no time limit while tasks are restarted. Ctrl-C or --timeout ends \
-                 the wait, but not the restarts",
-                entry.message
-            ));
         }
         let next = entry.next_at.map(|next| {
             let span = duration::in_words(next.since(now())).to_lowercase();
@@ -177,8 +172,11 @@ impl Watch {
 /// The result of a wait.
 fn ended(entry: &ProgressEntry) -> Result<String, Failure> {
     if entry.state != ProgressState::Done {
-        let is_conflict = ["replaced", "not_drained"].contains(&entry.code.as_str());
-        let exit = if is_conflict { Exit::Conflict } else { Exit::Failed };
+        let exit = match entry.code.as_str() {
+            "replaced" | "not_drained" => Exit::Conflict,
+            CRASHING => Exit::Crashing,
+            _ => Exit::Failed,
+        };
         return Err(Failure::new(exit, entry.message.clone()));
     }
     Ok(match entry.next_at {

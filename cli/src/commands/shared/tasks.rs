@@ -89,6 +89,7 @@ pub(crate) struct TaskRow {
     #[serde(rename = "PID")]
     pid: Option<u32>,
     exit_code: Option<i32>,
+    restarts: u32,
     ports: String,
 }
 
@@ -137,6 +138,14 @@ fn slot_order(entry: &TaskEntry) -> (u64, u32, String) {
 fn row(entry: TaskEntry, is_history: bool) -> TaskRow {
     let status = &entry.task.status;
     let error = error_text(&entry);
+    let state =
+        if status.is_restarting() { "Restarting".to_owned() } else { status.state.to_string() };
+    let restarts = status.restarts.map_or(0, |it| it.count);
+    let counted = match restarts {
+        0 => String::new(),
+        1 => ", 1 restart".to_owned(),
+        count => format!(", {count} restarts"),
+    };
     TaskRow {
         id: entry.task.id.to_string(),
         is_history,
@@ -147,8 +156,9 @@ fn row(entry: TaskEntry, is_history: bool) -> TaskRow {
         node_id: entry.task.node.map(|node| node.to_string()).unwrap_or_default(),
         service: entry.service_name.clone(),
         desired_state: entry.task.desired.to_string(),
-        current_state: format!("{} {}{}", status.state, ago(status.since), detail_text(&entry)),
-        state: status.state.to_string(),
+        current_state: format!("{state} {}{}{counted}", ago(status.since), detail_text(&entry)),
+        state,
+        restarts,
         since: status.since,
         error,
         health: status.health.clone(),

@@ -19,7 +19,7 @@ use crate::output::list::filters_json;
 /// Remove stacks: their services, networks, configs and secrets
 ///
 /// Volumes are kept, because they hold the data: see `swarm volume rm`. The command waits until the tasks have
-/// exited, because a network cannot be removed while tasks use it.
+/// stopped.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm stack rm shop")]
 pub(crate) struct Rm {

@@ -4,10 +4,12 @@
 use std::fs::File;
 use std::io::Read as _;
 use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use swarm_node::remote::request::ProgramFile;
 use swarm_node::remote::upgrade::digest;
+use tempfile::{Builder, TempPath};
 
 use crate::exit::Failure;
 
@@ -15,6 +17,24 @@ use crate::exit::Failure;
 /// the suffix of the release's files.
 const ARCHITECTURES: [(u16, &str, &str); 3] =
     [(62, "x86_64", "x86_64"), (183, "aarch64", "arm64"), (40, "arm", "armv7")];
+
+/// If one of `paths` is `-`, stores stdin in a temporary file, and puts that file's path in its place. The file
+/// exists until the result is dropped.
+///
+/// # Errors
+/// When stdin cannot be read or stored.
+pub(super) fn store_stdin(paths: &mut [PathBuf]) -> Result<Option<TempPath>, Failure> {
+    let Some(path) = paths.iter_mut().find(|path| path.as_os_str() == "-") else { return Ok(None) };
+    let store = || -> std::io::Result<TempPath> {
+        let mut file = Builder::new().permissions(PermissionsExt::from_mode(0o700)).tempfile()?;
+        std::io::copy(&mut std::io::stdin().lock(), &mut file)?;
+        Ok(file.into_temp_path())
+    };
+    let stored =
+        store().map_err(|error| Failure::failed(format!("cannot store stdin: {error}")))?;
+    *path = stored.to_path_buf();
+    Ok(Some(stored))
+}
 
 /// A program to send.
 #[derive(Debug)]

@@ -41,11 +41,11 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// fails if too many other managers are down.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm upgrade ./swarm-0.6.0\n  \
-    swarm upgrade --all swarm-0.6.0-x86_64 swarm-0.6.0-arm64\n  \
+    swarm upgrade ./swarm-0.7.0\n  \
+    swarm upgrade --all swarm-0.7.0-x86_64 swarm-0.7.0-arm64\n  \
     swarm upgrade /usr/local/bin/swarm.old     # back to the version before")]
 pub(crate) struct Upgrade {
-    /// File of the new program; with --all, one file for each architecture
+    /// File of the new program, or - for stdin; with --all, one file for each architecture
     #[arg(value_name = "BINARY", required_unless_present = "finish")]
     binaries: Vec<PathBuf>,
     /// Upgrade all nodes of the cluster; run this on a manager
@@ -72,7 +72,8 @@ impl Upgrade {
     /// # Errors
     /// When the upgrade is refused, is rolled back, or does not end in time. In the first two cases, the node runs
     /// the old program.
-    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, global: &Global) -> Result<(), Failure> {
+        let _kept = binary::store_stdin(&mut self.binaries)?;
         if self.all {
             let client = global.client()?;
             let rollout = all::Rollout::new(&client, &self.binaries, self.timeout)?;

@@ -15,8 +15,8 @@ use crate::output;
 
 /// Write the files of a volume to a tar archive
 ///
-/// The archive keeps owners, modes, extended attributes and holes. First stop the tasks that write to the volume,
-/// or the copy may be inconsistent.
+/// The archive keeps owners, modes, extended attributes, access control lists and holes. First stop the tasks that
+/// write to the volume: otherwise the copy may be inconsistent, and the command warns.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm volume export pgdata -o pgdata.tar\n  \
@@ -27,7 +27,7 @@ pub(crate) struct Export {
     /// Node to copy from, if several nodes have data of the volume: id, host name, or self
     #[arg(long)]
     node: Option<String>,
-    /// The archive; a file that exists is replaced [default: stdout]
+    /// The archive; a file that exists is replaced; - is stdout [default: stdout]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -39,7 +39,12 @@ impl Export {
     /// When the volume has no data, or a file changes during the copy. In that case, the output file is unchanged.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         archive_file::write(self.output.as_deref(), async |to| {
-            let asked = VolumeCopy { transfer: VolumeTransfer::Export, node: self.node };
+            let asked = VolumeCopy {
+                transfer: VolumeTransfer::Export,
+                node: self.node,
+                replace: false,
+                slot: None,
+            };
             fetch(copy(client, &self.volume, &asked).await?, to).await
         })
         .await
@@ -56,9 +61,7 @@ async fn fetch(session: Session, to: Output<'_>) -> Result<(), Failure> {
         match reader.next().await {
             Ok(Some(Chunk::Output(data))) => to.write_all(&data).await.map_err(failed)?,
             Ok(Some(Chunk::Ended(Ended { code: 0, message }))) => {
-                if !message.is_empty() {
-                    output::warning(&message);
-                }
+                message.lines().for_each(output::warning);
                 return to.flush().await.map_err(failed);
             }
             Ok(Some(Chunk::Ended(ended))) => return Err(Failure::failed(ended.message)),

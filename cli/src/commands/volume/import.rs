@@ -19,20 +19,29 @@ use crate::output::{self, line};
 
 /// Create a volume from a tar archive
 ///
-/// The archive may be compressed with gzip or zstd. The volume is declared if it does not exist. It must not have
-/// any data on the target node yet. The first task that mounts the volume runs on that node.
+/// The archive may be compressed with gzip or zstd. The volume is declared if it does not exist. Without
+/// --replace, it must not have any data on the target node yet. The first task that mounts the volume runs on that
+/// node, and so do the tasks that wait for the volume's lost data.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm volume import pgdata pgdata.tar\n  \
+    swarm volume import --replace pgdata pgdata.tar\n  \
     swarm volume import --node beta pgdata - <pgdata.tar.gz")]
 pub(crate) struct Import {
     /// The volume's name
     volume: Name,
     /// The archive; - is stdin
     file: PathBuf,
-    /// The node that gets the data: id or host name [default: the node that answers]
+    /// The node that gets the data: id or host name [default: the node whose directory has vanished, or the node
+    /// that answers]
     #[arg(long)]
     node: Option<String>,
+    /// Replace the files that the volume has on the node, once the whole archive has arrived
+    #[arg(long)]
+    replace: bool,
+    /// The slot that the data belong to, if the data of several nodes are lost
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    slot: Option<u32>,
 }
 
 impl Import {
@@ -48,7 +57,8 @@ impl Import {
             Some(id) => (id, false),
             None => (self.declare(client).await?, true),
         };
-        let asked = VolumeCopy { transfer: VolumeTransfer::Import, node: self.node };
+        let (node, replace, slot) = (self.node, self.replace, self.slot);
+        let asked = VolumeCopy { transfer: VolumeTransfer::Import, node, replace, slot };
         let sent = tokio::select! {
             sent = async { send(copy(client, &volume, &asked).await?, input).await } => sent,
             signal = quit.asked() => Err(Failure::new(Exit::Program(128 + signal), "")),

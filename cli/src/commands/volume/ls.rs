@@ -59,6 +59,7 @@ struct VolumeRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     claimed_by: Option<String>,
     removing: bool,
+    lost: bool,
     labels: BTreeMap<String, String>,
 }
 
@@ -68,7 +69,17 @@ impl Row for VolumeRow {
 
     fn cell(&self, field: &str) -> Option<String> {
         match field {
-            "Nodes" => Some(self.nodes.join(", ")),
+            "Nodes" => {
+                let lost = self.lost.then_some("(lost)");
+                Some(
+                    self.nodes
+                        .iter()
+                        .map(String::as_str)
+                        .chain(lost)
+                        .collect::<Vec<_>>()
+                        .join(", "),
+                )
+            }
             "Services" if self.removing => Some("(being removed)".to_owned()),
             "Services" if self.services.is_empty() && self.claimed_by.is_some() => {
                 Some("(claimed)".to_owned())
@@ -107,6 +118,7 @@ impl Ls {
             services: volume.status.services,
             claimed_by: volume.status.claimed_by,
             removing: volume.status.removing,
+            lost: volume.status.lost,
             driver: match volume.spec.driver.as_str() {
                 "" => LOCAL.to_owned(),
                 other => other.to_owned(),

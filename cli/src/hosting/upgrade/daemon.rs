@@ -20,7 +20,7 @@ use crate::hosting::systemd;
 /// Time for a daemon to stop before it is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 /// Time for a program to write its systemd unit.
-const RENEW_WITHIN: Duration = Duration::from_secs(10);
+const RENEW_WITHIN: Duration = Duration::from_secs(60);
 /// Pause between two checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 

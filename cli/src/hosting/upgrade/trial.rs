@@ -232,7 +232,7 @@ async fn rejoin(
 ) -> Result<(), String> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
     let back = async {
-        while !is_back(&client, record).await {
+        while !is_back(&client, record, "false").await {
             sleep(LOOK_PAUSE).await;
         }
     };
@@ -252,22 +252,26 @@ async fn rejoin(
             Err(format!("its daemon does not run ({how}): see {}", log.display()))
         }
         () = sleep(within) => {
+            // The cluster may have recorded the version just now, or may be too slow to confirm a read.
+            if is_back(&client, record, "true").await && record.from != record.to {
+                return Ok(());
+            }
             Err(format!("the node did not rejoin its cluster within {}", duration::format(within)))
         }
     }
 }
 
 /// Whether the daemon runs the new program and the cluster has recorded the new version. Only the needed fields of
-/// the responses are read, since the daemon may be a different version.
-async fn is_back(client: &Client, record: &Record) -> bool {
+/// the responses are read, since the daemon may be a different version. With `stale` as `false`, a majority has to
+/// confirm the version.
+async fn is_back(client: &Client, record: &Record, stale: &str) -> bool {
     let Ok(info) = client.get::<Value>("/v1/info", &[("stale", "true")]).await else {
         return false;
     };
     if !is_same(Path::new(&format!("/proc/{}/exe", info["DaemonPID"])), &record.program) {
         return false;
     }
-    // This read is confirmed by a majority.
-    let node = client.get::<Value>("/v1/nodes/self", &[("stale", "false")]).await;
+    let node = client.get::<Value>("/v1/nodes/self", &[("stale", stale)]).await;
     node.is_ok_and(|node| node["Description"]["Version"] == record.to)
 }
 

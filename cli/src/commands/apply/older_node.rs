@@ -1,0 +1,93 @@
+//! Sends declared objects to a node that may be older than this program, as after the installation of a package.
+//!
+//! The translators derive fields that such a node refuses. A file that it accepted before must still be accepted.
+
+use serde_json::Value;
+use swarm_model::failover::FailoverSpec;
+use swarm_model::labels::KUBE_OBJECT_LABEL;
+use swarm_node::api::types::ApplyRequest;
+
+use crate::client::{Client, Query};
+use crate::exit::Failure;
+
+/// How a node refuses one unknown field, and several.
+const UNKNOWN: [&str; 2] = ["there is no field ", "there are no fields "];
+const WARNING: &str = "the node runs an older version, so folders and identities do not keep tasks \
+    on their nodes, and ports on 0.0.0.0 are open over IPv6, too: upgrade all nodes, and deploy again";
+
+/// Sends `request` to `/v1/apply`. If the node does not know the derived fields, sends it again without them, and
+/// adds a warning to the answer.
+///
+/// # Errors
+/// The same as for [`Client::post`].
+pub(super) async fn post(
+    client: &Client,
+    query: Query<'_>,
+    request: &ApplyRequest,
+) -> Result<Value, Failure> {
+    let refusal = match client.post::<_, Value>("/v1/apply", query, request).await {
+        Err(refusal) if UNKNOWN.iter().any(|it| refusal.message.contains(it)) => refusal,
+        answer => return answer,
+    };
+    let older = without_derived(request);
+    if older == *request {
+        return Err(refusal);
+    }
+    let mut answer: Value = client.post("/v1/apply", query, &older).await?;
+    if let Some(warnings) = answer.get_mut("Warnings").and_then(Value::as_array_mut) {
+        warnings.push(WARNING.into());
+    }
+    Ok(answer)
+}
+
+/// `request` without the derived fields. A delay that a user has asked for stays, so that the node refuses it.
+fn without_derived(request: &ApplyRequest) -> ApplyRequest {
+    let mut request = request.clone();
+    for spec in &mut request.services {
+        let is_asked = !spec.labels.contains_key(KUBE_OBJECT_LABEL);
+        let after_ms = spec.failover.after_ms.filter(|_| is_asked);
+        spec.failover = FailoverSpec { after_ms, ..FailoverSpec::default() };
+        spec.ipv4_only_ports.clear();
+    }
+    request
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use serde_json::json;
+    use swarm_model::port::{Port, Protocol, PublishMode};
+    use swarm_model::service::{ServiceMode, ServiceSpec};
+    use swarm_model::task_template::TaskTemplate;
+
+    use super::*;
+    use crate::commands::fake_node::FakeNode;
+
+    #[tokio::test]
+    async fn a_node_that_refuses_the_derived_fields_gets_the_request_without_them() {
+        let name = "web".parse().expect("a name");
+        let spec = ServiceSpec::new(name, ServiceMode::Global {}, TaskTemplate::default());
+        let plain = ApplyRequest { services: vec![spec], ..ApplyRequest::default() };
+        let mut request = plain.clone();
+        let (protocol, mode) = (Protocol::Tcp, PublishMode::Ingress);
+        request.services[0].ipv4_only_ports.push(Port {
+            protocol,
+            target: 80,
+            published: 80,
+            mode,
+        });
+        request.services[0].failover.folders = Some(Vec::new());
+        assert_eq!(without_derived(&request), plain);
+
+        let has_refused = AtomicBool::new(false);
+        let node = FakeNode::new(move |_request| match has_refused.swap(true, Ordering::Relaxed) {
+            false => {
+                json!({"Code": "invalid", "Message": "there are no fields Failover, IPv4OnlyPorts"})
+            }
+            true => json!({"Warnings": []}),
+        });
+        let answer = post(&node.client(), &[], &request).await;
+        assert_eq!(answer, Ok(json!({"Warnings": [WARNING]})));
+    }
+}
