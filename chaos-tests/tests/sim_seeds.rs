@@ -1,14 +1,16 @@
 //! Runs random faults under random load. No acknowledged write may be lost, the cluster must converge, and a seed
-//! must replay exactly. `SWARM_SIM_SEEDS=N` runs N seeds instead of the default. `.ci/run` runs hundreds of seeds
-//! with an optimised build, which is ten times as fast.
+//! must replay exactly. `SWARM_SIM_SEEDS=N` runs N seeds instead of the default. `.ci/run sim` runs a thousand
+//! seeds with an optimised build, which is ten times as fast.
 
 use std::process::Command;
 
 /// Default number of seeds.
-const USUAL: u64 = 20;
+const USUAL: u64 = 8;
 /// Counters that the program `fuzz` prints, each with its minimum per seed, averaged over all seeds. With lower
 /// counts, the run would not be meaningful.
-const LEAST_PER_SEED: [(&str, u64); 5] = [
+const LEAST_PER_SEED: [(&str, u64); 7] = [
+    ("check: starts with state or identity", 6),
+    ("check: tasks that outlived a cut", 1),
     ("load: writes acknowledged", 40),
     ("check: equal states", 100),
     ("check: linearizable reads", 5),
@@ -16,7 +18,8 @@ const LEAST_PER_SEED: [(&str, u64); 5] = [
     ("check: writes of the final log", 20),
 ];
 /// Events that must have occurred in at least one of the seeds: faults, and checks that need the log.
-const HAPPENED: [&str; 8] = [
+const HAPPENED: [&str; 9] = [
+    "check: restarts without a leader",
     "fault: daemon killed",
     "fault: power cut",
     "fault: partition",
@@ -62,6 +65,6 @@ fn random_faults_break_no_invariant() {
 /// addresses, and the load on the machine differs too.
 #[test]
 fn one_seed_gives_the_same_trace_in_every_environment() {
-    let (held, text) = fuzz(&["--from", "1000", "--seeds", "5", "--twice"]);
+    let (held, text) = fuzz(&["--from", "1000", "--seeds", "2", "--twice"]);
     assert!(held, "{text}");
 }

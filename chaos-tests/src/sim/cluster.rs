@@ -41,7 +41,7 @@ use swarm_node::recovery::quarantine::{self, Home};
 use swarm_node::recovery::recover;
 use swarm_node::recovery::request::RecoveryRequest;
 use swarm_node::setup::{self, InitOptions};
-use swarm_raft::{Replica, Tables, Timing};
+use swarm_raft::{Replica, Tables};
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::{MockRuntime, Registry, TaskRuntime};
@@ -362,8 +362,8 @@ impl Cluster {
             handler,
             runtimes: Registry::new([runtime]),
             images: None,
+            simulated_images: Some(Arc::new(super::images::EmptyImages)),
             upgrader: None,
-            timing: Timing::LAN,
             max_learners: self.max_learners,
             gossip: GossipConfig::default(),
             tasks,

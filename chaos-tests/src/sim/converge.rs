@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
 use super::faults::leader;
+use super::invariants::RESIDENT_LABEL;
 use super::ledger::Ledger;
 
 /// Invariant C: there is one leader and no joint membership, and all nodes are reachable and have caught up.
@@ -159,6 +160,14 @@ pub fn exact(cluster: &Cluster) -> Result<(), String> {
     let running = really_running(cluster, &view)?;
     let hosts = view.nodes.values().filter(|node| node.takes_tasks()).count();
     for service in view.services.values() {
+        // A task that can run on one node only has to wait while that node accepts no tasks.
+        let template = &service.template;
+        let is_bound = !template.placement.constraints.is_empty()
+            || !template.runtime.program().mounts.is_empty();
+        if is_bound && hosts < view.nodes.len() && service.spec.labels.contains_key(RESIDENT_LABEL)
+        {
+            continue;
+        }
         let wanted = match service.spec.mode {
             ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(0),
             ServiceMode::Global {} => hosts,

@@ -10,10 +10,12 @@ use swarm_model::meta::Term;
 use swarm_model::view::View;
 use swarm_node::api::backend::Backend;
 use swarm_raft::Status;
+use swarm_runtime::MockEventKind;
 use tokio_util::sync::CancellationToken;
 
 use super::invariants::{
-    Agreement, Leaders, Progress, Running, Seen, Slots, Tasks, addresses_hold, runs_only_when_well,
+    Agreement, Islands, Leaders, Progress, RESIDENT_LABEL, Returns, Running, Seen, Slots, State,
+    Tasks, addresses_hold, cuts_spare_tasks, runs_only_when_well,
 };
 use super::trace::Hash;
 use super::world::{Up, World};
@@ -29,6 +31,9 @@ struct Observer {
     agreement: Agreement,
     tasks: Tasks,
     slots: Slots,
+    state: State,
+    islands: Islands,
+    returns: Returns,
     /// The service and slot of each task that was ever seen.
     filled: BTreeMap<TaskId, Running>,
     views: BTreeMap<u32, Arc<View>>,
@@ -85,6 +90,7 @@ impl Observer {
             }
         }
         world.count("check: looks");
+        self.look_at_islands(world)?;
         let leader = leader.filter(|(_, number, voters)| has_majority(world, *number, voters));
         self.look_at_tasks(world, leader.map(|(_, number, _)| number))
     }
@@ -100,6 +106,10 @@ impl Observer {
         }
         if view.revision > self.tasks.newest().revision {
             addresses_hold(self.tasks.newest(), &view)?;
+            let spared = cuts_spare_tasks(self.tasks.newest(), &view)?;
+            world.count_many("check: tasks that outlived a cut", spared);
+            self.returns.see(self.tasks.newest(), &view, world.clock.millis())?;
+            self.state.learn(&view);
             for task in view.tasks.values() {
                 let (service, slot) = (task.service, task.slot);
                 let running = Running { service, slot, task: task.id, machine: 0 };
@@ -114,20 +124,61 @@ impl Observer {
     }
 
     fn look_at_tasks(&mut self, world: &World, leader: Option<u32>) -> Result<(), String> {
-        let mut running = BTreeSet::new();
+        let (mut running, mut everywhere) = (BTreeSet::new(), BTreeSet::new());
         for (number, machine) in world.machines() {
             let reached = machine.up.is_some()
                 && leader.is_some_and(|leader| world.connected(leader, number));
-            if !reached {
-                continue;
-            }
             for task in machine.runtime.running() {
                 if let Some(known) = self.filled.get(&task) {
-                    running.insert(Running { machine: number, ..*known });
+                    let task = Running { machine: number, ..*known };
+                    everywhere.insert(task);
+                    running.extend(reached.then_some(task));
                 }
             }
         }
+        world.count_many("check: starts with state or identity", self.state.see(&everywhere)?);
         self.slots.see(world.clock.millis(), &running)
+    }
+
+    fn look_at_islands(&mut self, world: &World) -> Result<(), String> {
+        let up = world.up().into_iter();
+        let leading = up.filter(|(_, up)| up.node.core().consensus.status_now().is_leader());
+        let leading: Vec<u32> = leading.map(|(number, _)| number).collect();
+        for (number, machine) in world.machines() {
+            let is_alone = |up: &Up| {
+                let core = up.node.core();
+                let works = !core.broken_disk.is_cancelled()
+                    && !core.restart.is_cancelled()
+                    && core.consensus.status_now().fault.is_none();
+                works && !leading.iter().any(|leader| world.connected(*leader, number))
+            };
+            let Some(up) = machine.up.filter(is_alone) else {
+                self.islands.forget(number);
+                continue;
+            };
+            let view = self.tasks.newest();
+            let is_resident = |task: &TaskId| {
+                let service = view.tasks.get(task).and_then(|it| view.services.get(&it.service));
+                service.is_some_and(|it| it.spec.labels.contains_key(RESIDENT_LABEL))
+            };
+            // A task that the leader has stopped need not be restarted: its node may have heard of the stop.
+            let has_crashed = |task: TaskId| {
+                let last = machine
+                    .runtime
+                    .events()
+                    .into_iter()
+                    .rfind(|it| it.task == task && matches!(it.what, MockEventKind::Exited(_)));
+                is_resident(&task)
+                    && view.tasks.get(&task).is_some_and(|it| it.is_active())
+                    && last.is_some_and(
+                        |it| matches!(it.what, MockEventKind::Exited(exit) if exit.code == Some(1)),
+                    )
+            };
+            let (running, now) = (machine.runtime.running(), world.clock.millis());
+            let restarts = self.islands.see((number, up.life), now, running, has_crashed)?;
+            world.count_many("check: restarts without a leader", restarts);
+        }
+        Ok(())
     }
 }
 

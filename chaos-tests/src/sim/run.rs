@@ -17,6 +17,7 @@ use super::converge;
 use super::faults::Faults;
 use super::incident::Incident;
 use super::ledger::Ledger;
+use super::residents::Residents;
 use super::workload::Client;
 use super::{history_check, observer, scenarios};
 use crate::history::Record;
@@ -114,6 +115,9 @@ pub fn random(seed: u64) -> Report {
         async move {
             let clients = run.chance.between(2, 5);
             Incident::draw(run.cluster.seed()).happen(run, clients).await?;
+            let residents =
+                Residents::create(run.cluster.world.clone(), run.cluster.seed()).await?;
+            run.clients.spawn("residents", residents.run(run.stop.clone()));
             let mut faults = Faults::new(run.cluster.seed());
             let span = Duration::from_secs(u64::from(run.chance.between(20, 50)));
             faults.run(&mut run.cluster, span).await?;

@@ -2,10 +2,12 @@
 //! a cluster must survive; `chaos list` prints that catalogue. The seed varies the exact moment.
 
 mod addresses;
+mod anchors;
 mod authorities;
 mod clocks;
 mod descriptions;
 mod disks;
+mod distance;
 mod drains;
 mod health;
 pub(super) mod histories;
@@ -73,7 +75,8 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 69] = [
+pub const ALL: [Scenario; 72] = [
+    Scenario { name: "state-survives-cuts", shape: THREE, body: anchors::cut_in_turn },
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -139,6 +142,8 @@ pub const ALL: [Scenario; 69] = [
     Scenario { name: "standbys-take-votes", shape: THREE, body: standbys::take_votes },
     Scenario { name: "one-way-links", shape: FIVE, body: one_way_links },
     Scenario { name: "slow-links", shape: FIVE, body: links::slow },
+    Scenario { name: "distant-managers", shape: ONE, body: distance::managers },
+    Scenario { name: "distant-worker", shape: THREE, body: distance::worker },
     Scenario { name: "replayed-datagrams", shape: FIVE, body: links::replayed },
     Scenario { name: "each-alone-in-turn", shape: FIVE, body: links::each_alone },
     Scenario { name: "dark-links", shape: THREE_AND_TWO, body: links::dark },

@@ -113,7 +113,7 @@ pub fn service_spec(name: &str, replicas: u32, value: u64, program: u64) -> Serv
     }
 }
 
-fn config_spec(name: &str, value: u64) -> ConfigSpec {
+pub(super) fn config_spec(name: &str, value: u64) -> ConfigSpec {
     ConfigSpec {
         name: name.parse().expect("generated names are valid"),
         labels: BTreeMap::from([(VALUE.to_owned(), value.to_string())]),

@@ -31,7 +31,7 @@ async fn live_with(run: &mut Run, link: Link) -> anyhow::Result<()> {
     run.settle().await
 }
 
-/// Scenario 9 of the catalogue: every link has a one-way delay of 200±100 ms, which is close to the timeouts.
+/// Every link has a one-way delay of 200±100 ms.
 pub(super) fn slow(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     let (delay, jitter) = (Duration::from_millis(100), Duration::from_millis(200));
     live_with(run, Link { delay, jitter, ..Link::LAN }).boxed()
