@@ -50,14 +50,12 @@ const MEMORY: u64 = 1 << 20;
 
 /// Adds the rows to the report.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
-    if !rustix::process::geteuid().is_root() || !Path::new(BUSYBOX).exists() {
+    if !can_run() {
         report.note(&format!("containers: skipped, they need root and {BUSYBOX}"));
         return Ok(());
     }
     let cluster = Cluster::start(3, 0).await?;
-    let archive = busybox(cluster.scratch(), "bench", "exec sleep 86400")?;
-    let files = archive.to_string_lossy().into_owned();
-    Swarm::at(&cluster.nodes()[0].dir, &["image", "import", &files, IMAGE]).run().await?.ok()?;
+    import(&cluster).await?;
     let layer = cluster.scratch().join("bench");
 
     let bare = Bare::measure(&layer, cluster.scratch()).await?;
@@ -66,7 +64,21 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     update(&cluster, runs, report).await
 }
 
-fn service(name: &str, replicas: u32) -> Result<ServiceSpec> {
+/// Whether this machine can run the containers of [`service`].
+pub(super) fn can_run() -> bool {
+    rustix::process::geteuid().is_root() && Path::new(BUSYBOX).exists()
+}
+
+/// Gives the cluster the image of [`service`].
+pub(super) async fn import(cluster: &Cluster) -> Result<()> {
+    let archive = busybox(cluster.scratch(), "bench", "exec sleep 86400")?;
+    let files = archive.to_string_lossy().into_owned();
+    Swarm::at(&cluster.nodes()[0].dir, &["image", "import", &files, IMAGE]).run().await?.ok()?;
+    Ok(())
+}
+
+/// A service of containers that keep running.
+pub(super) fn service(name: &str, replicas: u32) -> Result<ServiceSpec> {
     let mut made = spec::service(name, replicas, &[])?;
     let program = Program { command: vec!["/bin/app".to_owned()], ..Program::default() };
     let container = ContainerSpec { image: IMAGE.to_owned(), program, ..ContainerSpec::default() };

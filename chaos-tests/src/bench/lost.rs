@@ -1,5 +1,5 @@
-//! Measures the time from the loss of a machine, including its daemon and tasks, until all tasks run on other
-//! nodes.
+//! Measures the time from the loss of a machine, including its daemon and tasks, until all containers run on
+//! other nodes.
 
 use std::time::Duration;
 
@@ -9,9 +9,10 @@ use swarm_model::task_state::ObservedState;
 use swarm_node::api::types::Written;
 use tokio::time::sleep;
 
+use super::containers;
 use super::report::{Report, Row};
 use super::samples::Samples;
-use crate::real::{Cluster, Stopwatch, spec};
+use crate::real::{Cluster, Stopwatch};
 
 const WORKER_TARGET: Duration = Duration::from_secs(4);
 const LEADER_TARGET: Duration = Duration::from_secs(5);
@@ -20,7 +21,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Adds the rows for a cluster of three managers and a worker. First the worker is lost, then the leader.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
+    if !containers::can_run() {
+        report.note("lost: skipped, its containers need root and busybox");
+        return Ok(());
+    }
     let mut cluster = Cluster::start(3, 1).await?;
+    containers::import(&cluster).await?;
     let worker = 3;
     let (mut workers, mut leaders) = (Samples::new(), Samples::new());
     for run in 0..runs {
@@ -31,8 +37,8 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
         report.note(&format!("run {run}: worst so far {} ms, {} ms", w.as_millis(), l.as_millis()));
     }
     for (what, samples, target) in [
-        ("worker killed with its tasks → they run elsewhere", workers, WORKER_TARGET),
-        ("leader's machine lost → its tasks run elsewhere", leaders, LEADER_TARGET),
+        ("worker killed with its containers → they run elsewhere", workers, WORKER_TARGET),
+        ("leader's machine lost → its containers run elsewhere", leaders, LEADER_TARGET),
     ] {
         let mut row = Row::span(what, samples.median(), ("", Duration::ZERO), target);
         row.raw = format!("worst {}", super::samples::Span(samples.worst()));
@@ -44,7 +50,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
 
 async fn once(cluster: &mut Cluster, victim: usize, name: &str) -> Result<Duration> {
     let witness = (0..3).find(|number| *number != victim).unwrap_or_default();
-    let spec = spec::service(name, REPLICAS, &spec::STAYS)?;
+    let spec = containers::service(name, REPLICAS)?;
     cluster.client(witness).post::<Written>("/v1/services/create", &spec).await?;
     cluster.converged(witness, name, PATIENCE).await?;
     let lost = cluster.nodes()[victim].info().await?.node_id;

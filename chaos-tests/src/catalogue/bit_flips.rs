@@ -32,8 +32,8 @@ pub(super) const ALL: [Scenario; 1] = [Scenario {
 /// Time for tasks to run again after a start.
 const RUNS_WITHIN: Duration = Duration::from_secs(30);
 /// Files that are skipped: logs, files without relevant content, files of tasks, and the data in volumes.
-const PASSED_OVER: [&str; 8] =
-    ["daemon.log", "logs", "swarm.pid", "lock", "reserve", "exit.new", "layer", "data"];
+const PASSED_OVER: [&str; 9] =
+    ["daemon.log", "logs", "swarm.pid", "lock", "reserve", "spare", "exit.new", "layer", "data"];
 /// Unpacked image layers. Damage to them is detected later, not when the node starts: see
 /// `node/images/src/scrub_tests.rs`.
 const UNPACKED: &str = "fs";

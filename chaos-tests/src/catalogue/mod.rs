@@ -5,6 +5,7 @@
 mod abuse;
 mod bit_flips;
 mod disk;
+mod distance;
 mod finish;
 mod images;
 mod members;
@@ -21,6 +22,7 @@ mod soak;
 mod stage;
 mod tasks;
 mod time;
+mod unattended;
 mod verdict;
 mod watch;
 
@@ -64,12 +66,13 @@ pub struct Scenario {
 }
 
 /// The catalogue has to cover all scenario numbers from 1 up to this number.
-pub const ASKED: u8 = 85;
+pub const ASKED: u8 = 87;
 
 /// All scenarios, sorted by number.
 pub fn all() -> Vec<Scenario> {
-    let parts: [&[Scenario]; 13] = [
+    let parts: [&[Scenario]; 15] = [
         &network::ALL,
+        &distance::ALL,
         &process::ALL,
         &tasks::ALL,
         &power::ALL,
@@ -82,6 +85,7 @@ pub fn all() -> Vec<Scenario> {
         &images::ALL,
         &overlay::ALL,
         &services::ALL,
+        &unattended::ALL,
     ];
     let mut all = parts.concat();
     all.sort_by_key(|scenario| scenario.number);

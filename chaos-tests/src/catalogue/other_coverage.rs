@@ -59,14 +59,7 @@ const fn tested(
     Scenario { number, name, injects, figure, needs: &[], run: Run::Elsewhere(places) }
 }
 
-pub(super) const ALL: [Scenario; 32] = [
-    tested(
-        9,
-        "delay",
-        "200±100 ms one way",
-        "converges, no acknowledged write lost",
-        &[Place::Simulated("slow-links")],
-    ),
+pub(super) const ALL: [Scenario; 31] = [
     tested(
         10,
         "reorder",

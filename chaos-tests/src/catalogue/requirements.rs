@@ -31,6 +31,8 @@ pub enum Requirement {
     Containers,
     /// Root, the program `ip`, and TUN devices.
     Networks,
+    /// The programs of nginx, PostgreSQL and busybox, for an image.
+    Servers,
 }
 
 /// Maximum disk space for the directories and logs of a cluster.
@@ -97,6 +99,9 @@ pub(super) fn check(need: Requirement) -> Result<()> {
             .then(|| "libfaketime is needed (apt-get install faketime)".to_owned()),
         Requirement::Networks => (!crate::traffic::can_run())
             .then(|| "root, ip (iproute2) and /dev/net/tun are needed".to_owned()),
+        Requirement::Servers => super::unattended::postgres_version().is_none().then(|| {
+            "servers are needed (apt-get install nginx-light postgresql busybox-static)".to_owned()
+        }),
         Requirement::Containers => (!is_root() || !Path::new(BUSYBOX).exists())
             .then(|| format!("root and {BUSYBOX} are needed (apt-get install busybox-static)")),
     };

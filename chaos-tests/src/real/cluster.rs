@@ -88,6 +88,15 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Creates a separate disk for a node that has not been started yet.
+    ///
+    /// # Errors
+    /// When the disk cannot be created.
+    pub fn add_disk(&mut self, number: usize, disk: impl Fn(&Path) -> Result<Disk>) -> Result<()> {
+        self.disks.push(disk(&self.scratch.path().join(format!("n{number}")))?);
+        Ok(())
+    }
+
     /// The separate disk of a node, if it has one.
     pub fn disk(&mut self, number: usize) -> Option<&mut Disk> {
         let dir = &self.nodes[number].dir;

@@ -95,12 +95,28 @@ impl Swarm {
     /// # Errors
     /// When the command cannot be started.
     pub fn start(&self) -> Result<Child> {
-        let mut command = Command::new(binary::swarm()?);
+        let mut command = interruptible(&binary::swarm()?);
         command.args(&self.arguments).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         settings(command.as_std_mut());
         command.spawn().with_context(|| format!("swarm {:?}", self.arguments))
     }
+}
+
+/// A command that SIGINT ends, as in a terminal. Background jobs of a shell ignore SIGINT, and their children
+/// inherit that.
+fn interruptible(program: &Path) -> Command {
+    let status = std::fs::read("/proc/self/status").unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    // SIGINT is signal 2, the second bit of the mask.
+    if ignored.is_none_or(|mask| mask & 2 == 0) {
+        return Command::new(program);
+    }
+    let mut command = Command::new("env");
+    command.arg("--default-signal=INT").arg(program);
+    command
 }
 
 /// The settings for every `swarm` process in tests: no colours, no systemd, and no use of the caller's own node.

@@ -67,20 +67,25 @@ impl Partition {
         Self::with(links, &format!("numgen random mod 100 < {percent} {change}"))
     }
 
+    /// Drops all packets that match `filter`, whatever their addresses are.
+    pub(super) fn everywhere(filter: &str) -> Result<Self> {
+        Self::of_rules(&format!("{filter} counter drop\n"))
+    }
+
     fn with(links: impl IntoIterator<Item = (SocketAddr, SocketAddr)>, rule: &str) -> Result<Self> {
+        let rule = |(from, to): (SocketAddr, SocketAddr)| {
+            format!("ip saddr {} ip daddr {} {rule}\n", from.ip(), to.ip())
+        };
+        Self::of_rules(&links.into_iter().map(rule).collect::<String>())
+    }
+
+    fn of_rules(rules: &str) -> Result<Self> {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let table = format!("swarm_chaos_{}_{number}", std::process::id());
         // The rules apply at the receiver, because a drop at the sender would make the sending program's system
         // call fail.
-        let mut rules = format!(
-            "table ip {table} {{ chain cut {{ type filter hook input priority 0; policy accept;\n"
-        );
-        for (from, to) in links {
-            let (from, to) = (from.ip(), to.ip());
-            rules += &format!("ip saddr {from} ip daddr {to} {rule}\n");
-        }
-        rules += "}\n}\n";
-        nft(&rules)?;
+        let chain = "chain cut { type filter hook input priority 0; policy accept;";
+        nft(&format!("table ip {table} {{ {chain}\n{rules}}}\n}}\n"))?;
         Ok(Self { table })
     }
 

@@ -29,11 +29,19 @@ pub enum Outage {
     Silent,
     /// Blobs are truncated after this number of bytes.
     Cut(usize),
+    /// Downloads of manifests get the status 429, as at Docker Hub's pull limit.
+    Limited,
+    /// Every request gets the status 401.
+    Denied,
 }
 
 #[derive(Debug, Default)]
 struct State {
     blobs: BTreeMap<String, Bytes>,
+    /// The digest of each tag.
+    tags: BTreeMap<String, String>,
+    /// Number of GET requests for manifests.
+    manifest_gets: u64,
     outage: Outage,
     /// Connections that stay open until the outage is over.
     held: Vec<TcpStream>,
@@ -100,6 +108,24 @@ pub fn architecture() -> &'static str {
     }
 }
 
+/// Reads a request. Returns its first line, the start of its range, and whether it has the login.
+fn request(stream: &TcpStream) -> Result<(String, usize, bool)> {
+    let mut lines = BufReader::new(stream).lines();
+    let first = lines.next().context("no request")??;
+    let (mut start, mut has_login) = (0, false);
+    for line in lines {
+        let line = line?.to_lowercase();
+        has_login |= line == LOGIN;
+        if let Some(range) = line.strip_prefix("range: bytes=") {
+            start = range.trim_end_matches('-').parse()?;
+        }
+        if line.is_empty() {
+            break;
+        }
+    }
+    Ok((first, start, has_login))
+}
+
 impl Registry {
     /// Starts a registry without images.
     ///
@@ -143,6 +169,23 @@ impl Registry {
     /// The number of bytes of images that were sent since the last call.
     pub fn take_sent(&self) -> u64 {
         std::mem::take(&mut self.state().sent)
+    }
+
+    /// The number of GET requests for manifests since the last call. Docker Hub limits these.
+    pub fn take_manifest_gets(&self) -> u64 {
+        std::mem::take(&mut self.state().manifest_gets)
+    }
+
+    /// Points `tag` to a new index that lists `image` for this machine. Returns the name with the tag.
+    pub fn tag(&self, image: &str, tag: &str) -> String {
+        let digest = image.rsplit('@').next().unwrap_or_default();
+        let size = self.state().blobs.get(digest).map_or(0, Bytes::len);
+        let platform = json!({"os": "linux", "architecture": architecture()});
+        let entry = json!({"digest": digest, "size": size, "platform": platform});
+        let index = json!({"schemaVersion": 2, "manifests": [entry]}).to_string();
+        self.state().tags.insert(tag.to_owned(), digest_of(index.as_bytes()));
+        self.add(index);
+        format!("{}/app:{tag}", self.address)
     }
 
     /// Adds a blob, and returns its descriptor.
@@ -211,28 +254,19 @@ impl Registry {
     }
 
     fn answer(&self, stream: TcpStream) -> Result<()> {
-        let mut lines = BufReader::new(&stream).lines();
-        let first = lines.next().context("no request")??;
-        let (mut start, mut has_login) = (0, false);
-        for line in lines {
-            let line = line?.to_lowercase();
-            has_login |= line == LOGIN;
-            if let Some(range) = line.strip_prefix("range: bytes=") {
-                start = range.trim_end_matches('-').parse()?;
-            }
-            if line.is_empty() {
-                break;
-            }
-        }
+        let (first, start, has_login) = request(&stream)?;
         let path = first.split(' ').nth(1).context("no path")?;
         let (repository, wanted) = (path.split('/').nth(2), path.rsplit('/').next());
         let repository =
             if has_login && repository == Some("private") { Some("app") } else { repository };
         let mut most = usize::MAX;
-        let blob = {
+        let is_get = first.starts_with("GET ");
+        let is_counted = is_get && path.contains("/manifests/");
+        let (outage, tagged, blob) = {
             let mut state = self.state();
+            state.manifest_gets += u64::from(is_counted);
             match state.outage {
-                Outage::None => {}
+                Outage::None | Outage::Limited | Outage::Denied => {}
                 Outage::Closed | Outage::Silent => {
                     state.spoiled += 1;
                     if state.outage == Outage::Silent {
@@ -245,9 +279,13 @@ impl Registry {
                     most = at;
                 }
             }
-            wanted.and_then(|wanted| state.blobs.get(wanted).cloned())
+            let tagged = wanted.and_then(|wanted| state.tags.get(wanted).cloned());
+            let blob = tagged.as_deref().or(wanted).and_then(|it| state.blobs.get(it).cloned());
+            (state.outage, tagged, blob)
         };
         let status = match (repository, &blob) {
+            _ if outage == Outage::Limited && is_counted => "429 x\r\nretry-after: 3600",
+            _ if outage == Outage::Denied => "401 x\r\nwww-authenticate: Basic realm=\"x\"",
             // Clients check a login with a request that names no repository.
             (Some(""), _) if has_login => "200 x",
             (Some("" | "private"), _) => "401 x\r\nwww-authenticate: Basic realm=\"x\"",
@@ -260,14 +298,17 @@ impl Registry {
         let rest = blob.get(start..).unwrap_or_default();
         // For layers that are never sent, announce the size that the manifest states.
         let length = if path.contains("/blobs/") && blob.is_empty() { 1000 } else { rest.len() };
+        let digest =
+            tagged.map(|it| format!("docker-content-digest: {it}\r\n")).unwrap_or_default();
         let head = format!(
-            "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\
+            "HTTP/1.1 {status}\r\n{digest}connection: close\r\ncontent-length: {length}\r\n\
              content-range: bytes {start}-{}/{}\r\n\r\n",
             blob.len().saturating_sub(1),
             blob.len()
         );
         (&stream).write_all(head.as_bytes())?;
         let sent = if path.contains("/blobs/") { rest.len().min(most) } else { rest.len() };
+        let sent = if is_get { sent } else { 0 };
         self.state().sent += sent as u64;
         Ok((&stream).write_all(&rest[..sent])?)
     }
