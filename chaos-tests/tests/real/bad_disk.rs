@@ -1,4 +1,5 @@
-//! A full disk: writes are refused with the reason, reads still work, and the node recovers automatically.
+//! A full disk: removals and reads work, other writes are refused with the reason, and the node recovers
+//! automatically.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use swarm_chaos::invariants::programs;
 use swarm_chaos::real::{ClientError, Cluster, Swarm, busybox, spec, wait_until};
-use swarm_node::api::types::Written;
+use swarm_node::api::types::{ServiceEntry, Written};
 
 use crate::images;
 use crate::reboots::booted;
@@ -175,7 +176,7 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
     .await
     .with_context(|| cluster.nodes()[0].log_end())?;
     let log = fs::read_to_string(cluster.nodes()[0].log_file())?;
-    ensure!(log.contains("files of the container are in memory"), "{log}");
+    ensure!(log.contains("unnamed volumes are in memory"), "{log}");
     ensure!(run(&["image", "ls"]).await?.ok()?.contains("one"), "no image is listed");
     fails(&run(&["image", "tag", "app:one", "app:two"]).await?, 5, "is not writable")?;
 
@@ -191,4 +192,68 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
     })
     .await?;
     cluster.node(0).kill()
+}
+
+fn free_mib(dir: &Path) -> Result<u64> {
+    let disk = rustix::fs::statvfs(dir)?;
+    Ok((disk.f_bavail * disk.f_frsize) >> 20)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_manager_frees_a_disk_that_a_task_keeps_full() -> Result<()> {
+    if !images::can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let mut cluster = Cluster::empty()?;
+    let dir = cluster.scratch().join("n0");
+    let _small = Small::mount(&dir, "340m")?;
+    cluster.init(&[]).await?;
+    cluster.settled().await?;
+    let run = async |line: &str| Swarm::at(&dir, &line.split(' ').collect::<Vec<_>>()).run().await;
+    let fills = "while :; do busybox dd if=/dev/zero bs=1M >>/data/f 2>&-; sleep 0.01; done";
+    for (name, script) in [("fill", fills), ("unused", "true")] {
+        let files = busybox(cluster.scratch(), name, script)?;
+        run(&format!("image import {} {name}:1", files.display())).await?.ok()?;
+    }
+    let mut idle = spec::service("idle", 0, &spec::STAYS)?;
+    create(&cluster, &idle).await?;
+    create(&cluster, &spec::service("web", 2, &spec::STAYS)?).await?;
+    cluster.converged(0, "web", SOON).await?;
+    run("service create -d --name fill --stop-grace-period 0s -v d:/data fill:1 /bin/app")
+        .await?
+        .ok()?;
+    let is_full = async || (free_mib(&dir).ok()? == 0).then_some(());
+    wait_until("the disk is full", SOON, is_full).await?;
+
+    // These changes are larger than all reserved space, so the log has to use its files again.
+    let mut client = cluster.client(0);
+    for number in 0..250 {
+        let filler = format!("{number:060000}");
+        idle.task_template.runtime.program_mut().command = vec!["/bin/echo".to_owned(), filler];
+        let version = client.get::<ServiceEntry>("/v1/services/idle").await?.service.meta.version;
+        let target = format!("/v1/services/idle/update?version={version}");
+        client.post::<Written>(&target, &idle).await.with_context(|| format!("write {number}"))?;
+    }
+    // The first restart gives the task the space that is reserved for a reboot.
+    for _restart in 0..2 {
+        cluster.node(0).kill()?;
+        cluster.node(0).restart()?;
+        cluster.node(0).serving().await?;
+        wait_until("the disk is full", SOON, is_full).await?;
+    }
+    cluster.settled().await?;
+    fails(&run("service scale web=3").await?, 5, "the disk of this node is full")?;
+    for line in ["service scale web=1", "image rm unused:1", "service rm fill", "volume rm d"] {
+        run(line)
+            .await?
+            .ok()
+            .with_context(|| format!("{line}: {}", cluster.nodes()[0].log_end()))?;
+    }
+    let is_free = async || (free_mib(&dir).ok()? > 250).then_some(());
+    wait_until("the space is free", SOON, is_free).await?;
+    wait_until("tasks start again", SOON, async || {
+        run("service scale web=3").await.ok()?.ok().ok()
+    })
+    .await?;
+    cluster.node(0).lose_machine()
 }

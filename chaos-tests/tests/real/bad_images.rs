@@ -29,7 +29,7 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
     let images = Registry::start()?;
     let registry = images.address();
     let cut = images.hollow_image(architecture(), 1);
-    let other = images.hollow_image("s390x", 1);
+    let other = images.hollow_image("s390x", 0);
     let many = images.hollow_image(architecture(), TOO_MANY);
     let nobody = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let silent = Registry::start()?;
@@ -56,7 +56,10 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
         let (name, mut last) = (format!("bad{at}"), String::new());
         let told = wait_until(word, LONG, async || {
             last = run(&["service", "ps", "--no-trunc", &name]).await.ok()?;
-            (last.contains(word) && last.contains("Rejected")).then_some(())
+            // The node waits for a registry that may deliver later.
+            let waits = word.starts_with("cannot be reached") || word.starts_with("only 0");
+            let state = if waits { "Preparing" } else { "Rejected" };
+            (last.contains(word) && last.contains(state)).then_some(())
         });
         told.await.with_context(|| format!("{what}: {last}"))?;
         run(&["service", "rm", &name]).await?;

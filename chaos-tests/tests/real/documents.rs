@@ -313,7 +313,7 @@ async fn the_page_on_volumes_shows_what_happens() -> Result<()> {
         " 999 ",
         "of the image\nstart\nstart\n",
         "volume data is on ",
-        "db.1 stops and waits until the node accepts tasks again",
+        "db.1 cannot move, and only a deadline stops it",
         "exit 4: a task uses it",
         "exit 4: it is in use",
     ];

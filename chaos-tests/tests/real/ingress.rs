@@ -80,7 +80,7 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
 }
 
 /// A busybox command on a machine. The command is killed when its child handle is dropped.
-fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
+pub(crate) fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/run/netns/{}", site.network(&machine.to_string())));
     command.arg(BUSYBOX).args(words).kill_on_drop(true);

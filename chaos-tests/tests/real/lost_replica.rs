@@ -145,3 +145,28 @@ async fn a_daemon_with_a_wiped_disk_exits_and_suggests_a_join() -> Result<()> {
     let nodes: Vec<NodeEntry> = cluster.client(0).get("/v1/nodes").await?;
     nodes.get(2).map(|_| ()).context("the lost node is not in the list")
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_number_that_went_back_heals() -> Result<()> {
+    for (managers, workers) in [(1, 1), (3, 0)] {
+        let mut cluster = Cluster::start(managers, workers).await?;
+        let number = managers - 1;
+        // The replica then records a start number that is higher than the first one.
+        for count in [None, Some("0")] {
+            cluster.node(number).stop().await?;
+            if let Some(count) = count {
+                fs::write(cluster.nodes()[number].dir.join("boot.json"), count)?;
+            }
+            cluster.node(number).restart()?;
+            let target = "/v1/nodes/self?stale=false";
+            let least = if count.is_some() { 3 } else { 2 };
+            wait_until("the cluster records the new start", SOON, async || {
+                let own: NodeEntry = cluster.client(number).get(target).await.ok()?;
+                (own.node.status.incarnation.boot() >= least).then_some(())
+            })
+            .await?;
+            cluster.settled().await?;
+        }
+    }
+    Ok(())
+}

@@ -19,7 +19,7 @@ pub(crate) fn file(name: &str) -> PathBuf {
 
 /// Describes the first part of `want` that is missing or different in `have`. Extra fields in `have` are ignored,
 /// since later versions may add fields.
-fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
+pub(crate) fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
     match (want, have) {
         (Value::Object(want), Value::Object(have)) => want.iter().find_map(|(key, want)| {
             let at = format!("{at}.{key}");

@@ -12,7 +12,7 @@ use crate::images::can_run;
 use crate::support::{SOON, fails, skip};
 
 /// Repeats the `swarm` command with the arguments `words` until it succeeds and its output contains `word`.
-async fn says(dir: &Path, words: &[&str], word: &str) -> Result<()> {
+pub(crate) async fn says(dir: &Path, words: &[&str], word: &str) -> Result<()> {
     let (mut last, what) = (None, format!("{words:?} says {word}"));
     let found = wait_until(&what, SOON, async || {
         let output = Swarm::at(dir, words).run().await.ok()?;

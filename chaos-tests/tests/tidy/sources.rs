@@ -181,6 +181,24 @@ fn system_text_is_read_in_any_encoding() {
     expect_none("`read_to_string` where `fs::read` and `from_utf8_lossy` belong", &findings);
 }
 
+/// The manifests turn doctests off, because cargo would parse every crate once more to look for them.
+#[test]
+fn doc_comments_have_no_examples_in_rust() {
+    let mut findings = Vec::new();
+    for file in files(&[".rs"]) {
+        let mut is_fenced = false;
+        for (number, line) in (1..).zip(file.content.lines()) {
+            let comment = ["/// ```", "//! ```"].iter().find_map(|it| line.trim().strip_prefix(it));
+            let Some(language) = comment else { continue };
+            if !is_fenced && ["", "rust"].contains(&language) {
+                findings.push(file.at(number));
+            }
+            is_fenced = !is_fenced;
+        }
+    }
+    expect_none("examples that no test runs; write a test instead", &findings);
+}
+
 #[test]
 fn nothing_is_left_unfinished_or_silenced() {
     let mut findings = Vec::new();

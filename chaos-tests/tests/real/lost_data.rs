@@ -1,0 +1,74 @@
+//! Losses of data and images. A task never starts empty without consent, and an image outlives the node that has
+//! loaded it.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::{Cluster, Swarm, busybox};
+
+use crate::images::can_run;
+use crate::support::{fails, skip};
+use crate::volumes::says;
+
+const APP: &str = "echo start >>/data/log; exec sleep 86400";
+
+async fn ok(dir: &Path, words: &str) -> Result<String> {
+    Swarm::at(dir, &words.split(' ').collect::<Vec<_>>()).run().await?.ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_outlives_its_node_and_a_task_waits_for_the_lost_volume() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let mut cluster = Cluster::start(1, 1).await?;
+    let [dir, worker] = [0, 1].map(|at| cluster.nodes()[at].dir.clone());
+    let (image, id) = (busybox(cluster.scratch(), "app", APP)?, cluster.ids().await[1]);
+    ok(&worker, &format!("image import {} app:1", image.display())).await?;
+    fails(&Swarm::at(&worker, &["leave"]).run().await?, 4, "only copy of image app:1")?;
+    ok(&dir, "node update --availability pause self").await?;
+    ok(&worker, "service create --name db --monitor 0s -v pgdata:/data app:1 /bin/app").await?;
+    says(&dir, &["exec", "db.1", "cat", "/data/log"], "start").await?;
+    says(&dir, &["image", "ls"], "app").await?;
+
+    let export = Swarm::at(&dir, &["volume", "export", "pgdata", "-o", "-"]).run().await?;
+    ensure!(export.stdout.contains("start\n") && export.stderr.contains("db.1 could write"));
+    let archive = cluster.scratch().join("pgdata.tar");
+    ok(&dir, &format!("volume export pgdata -o {}", archive.display())).await?;
+    let backup = Swarm::at(&dir, &["backup", "create", "--plain", "-"]).run().await?;
+    ensure!(backup.stderr.contains("volumes pgdata") && backup.stderr.contains("images app:1"));
+    fails(&Swarm::at(&dir, &["service", "accept-loss", "db"]).run().await?, 4, "lost no data")?;
+
+    cluster.node(1).lose_machine()?;
+    ok(&dir, "node update --availability active self").await?;
+    ok(&dir, &format!("node rm --force {id}")).await?;
+    says(&dir, &["status"], "db.1 waits for the lost data of volume pgdata").await?;
+    says(&dir, &["service", "ps", "--no-trunc", "db"], "swarm service accept-loss db").await?;
+    fails(&Swarm::at(&dir, &["doctor"]).run().await?, 1, "BAD")?;
+    ok(&dir, &format!("volume import --replace pgdata {}", archive.display())).await?;
+    says(&dir, &["exec", "db.1", "cat", "/data/log"], "start\nstart\n").await?;
+    ensure!(!ok(&dir, "status").await?.contains("Missing"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn task_waits_for_a_vanished_directory_until_the_loss_is_accepted() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let mut cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let image = busybox(cluster.scratch(), "app", APP)?;
+    ok(&dir, &format!("image import {} app:1", image.display())).await?;
+    let options = "--monitor 0s --restart-delay 0s -v pgdata:/data";
+    ok(&dir, &format!("service create --name db {options} app:1 /bin/app")).await?;
+    says(&dir, &["exec", "db.1", "cat", "/data/log"], "start").await?;
+    cluster.node(0).lose_machine()?;
+    std::fs::remove_dir_all(dir.join("volumes")).context("the node has volumes")?;
+    cluster.node(0).restart()?;
+    cluster.node(0).serving().await?;
+    says(&dir, &["status"], "db.1 waits for the lost data of volume pgdata").await?;
+    ensure!(!dir.join("volumes").exists(), "the task has got an empty volume");
+    ok(&dir, "service accept-loss db").await?;
+    says(&dir, &["exec", "db.1", "cat", "/data/log"], "start").await
+}

@@ -1,0 +1,48 @@
+//! What a deploy asks of a registry, and what happens if the registry refuses.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use swarm_chaos::real::{Cluster, Outage, Registry, Swarm, busybox};
+
+use crate::images::can_run;
+use crate::support::{fails, skip};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deploy_spares_the_pull_limit_and_fails_if_the_registry_refuses() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let (cluster, registry) = (Cluster::start(1, 1).await?, Registry::start()?);
+    let dir = cluster.nodes()[0].dir.clone();
+    let run = async |line: &str| Swarm::at(&dir, &line.split(' ').collect::<Vec<_>>()).run().await;
+    let publish = |version: &str| -> Result<String> {
+        let files = fs::read(busybox(cluster.scratch(), version, "exec sleep 86400")?)?;
+        Ok(registry.tag(&registry.image(vec![files]), "stable"))
+    };
+    let image = publish("one")?;
+    run(&format!("service create --name web --mode global {image}")).await?.ok()?;
+    assert_eq!(registry.take_manifest_gets(), 2, "the index and one manifest, for both nodes");
+    let update = format!("service update -d --image {image} web");
+    run(&update).await?.ok()?;
+    assert_eq!(registry.take_manifest_gets(), 0);
+
+    registry.set(Outage::Closed);
+    let offline = run(&update).await?;
+    ensure!(offline.stderr.contains("keeps the image that it runs"), "{}", offline.stderr);
+    offline.ok()?;
+
+    registry.set(Outage::Denied);
+    let refused = run(&update).await?;
+    fails(&refused, 1, "requires a login")?;
+    fails(&refused, 1, &format!("name it {image}@sha256:"))?;
+
+    registry.set(Outage::Limited);
+    run(&update).await?.ok()?;
+    publish("two")?;
+    for _again in 0..3 {
+        fails(&run(&update).await?, 5, "is rate-limiting requests")?;
+    }
+    assert_eq!(registry.take_manifest_gets(), 1, "the node pauses after the first refusal");
+    Ok(())
+}
