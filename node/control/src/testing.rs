@@ -136,6 +136,8 @@ pub(crate) fn times(factor: u32) -> ProptestConfig {
     ProptestConfig {
         cases: default.cases * factor,
         failure_persistence: None,
+        // A case that does not settle takes seconds, and shrinking tries thousands of cases.
+        max_shrink_time: 60_000,
         rng_seed: RngSeed::Fixed(seed),
         ..default
     }
